@@ -38,7 +38,7 @@ FROM_JSON = """
 import sys
 from datetime import UTC, datetime
 from pathlib import Path
-from etcdpilot.features.cfssl.issuing import generate, load_signer
+from etcdpilot.features.cfssl.issuance import generate, load_signer
 
 ca = load_signer(Path("ca.pem").read_bytes(), Path("ca-key.pem").read_bytes())
 request = Path(sys.argv[2]).read_text()

@@ -24,7 +24,7 @@ import grpc
 
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd import methods
-from etcdpilot.kube import opening
+from etcdpilot.kube import api_factory
 from etcdpilot.kube.errors import KubeFailed
 from etcdpilot.kube.interface import POD, SECRET, KubeObject
 from etcdpilot.libs.identifiers import cluster_id, member_id
@@ -70,7 +70,7 @@ class SimulatedMember:
 
 class Simulation(grpc.GenericRpcHandler):
     def __init__(self, namespace: str, folder: Path) -> None:
-        self.namespace, self.folder, self.api = namespace, folder, opening.open_api()
+        self.namespace, self.folder, self.api = namespace, folder, api_factory.open_api()
         self.real = grpc.insecure_channel(f"127.0.0.1:{REAL_PORT}")
         self.by_port: dict[int, SimulatedMember] = {}  # of its connection to the rewriting server
         self.listening: set[SimulatedMember] = set()

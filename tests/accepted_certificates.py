@@ -13,9 +13,9 @@ from typing import Any
 
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec
-from etcdpilot.observing.handshake import ClientPair, HandshakeTarget, shake_hands
+from etcdpilot.observing.probes.handshake import ClientPair, HandshakeTarget, shake_hands
 from etcdpilot.pki.authority import Authority, issue, load_authority, make_authority
-from etcdpilot.pki.reading import read_certificate
+from etcdpilot.pki.certificate_parser import read_certificate
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.records import AUTHORITIES, ISSUED
 from tests.states import writing

@@ -25,9 +25,9 @@ from etcdpilot.pki.authority import (
     make_authority,
     sign,
 )
+from etcdpilot.pki.certificate_parser import pem, request_facts
 from etcdpilot.pki.keys import key_pem, make_key, signing_hash
 from etcdpilot.pki.names import key_usage, x509_name
-from etcdpilot.pki.reading import pem, request_facts
 
 
 def intermediate_below(root: Authority, name: str, now: datetime) -> Authority:

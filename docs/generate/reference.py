@@ -21,7 +21,7 @@ from etcdpilot.model.codes.codes import FINDINGS, PROMISES, Explanation
 from etcdpilot.model.codes.diagnosis_codes import DIAGNOSES
 from etcdpilot.model.codes.lint_codes import LINT_FINDINGS
 from etcdpilot.model.inputs import INPUT_KINDS
-from etcdpilot.observing.causes import CAUSES
+from etcdpilot.observing.starts.causes import CAUSES
 
 Schema = dict[str, Any]
 

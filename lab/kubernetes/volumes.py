@@ -15,9 +15,9 @@ from contextlib import aclosing, suppress
 from pathlib import Path
 from typing import Any
 
+from etcdpilot.kube.api_factory import open_api
 from etcdpilot.kube.errors import KubeConflict
 from etcdpilot.kube.interface import CLAIM, VOLUME, KubeKind
-from etcdpilot.kube.opening import open_api
 from lab import ledger
 
 PROVISIONER = "lab.invalid/volumes"

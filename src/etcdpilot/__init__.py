@@ -14,8 +14,8 @@ __version__ = "0.1.0"
 _PLACES = {
     "Client": "etcd.asyncio_client",
     "SyncClient": "etcd.sync_client",
-    "connect": "etcd.connecting",
-    "connect_sync": "etcd.connecting",
+    "connect": "etcd.client_factory",
+    "connect_sync": "etcd.client_factory",
     "Tls": "etcd.channels",
     "EtcdError": "etcd.errors",
     "Unavailable": "etcd.errors",
@@ -67,8 +67,8 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.asyncio_client import Client as Client
     from etcdpilot.etcd.channels import Tls as Tls
     from etcdpilot.etcd.claims import Held as Held
-    from etcdpilot.etcd.connecting import connect as connect
-    from etcdpilot.etcd.connecting import connect_sync as connect_sync
+    from etcdpilot.etcd.client_factory import connect as connect
+    from etcdpilot.etcd.client_factory import connect_sync as connect_sync
     from etcdpilot.etcd.copies import Mirror as Mirror
     from etcdpilot.etcd.endpoints import Endpoint as Endpoint
     from etcdpilot.etcd.errors import Compacted as Compacted

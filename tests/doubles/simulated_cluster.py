@@ -20,7 +20,7 @@ from etcdpilot.model.spec.files import (
     LeafCertificate,
     Text,
 )
-from etcdpilot.model.state.restoring import Former, Restore
+from etcdpilot.model.state.restore_record import Former, Restore
 from etcdpilot.model.steps.adoption_steps import MoveIntoService
 from etcdpilot.model.steps.certificate_steps import (
     AdvanceCaRotation,

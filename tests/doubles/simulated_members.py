@@ -20,9 +20,9 @@ from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.observing.members import SILENT, first_inquiry, membership
+from etcdpilot.observing.members.member_status import SILENT, first_inquiry, membership
 from etcdpilot.platforms.member_files import all_files
-from etcdpilot.workflows.looking import listed_member_ids
+from etcdpilot.workflows.change.planning_input import listed_member_ids
 from tests.doubles.simulated_host import SimulatedHost, environment_of
 from tests.doubles.simulation import Simulation
 

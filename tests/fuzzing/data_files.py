@@ -10,8 +10,8 @@ from pathlib import Path
 
 from google_crc32c import extend
 
+from etcdpilot.libs.salvage.pipeline import salvage
 from etcdpilot.libs.salvage.places import DataPlaces
-from etcdpilot.libs.salvage.salvaging import salvage
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.libs.wal import frames, head, summary
 from tests.fuzzing.mutating import mutated_bytes

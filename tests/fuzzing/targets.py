@@ -12,20 +12,20 @@ from pathlib import Path
 from random import Random
 
 from etcdpilot.clusterfile.load import load
-from etcdpilot.features.lint.checking import correct_texts, findings_in
 from etcdpilot.features.lint.command import as_text
+from etcdpilot.features.lint.linter import correct_texts, findings_in
 from etcdpilot.features.lint.releases import EVERY_LINE
 from etcdpilot.features.lint.starts import read
 from etcdpilot.features.lint.texts import Document
-from etcdpilot.features.lint.understanding import unchecked
-from etcdpilot.files import reading
+from etcdpilot.features.lint.unparsed_lines import unchecked
+from etcdpilot.files import user_files
 from etcdpilot.libs import pem
 from etcdpilot.libs.gotemplate import Limits, Template, TemplateError, string_map, strings
 from etcdpilot.libs.kubernetes import read_stored, without_secrets
 from etcdpilot.libs.salvage.results import Unsalvageable
 from etcdpilot.libs.systemd_files import ServiceUnit, file_variables
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.observing.etcd_units import unit_options
+from etcdpilot.observing.installed.etcd_units import unit_options
 from tests.fuzzing import data_files
 from tests.fuzzing.mutating import mutated_bytes, mutated_text
 from tests.lint_samples import SAMPLES
@@ -60,7 +60,7 @@ class Target:
 
 
 def lint(name, data):
-    document = Document(name, reading.as_text(data, name), data)
+    document = Document(name, user_files.as_text(data, name), data)
     texts = read([document])
     found = findings_in(texts, EVERY_LINE)
     unchecked(texts, found, [name])

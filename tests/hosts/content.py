@@ -14,8 +14,8 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from etcdpilot.observing.comparing import compared
-from etcdpilot.workflows import cluster_file, opening
+from etcdpilot.observing.keys.snapshot_comparison import compared
+from etcdpilot.workflows.context import cluster_context, cluster_file
 from tests.hosts.site import Site
 from tests.local.restoring import fill
 
@@ -41,7 +41,7 @@ def content(site: Site, verb: str, *words: str) -> Any:
 
 async def main(verb: str, file: str, state: str, *words: str) -> None:
     wanted, _ = cluster_file.read_file(Path(file))
-    async with opening.open_cluster(wanted, Path(state)) as site:
+    async with cluster_context.open_cluster(wanted, Path(state)) as site:
         client = site.connection.client()
         match verb:
             case "fill":

@@ -15,7 +15,7 @@ import pytest
 
 from etcdpilot.drivers.log_readers import HostLog
 from etcdpilot.model.state.installed import LogSource
-from etcdpilot.workflows.logs import follow
+from etcdpilot.workflows.doctor.logs import follow
 from lab import Lab
 from lab.host import Host
 from lab.probes import until

@@ -3,8 +3,8 @@
 import random
 
 from etcdpilot.hosts.this_machine import LocalMachine
-from etcdpilot.observing.etcd_units import unit_environment
-from etcdpilot.observing.installations import units_of
+from etcdpilot.observing.installed.etcd_units import unit_environment
+from etcdpilot.observing.installed.installations import units_of
 from tests.extent import examples
 from tests.hosts.foreign_layouts import FORMING, Layout, listening
 from tests.hosts.test_adopting_broken import Tutorial

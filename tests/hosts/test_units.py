@@ -24,7 +24,7 @@ from etcdpilot.pki.authority import issue, make_authority
 from etcdpilot.platforms.member_files import member_files
 from etcdpilot.rendering.certificate_files import certificate_files
 from etcdpilot.rendering.options import InitialCluster, member_options
-from etcdpilot.rendering.running import options_that_differ, running_options
+from etcdpilot.rendering.process_options import options_that_differ, running_options
 from lab import Lab
 from tests.etcd_versions import Etcd, every_line, usual_lines
 from tests.extent import LONG

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.pki.reading import read_certificate
+from etcdpilot.pki.certificate_parser import read_certificate
 from lab.kubernetes.cluster import PATIENCE, Kubeadm
 from lab.kubernetes.machine_settings import changed_since
 from lab.probes import happens, until

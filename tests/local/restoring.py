@@ -15,8 +15,8 @@ from etcdpilot.etcd.sync_client import shared_loop
 from etcdpilot.etcd.txn import Put
 from etcdpilot.hosts.data import look_at_data
 from etcdpilot.model.etcd.answers import Access
-from etcdpilot.observing.comparing import Comparison, compared
-from etcdpilot.workflows import cluster_file, opening
+from etcdpilot.observing.keys.snapshot_comparison import Comparison, compared
+from etcdpilot.workflows.context import cluster_context, cluster_file
 from tests.extent import LONG
 from tests.local.changing import Cluster
 from tests.local.snapshot_lab import fill_in_bulk
@@ -66,7 +66,7 @@ class Restoring(Cluster):
 
         async def with_client() -> Any:
             wanted, _ = cluster_file.read_file(self.file)
-            async with opening.open_cluster(wanted, self.state) as site:
+            async with cluster_context.open_cluster(wanted, self.state) as site:
                 return await work(site.connection.client())
 
         running = asyncio.run_coroutine_threadsafe(with_client(), shared_loop(os.getpid()))

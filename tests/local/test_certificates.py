@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
-from etcdpilot.pki.reading import read_certificate
+from etcdpilot.pki.certificate_parser import read_certificate
 from etcdpilot.state.directory import StateFolder
 from lab.probes import until
 from tests.accepted_certificates import (

@@ -11,11 +11,11 @@ import pytest
 
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Denied
-from etcdpilot.hosts.measuring import MEASURE, measured
+from etcdpilot.hosts.measurements import MEASURE, measured
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.answers import Access
-from etcdpilot.workflows import performance
-from etcdpilot.workflows.performance import PREFIX, measure_performance
+from etcdpilot.workflows.doctor import performance
+from etcdpilot.workflows.doctor.performance import PREFIX, measure_performance
 from tests.local.raw_etcd import RawCluster, usual_binaries
 
 

@@ -27,9 +27,9 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.client_paths import GatewayState
-from etcdpilot.observing import consumers
-from etcdpilot.observing.client_paths import http_apis
-from etcdpilot.workflows.diagnose import diagnose_external_cluster
+from etcdpilot.observing.installed import consumers
+from etcdpilot.observing.members.client_paths import http_apis
+from etcdpilot.workflows.doctor.diagnose import diagnose_external_cluster
 from lab.base import cache_folder
 from tests.etcd_versions import every_line
 from tests.local.changing import Cluster

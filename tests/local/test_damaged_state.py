@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.files.writing import write_private
+from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec
 from etcdpilot.observing.recorded_state import authority, credentials, remember

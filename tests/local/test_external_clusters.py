@@ -20,8 +20,8 @@ from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.model.etcd.answers import Access
-from etcdpilot.observing.external import find_cluster
-from etcdpilot.workflows.key_lock import KEY
+from etcdpilot.observing.members.external import find_cluster
+from etcdpilot.workflows.change.key_lock import KEY
 from lab.crash_injection import WITH_CRASH
 from tests.extent import LONG
 from tests.local.commands import Folder

@@ -8,7 +8,7 @@ import pytest
 
 from etcdpilot.etcd.errors import OutOfSpace
 from etcdpilot.etcd.txn import Put
-from etcdpilot.observing.contents import scan
+from etcdpilot.observing.keys.contents import scan
 from tests.local.advice import in_shell, suggested
 from tests.local.raw_etcd import RawCluster, usual_binaries
 from tests.local.real_faults import client_of, settled

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.hosts import freeing, write
-from etcdpilot.hosts.freeing import FREE, Installation
+from etcdpilot.hosts import uninstall, write
+from etcdpilot.hosts.data_restore import PREPARE
 from etcdpilot.hosts.install import FINISH, RECEIVE
 from etcdpilot.hosts.lock import NO_CHECK
-from etcdpilot.hosts.restoring import PREPARE
+from etcdpilot.hosts.uninstall import FREE, Installation
 from etcdpilot.hosts.write import MOVE_ASIDE, WRITE
 from etcdpilot.model.spec.files import FileToWrite
 from tests.local.another_user import as_root
@@ -33,7 +33,7 @@ def units(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A folder in the place of /etc/systemd/system."""
     folder = tmp_path / "units"
     folder.mkdir()
-    for module in (write, freeing):
+    for module in (write, uninstall):
         monkeypatch.setattr(module, "UNITS", str(folder))
     return folder
 
@@ -77,7 +77,7 @@ def test_a_repeated_destroy_keeps_the_unit_that_the_first_one_has_restored(
     marker.touch()
     folders = (str(tmp_path / "bin"), str(tmp_path / "lib"))
     installed = Installation("etcd", "backup", *folders, str(marker), (str(own), str(marker)))
-    arguments = freeing.arguments(installed)
+    arguments = uninstall.arguments(installed)
     run(on(units, FREE, refused="daemon-reload"), *arguments)
     assert marker.exists()
     assert run(on(units, FREE), *arguments) == "" and not marker.exists()
@@ -90,7 +90,7 @@ def test_destroy_removes_a_unit_that_only_etcdpilot_has_written(
     own = units / "etcd.service"
     own.write_text(OURS)
     installed = Installation("etcd", "backup", "/bin", "/lib", str(tmp_path / "m"), (str(own),))
-    assert run(on(units, FREE), *freeing.arguments(installed)) == "" and not texts(units)
+    assert run(on(units, FREE), *uninstall.arguments(installed)) == "" and not texts(units)
 
 
 def test_programs_that_do_not_fit_on_the_disk_take_no_space_there(tmp_path: Path) -> None:

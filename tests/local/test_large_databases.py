@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.backups.checking import snapshot_named
-from etcdpilot.backups.comparing import sampled_keys
 from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.member_comparison import sampled_keys
+from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.model.etcd.comparison import LARGEST_TO_HASH
 from etcdpilot.testing.local_cluster import LocalCluster
 from tests.etcd_versions import usual_lines

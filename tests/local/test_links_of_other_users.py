@@ -13,10 +13,10 @@ import pytest
 
 from etcdpilot.hosts.consumer_host import WRITE as WRITE_FOR_PROGRAM
 from etcdpilot.hosts.consumer_host import ConsumerHost, ThisMachine
-from etcdpilot.hosts.listening import LISTEN
+from etcdpilot.hosts.data_move import MOVE_DATA
+from etcdpilot.hosts.data_restore import PLACE, PREPARE
 from etcdpilot.hosts.lock import NO_CHECK
-from etcdpilot.hosts.moving import MOVE_DATA
-from etcdpilot.hosts.restoring import PLACE, PREPARE
+from etcdpilot.hosts.probe_listener import LISTEN
 from etcdpilot.hosts.snapshots import ABSENT, FETCH
 from etcdpilot.hosts.write import GO_TO, MAKE_DATA_DIRECTORY, WRITE, arguments, stream
 from etcdpilot.model.errors import HostFailed

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.features.lint.checking import check
+from etcdpilot.features.lint.linter import check
 from etcdpilot.features.lint.texts import Document
 from etcdpilot.model.etcd.versions import Version
 from tests.etcd_versions import Etcd, usual_lines

@@ -14,7 +14,7 @@ from contextlib import suppress
 
 import pytest
 
-from etcdpilot.features.lint.checking import check
+from etcdpilot.features.lint.linter import check
 from etcdpilot.features.lint.texts import Document
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Severity

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.features import lint
-from etcdpilot.features.lint.checking import check, correct
+from etcdpilot.features.lint.linter import check, correct
 from etcdpilot.features.lint.texts import Correction, Document
 from etcdpilot.model.etcd.versions import Version
 from tests.etcd_versions import every_line

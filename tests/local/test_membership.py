@@ -16,7 +16,8 @@ from etcdpilot.model.plans.events import PlanBecameStale
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.planning.checks import proof
-from etcdpilot.workflows import cluster_file, looking, opening, operations
+from etcdpilot.workflows.change import operations, planning_input
+from etcdpilot.workflows.context import cluster_context, cluster_file
 from tests.etcd_versions import Etcd, all_versions
 from tests.extent import LONG
 from tests.local.changing import EVERY_MOMENT, Cluster, had_quorum
@@ -421,8 +422,10 @@ def test_the_present_leader_hands_over_before_its_restart_even_if_it_changed_sin
 
 async def restart_alone(cluster: Cluster, name: str) -> None:
     wanted, _ = cluster_file.read_file(cluster.file)
-    async with opening.open_cluster(wanted, writing(cluster.state)) as site:
-        start = (await looking.look(site, looking.record_identity(site))).observed.membership
+    async with cluster_context.open_cluster(wanted, writing(cluster.state)) as site:
+        start = (
+            await planning_input.look(site, planning_input.record_identity(site))
+        ).observed.membership
         steps = tuple(proof.planned_steps((RestartMember(name, "the test wants it"),), start))
         async for event in operations.apply(site, Plan(wanted.name, start, steps)):
             assert not isinstance(event, PlanBecameStale), event
@@ -451,7 +454,7 @@ def test_a_learner_that_copies_much_data_reports_its_progress(
 
 async def filled(cluster: Cluster, megabytes: int) -> None:
     wanted, _ = cluster_file.read_file(cluster.file)
-    async with opening.open_cluster(wanted, cluster.state) as site:
+    async with cluster_context.open_cluster(wanted, cluster.state) as site:
         for number in range(megabytes):
             await site.connection.client().kv.put(
                 f"/much/{number}", os.urandom(1_000_000), timeout=30

@@ -6,8 +6,8 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+from etcdpilot.hosts.data_move import MOVE_DATA, REQUIRE_SPACE
 from etcdpilot.hosts.lock import NO_CHECK
-from etcdpilot.hosts.moving import MOVE_DATA, REQUIRE_SPACE
 from tests.local.another_user import as_root
 
 LOCK_IS_LOST = "require_lock() { exit 75; }\n"

@@ -10,13 +10,13 @@ from copy import deepcopy
 
 import pytest
 
-from etcdpilot.features.operator import approving
-from etcdpilot.features.operator.reporting import ResourceReport
+from etcdpilot.features.operator import proposals
 from etcdpilot.features.operator.round import Round
+from etcdpilot.features.operator.status_writer import ResourceReport
 from etcdpilot.model.spec.resources import APPROVE, REQUEST, ResourceName
 from etcdpilot.state.journal import Journal
-from etcdpilot.workflows.cluster_file import read_file
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.context.cluster_file import read_file
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from tests.etcd_versions import every_line
 from tests.local.restoring import Restoring
 
@@ -114,7 +114,7 @@ def test_a_restore_is_not_repeated_if_the_operator_dies_before_it_notes_the_end(
         raise Killed
 
     with monkeypatch.context() as patched, pytest.raises(Killed):
-        patched.setattr(approving, "finish", die)
+        patched.setattr(proposals, "finish", die)
         resource.approve(resource.round())
     resource.cluster.run("kv", "put", "later", "2")
     assert resource.round()["state"] == "Done" and "later" in resource.listing()

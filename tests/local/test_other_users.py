@@ -16,7 +16,7 @@ from etcdpilot.clusterfile.write import LocalMember, local_file
 from etcdpilot.console.endpoints import ExternalCluster
 from etcdpilot.files import permissions
 from etcdpilot.files.permissions import find_weakness, is_private_group
-from etcdpilot.files.reading import read_text
+from etcdpilot.files.user_files import read_text
 from etcdpilot.hosts.consumer_host import ThisMachine
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.etcd.versions import Version
@@ -25,7 +25,7 @@ from etcdpilot.model.spec.cluster import Directory
 from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.logins import HostKeys, Ssh
 from etcdpilot.model.spec.users import Login, UserSpec
-from etcdpilot.observing.consumer_files import look_at_consumer
+from etcdpilot.observing.installed.consumer_files import look_at_consumer
 from etcdpilot.releases import local_binaries
 from etcdpilot.releases.binaries import checked_directory
 from etcdpilot.releases.etcdctl import find_etcdctl
@@ -33,8 +33,8 @@ from etcdpilot.releases.local_binaries import HERE, named, on_path
 from etcdpilot.rendering.consumer_commands import check_command
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.users import password_of, password_path, provide_password
-from etcdpilot.workflows.etcdctl import own_environment
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.clients.etcdctl import own_environment
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.timers import jobs
 from etcdpilot.workflows.timers.jobs import require_files_of_root
 from tests.local.another_user import NOBODY, as_root, give_to_nobody

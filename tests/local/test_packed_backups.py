@@ -16,8 +16,8 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.backups.checking import snapshot_at
-from etcdpilot.backups.unpacking import NoSnapshot
+from etcdpilot.backups.plain_snapshot import NoSnapshot
+from etcdpilot.backups.verification import snapshot_at
 from etcdpilot.files.scratch import IN_USE, PREFIX, scratch_folder
 from etcdpilot.libs.archives.streams import zstd
 from etcdpilot.libs.snapshot.values import FaultKind

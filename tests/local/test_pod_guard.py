@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.model.reports.starts import StartFault
-from etcdpilot.observing.causes import explained
+from etcdpilot.observing.starts.causes import explained
 from etcdpilot.rendering.options import variable
 from etcdpilot.rendering.pods import GUARDED
 from lab.probes import until

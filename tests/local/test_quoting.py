@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from etcdpilot.hosts.preopened_shell import BEGIN, WAITING_SHELL, script_line
-from etcdpilot.hosts.quoting import command, quote
+from etcdpilot.hosts.shell_words import command, quote
 from tests.extent import examples
 from tests.hosts.other_systems import TCSH
 

@@ -11,8 +11,8 @@ from contextlib import suppress
 
 import pytest
 
-from etcdpilot.backups.checking import snapshot_named
 from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.verification import snapshot_named
 from tests.local.changing import KILLED, Cluster
 
 pytestmark = pytest.mark.local

@@ -9,7 +9,7 @@ import pytest
 
 from etcdpilot.etcd.errors import Compacted
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.state.restoring import can_bump
+from etcdpilot.model.state.restore_record import can_bump
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import last_restore
 from tests.etcd_versions import Etcd, all_versions, every_line

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.libs.salvage import salvaging
+from etcdpilot.libs.salvage import pipeline
 from tests.extent import LONG, only_long
 from tests.local.commands import Folder
 from tests.local.raw_etcd import Binaries
@@ -95,7 +95,7 @@ def test_random_damage_leaves_no_certain_key_wrong(
 def test_a_long_wal_repairs_as_much_as_a_short_one(
     sources: Sources, damage: Damage, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(salvaging, "SHORT_WAL_ENTRIES", 10)
+    monkeypatch.setattr(pipeline, "SHORT_WAL_ENTRIES", 10)
     result = run(
         Trial(1, "whole", "directory", (damage,)), sources.of(OLDEST, "whole"), tmp_path
     ).result

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.backups.unpacking import BackupInput, readable
+from etcdpilot.backups.plain_snapshot import BackupInput, readable
 from etcdpilot.console.salvage import salvaged_file_document, salvaged_file_text
 from etcdpilot.libs.replay.keys import OutcomeBuilder
 from etcdpilot.libs.replay.machine import StateMachine
@@ -17,7 +17,7 @@ from etcdpilot.libs.salvage.history import RecordHistory
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import live_names
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.workflows.salvaging import SalvagedFile, SalvageOrder, salvage_to_file
+from etcdpilot.workflows.backup.salvage import SalvagedFile, SalvageOrder, salvage_to_file
 from tests.salvage.command import releases
 from tests.salvage.server import running
 from tests.salvage.sources import Source, build

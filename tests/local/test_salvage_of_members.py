@@ -11,9 +11,9 @@ import grpc
 import pytest
 
 from etcdpilot.etcd import etcd_pb2 as pb
+from etcdpilot.libs.salvage.pipeline import salvage
 from etcdpilot.libs.salvage.places import find_places
 from etcdpilot.libs.salvage.results import Salvage
-from etcdpilot.libs.salvage.salvaging import salvage
 from lab.probes import until
 from tests.local.raw_etcd import Binaries, RawCluster, RawMember, usual_binaries
 from tests.salvage.server import Content, Session, path_of, running

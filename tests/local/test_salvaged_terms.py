@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from etcdpilot.libs.salvage.pipeline import salvage
 from etcdpilot.libs.salvage.places import find_places
-from etcdpilot.libs.salvage.salvaging import salvage
 from tests.local.raw_etcd import Binaries, usual_binaries
 from tests.salvage.server import running
 

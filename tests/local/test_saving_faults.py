@@ -17,12 +17,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from etcdpilot.backups import saving
+from etcdpilot.backups import save
 from etcdpilot.backups.catalogue import fetched
-from etcdpilot.backups.checking import backups, judge
 from etcdpilot.backups.directory import DirectoryStore
-from etcdpilot.backups.saving import save_to_file, save_to_store
-from etcdpilot.backups.unpacking import BackupInput
+from etcdpilot.backups.plain_snapshot import BackupInput
+from etcdpilot.backups.save import save_to_file, save_to_store
+from etcdpilot.backups.verification import backups, judge
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.libs.snapshot.values import Expected
 from etcdpilot.model.errors import ClusterFailed, HostFailed
@@ -41,7 +41,7 @@ if not usual_binaries():
 DYING_SAVE = """
 import asyncio, os, signal, sys
 from pathlib import Path
-from etcdpilot.backups.saving import save_to_store
+from etcdpilot.backups.save import save_to_store
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.backups.directory import DirectoryStore
@@ -190,7 +190,7 @@ async def test_a_full_disk_is_reported_and_older_backups_are_kept(
             resource.setrlimit(resource.RLIMIT_FSIZE, before)
         with monkeypatch.context() as patched, pytest.raises(HostFailed, match="could not be"):
             full = OSError(errno.ENOSPC, "No space left on device")
-            patched.setattr(saving, "write_private", Mock(side_effect=full))
+            patched.setattr(save, "write_private", Mock(side_effect=full))
             await save_to_file(connection, "a", "dev", tmp_path / "file.db", SystemClock())
         assert await count_complete_backups(store) == 1
         assert not (tmp_path / "file.db").exists() and not (tmp_path / "file.json").exists()

@@ -23,7 +23,7 @@ from etcdpilot.rendering.schedule import (
     service_text,
     timer_text,
 )
-from etcdpilot.workflows.timers import scheduling
+from etcdpilot.workflows.timers import systemd_timer
 from tests.local.raw_etcd import usual_binaries
 from tests.local.snapshot_lab import Filled, fill_in_bulk, one_member
 from tests.unit.clusters import cluster
@@ -131,7 +131,7 @@ def test_systemd_takes_every_timer_that_is_written(schedule: str, tmp_path: Path
         schedule,
         environment_file="/etc/hostname",
     )
-    scheduling.require_sound({"x.service": service_text(job), "x.timer": timer_text(job)})
+    systemd_timer.require_sound({"x.service": service_text(job), "x.timer": timer_text(job)})
     spec = cluster(backup=BackupSpec("file:///b", on_members=OnMembers(schedule=schedule)))
     texts = {
         Path(file.path).name: file.content.text.replace("/bin/sh /etc", "/bin/sh /tmp")  # type: ignore[union-attr]
@@ -139,7 +139,7 @@ def test_systemd_takes_every_timer_that_is_written(schedule: str, tmp_path: Path
         if file.path.startswith("/etc/systemd")
     }
     assert len(texts) == 2
-    scheduling.require_sound(texts)
+    systemd_timer.require_sound(texts)
 
 
 @pytest.mark.skipif(
@@ -147,7 +147,7 @@ def test_systemd_takes_every_timer_that_is_written(schedule: str, tmp_path: Path
 )
 def test_an_invalid_timer_schedule_is_refused_before_anything_is_written() -> None:
     with pytest.raises(HostFailed, match="systemd rejected"):
-        scheduling.require_sound({"wrong.service": "[Service]\nType=oneshot\n"})
+        systemd_timer.require_sound({"wrong.service": "[Service]\nType=oneshot\n"})
 
 
 def test_special_characters_cannot_add_lines_to_a_crontab() -> None:
@@ -178,8 +178,8 @@ def places(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[Path, Path]
     (tools / "systemctl").write_text(f'#!/bin/sh\necho "$@" >>{tmp_path}/asked\n')
     (tools / "systemctl").chmod(0o755)
     monkeypatch.setenv("PATH", f"{tools}:{os.environ['PATH']}")
-    monkeypatch.setattr(scheduling, "UNITS", units)
-    monkeypatch.setattr(scheduling, "SECRETS", secrets)
+    monkeypatch.setattr(systemd_timer, "UNITS", units)
+    monkeypatch.setattr(systemd_timer, "SECRETS", secrets)
     return units, secrets
 
 
@@ -188,13 +188,13 @@ async def test_a_timer_that_cannot_be_replaced_keeps_the_secrets_that_it_needs(
 ) -> None:
     units, secrets = places
     job = Job("backup", "dev", ("/bin/true",), "6h", "", str(secrets / "backup.env"))
-    await scheduling.install(job, {"AWS_ACCESS_KEY_ID": "id"})
+    await systemd_timer.install(job, {"AWS_ACCESS_KEY_ID": "id"})
     with monkeypatch.context() as now:
-        now.setattr(scheduling, "UNITS", units / "missing")
+        now.setattr(systemd_timer, "UNITS", units / "missing")
         with pytest.raises(HostFailed, match="could not be written"):
-            await scheduling.install(replace(job, environment_file=""), {})
+            await systemd_timer.install(replace(job, environment_file=""), {})
     assert (secrets / "backup.env").exists()
-    await scheduling.install(replace(job, environment_file=""), {})
+    await systemd_timer.install(replace(job, environment_file=""), {})
     assert not (secrets / "backup.env").exists()
 
 
@@ -211,7 +211,7 @@ async def test_the_secrets_of_a_local_timer_are_readable_by_root_only(
         str(secrets / "etcdpilot-backup-dev.env"),
     )
     given = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "s3cret"}
-    installed = await scheduling.install(job, given)
+    installed = await systemd_timer.install(job, given)
     assert (
         secrets / "etcdpilot-backup-dev.env"
     ).read_text() == 'AWS_ACCESS_KEY_ID="id"\nAWS_SECRET_ACCESS_KEY="s3cret"\n'
@@ -225,10 +225,10 @@ async def test_the_secrets_of_a_local_timer_are_readable_by_root_only(
         < asked.index("enable")
         < asked.index("restart etcdpilot-backup-dev.timer")
     )
-    assert len(await scheduling.remove("etcdpilot-backup-dev")) == 3
+    assert len(await systemd_timer.remove("etcdpilot-backup-dev")) == 3
     assert not list(units.iterdir()) and not list(secrets.iterdir())
 
 
 def test_a_secret_that_a_file_of_systemd_cannot_carry_is_refused() -> None:
     with pytest.raises(SpecError, match="AWS_SECRET_ACCESS_KEY contains"):
-        scheduling.environment_text({"AWS_SECRET_ACCESS_KEY": "a\x1bb"})
+        systemd_timer.environment_text({"AWS_SECRET_ACCESS_KEY": "a\x1bb"})

@@ -20,7 +20,7 @@ from etcdpilot.backups.object_store import ObjectStore
 from etcdpilot.backups.providers import ObjectStoreOptions
 from etcdpilot.model.errors import SpecError
 from etcdpilot.releases import archives
-from etcdpilot.releases.waiting import Patience, patient, run_program, size_of
+from etcdpilot.releases.timeouts import Patience, patient, run_program, size_of
 
 pytest.importorskip("obstore")
 pytestmark = pytest.mark.local

@@ -11,7 +11,7 @@ import pytest
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import EtcdError
 from etcdpilot.libs.snapshot.bbolt import BoltFile
-from etcdpilot.libs.snapshot.belonging import is_of_cluster
+from etcdpilot.libs.snapshot.cluster_identity import is_of_cluster
 from etcdpilot.libs.snapshot.hashes import hash_of_keys, read_snapshot
 from etcdpilot.libs.snapshot.mvcc import OutOfRange, live_count, live_keys, read_revisions
 from etcdpilot.libs.snapshot.table_values import AlarmKind

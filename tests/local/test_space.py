@@ -14,7 +14,7 @@ import pytest
 
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import OutOfSpace
-from etcdpilot.workflows import cluster_file, opening
+from etcdpilot.workflows.context import cluster_context, cluster_file
 from lab.probes import until
 from tests.etcd_versions import Etcd, usual_line, usual_lines
 from tests.extent import LONG
@@ -53,7 +53,7 @@ def small_cluster(folder: Folder, etcd: Etcd) -> None:
 
 async def writing(folder: Folder, work: Callable[[CoreClient], Awaitable[int]]) -> int:
     chosen, _ = cluster_file.read_file(folder.path / "cluster.yaml")
-    async with opening.open_cluster(chosen, folder.path / ".etcdpilot" / "dev") as site:
+    async with cluster_context.open_cluster(chosen, folder.path / ".etcdpilot" / "dev") as site:
         return await work(site.connection.client())
 
 

@@ -309,6 +309,6 @@ def test_apply_and_doctor_do_not_import_the_parser_of_a_cached_cluster_file(fold
     command = folder.begin("apply", "--yes", PYTHONPROFILEIMPORTTIME="1")
     _, imported = command.communicate()
     assert command.returncode == 0
-    assert "etcdpilot.workflows.execute" in imported and "pydantic" not in imported
+    assert "etcdpilot.workflows.change.execute" in imported and "pydantic" not in imported
     _, imported = folder.begin("doctor", PYTHONPROFILEIMPORTTIME="1").communicate()
     assert "etcdpilot.diagnosing.rules" in imported and "pydantic" not in imported

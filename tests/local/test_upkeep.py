@@ -24,7 +24,7 @@ from etcdpilot.state.controller import begin_generation
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.records import AUTHORITIES
 from etcdpilot.state.sealed_copy import generation_of, key_of_passphrase, seal_state
-from etcdpilot.workflows import cluster_file, opening
+from etcdpilot.workflows.context import cluster_context, cluster_file
 from lab.crash_injection import WITH_CRASH, later
 from tests.etcd_versions import usual_lines
 from tests.extent import LONG
@@ -142,7 +142,9 @@ def raise_alarm(folder: Folder) -> None:
 
     async def work() -> None:
         wanted, _ = cluster_file.read_file(folder.path / "cluster.yaml")
-        async with opening.open_cluster(wanted, folder.path / ".etcdpilot" / "dev") as context:
+        async with cluster_context.open_cluster(
+            wanted, folder.path / ".etcdpilot" / "dev"
+        ) as context:
             client = context.connection.client()
             (member, *_) = (await client.cluster.list()).members
             await client.maintenance.activate_alarm(Alarm(member.id, AlarmType.NOSPACE))

@@ -13,7 +13,7 @@ from pathlib import Path
 from etcdpilot.console.salvage import UNCHECKED, salvaged_file_text
 from etcdpilot.libs.salvage.results import Salvage
 from etcdpilot.model.errors import SpecError
-from etcdpilot.workflows.salvaging import SalvageOrder, salvage_to_file
+from etcdpilot.workflows.backup.salvage import SalvageOrder, salvage_to_file
 from tests.local.raw_etcd import Binaries
 from tests.salvage.damage import OF_FILES, OF_LOGS, OF_PAGES, OF_TINY_PAGES, Damage, DamagedCopy
 from tests.salvage.server import Content, Stored, running

@@ -26,21 +26,24 @@ import etcdpilot
 from etcdpilot.applying import outside_signer
 from etcdpilot.etcd import cluster_connection, connections, fast_stream, v2_api
 from etcdpilot.hosts import consumer_host, install, ssh, wal_extent
-from etcdpilot.kube import forwarding, opening
-from etcdpilot.libs.salvage import salvaging
-from etcdpilot.libs.snapshot import extending
+from etcdpilot.kube import api_factory, port_forward
+from etcdpilot.libs.salvage import pipeline
+from etcdpilot.libs.snapshot import continuation
 from etcdpilot.model import member_refs
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.etcd.v2_api import V2Store
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.state.old_logs import LogEnd
-from etcdpilot.observing import clock, consumers, found_members, handshake, listeners, own_machine
-from etcdpilot.pki import reading
-from etcdpilot.releases import local_binaries, waiting
-from etcdpilot.rendering import marker, running
+from etcdpilot.observing import clock
+from etcdpilot.observing.installed import adoptable_members, consumers, own_machine
+from etcdpilot.observing.probes import handshake, listeners
+from etcdpilot.pki import certificate_parser
+from etcdpilot.releases import local_binaries, timeouts
+from etcdpilot.rendering import marker, process_options
 from etcdpilot.state import lease
-from etcdpilot.state.declaring import Stored
-from etcdpilot.workflows import asking, backups, cluster_file
+from etcdpilot.state.record_types import Stored
+from etcdpilot.workflows.backup import backups
+from etcdpilot.workflows.context import cluster_file, prompts
 from tests.simulation import company
 from tests.simulation.world.connection import MemoryConnection
 from tests.simulation.world.host import MemoryHost, NotSimulated, start_evidence_of
@@ -54,15 +57,15 @@ from tests.simulation.world.watching import extended
 LONGEST_PAUSE = 8.0
 # Their results are kept, only for speed: they depend on nothing but their arguments.
 PURE = (
-    running.canonical,
+    process_options.canonical,
     cluster_connection.client_hello,
     cluster_file.interpret,
-    reading.read_certificates,
-    reading.load_certificates,
-    reading.facts,
-    reading.signed_by,
-    reading.key_matches,
-    reading.chain,
+    certificate_parser.read_certificates,
+    certificate_parser.load_certificates,
+    certificate_parser.facts,
+    certificate_parser.signed_by,
+    certificate_parser.key_matches,
+    certificate_parser.chain,
     marker.marker_text,
     member_refs.retired,
     member_refs.earlier,
@@ -100,27 +103,27 @@ def of_etcdpilot(stage):
     """What etcdpilot has, and what takes its place."""
 
     async def start_evidence(host, member):
-        return start_evidence_of(host.machine, found_members.question_of(member))
+        return start_evidence_of(host.machine, adoptable_members.question_of(member))
 
     return {
         ssh.SshHost: type("SshHost", (MemoryHost,), {"__init__": on_network(stage, MemoryHost)}),
         connections.Connection: lambda *given: MemoryConnection(stage.network, *given),
-        opening.open_api: lambda *_: stage.kube,
-        forwarding.forward_into: lambda *_: None,  # the network knows the names of pods
+        api_factory.open_api: lambda *_: stage.kube,
+        port_forward.forward_into: lambda *_: None,  # the network knows the names of pods
         consumer_host.open_consumer: stage.open_consumer,
         handshake.shake_hands: lambda *given, **more: stage.network.shake_hands(*given, **more),
         handshake.served_chain: lambda *given: stage.network.served_chain(*given),
         listeners.certificate_end: lambda *given: stage.network.certificate_end(*given),
-        found_members.start_evidence: start_evidence,
+        adoptable_members.start_evidence: start_evidence,
         # A simulated database contains its whole log, and a binary is a text with its release.
-        salvaging.salvage: salvaged,
-        extending.write_extended: lambda *given: extended(stage.world, *given),
+        pipeline.salvage: salvaged,
+        continuation.write_extended: lambda *given: extended(stage.world, *given),
         time.monotonic: lambda: stage.world.seconds,
         wal_extent.log_end: lambda wal: LogEnd(*position_of(wal.parent / "snap/db"), True),
         local_binaries.version_of: lambda binary: Version.parse(binary.read_text()),
         install.hash_in_advance: lambda directory: None,
         v2_api.v2_store_of: lambda connection: asyncio.sleep(0, V2Store.OFF),
-        waiting.first_answer: forbidden,
+        timeouts.first_answer: forbidden,
         **{function: lru_cache(1024)(function) for function in PURE},
         # No program runs on the machine of the user.
         backups.restore_as_test: lambda *_: asyncio.sleep(
@@ -163,7 +166,7 @@ def of_others(stage):
         (clock.SystemClock, "sleep", lambda _, seconds: stage.sleep(seconds)),
         (time, "monotonic", lambda: stage.world.seconds),
         (time, "clock_gettime", lambda _: stage.world.seconds),
-        (asking, "threading", threads),
+        (prompts, "threading", threads),
         # No other command waits for the Lease, so it is only renewed when it is confirmed.
         (lease, "threading", SimpleNamespace(**vars(threading) | {"Thread": lambda **_: idle})),
         (lease.LeaseClock, "sleep", lambda _, seconds: stage.world.pass_time(seconds)),

@@ -5,7 +5,7 @@ import json
 import pytest
 import yaml
 
-from etcdpilot.workflows.timers import scheduling
+from etcdpilot.workflows.timers import systemd_timer
 from tests.simulation.actions import fault
 from tests.simulation.health import why_unhealthy
 from tests.simulation.in_pods import NODES
@@ -110,7 +110,7 @@ def test_doctor_names_the_member_that_must_be_replaced(begin):
 def test_a_timer_is_refused_until_the_file_names_its_kubernetes(begin, monkeypatch):
     user = begin(in_pods=True)
     file = user.site.home / "kubeconfig"
-    monkeypatch.setattr(scheduling, "own_command", lambda: "/usr/bin/etcdpilot")
+    monkeypatch.setattr(systemd_timer, "own_command", lambda: "/usr/bin/etcdpilot")
     entries = {
         "context": {"cluster": "x", "user": "x"},
         "cluster": {"server": "https://api.invalid"},

@@ -6,13 +6,13 @@ from typing import NamedTuple
 
 import pytest
 
-from etcdpilot.applying import failover, restoring, services
+from etcdpilot.applying import failover, restore_steps, services
 from etcdpilot.model.advice import rendered
 from etcdpilot.model.reports import survivors
 from etcdpilot.model.selection import Selection
 from etcdpilot.planning.checks import general_checks
 from etcdpilot.state import paused
-from etcdpilot.workflows import status
+from etcdpilot.workflows.change import status
 from tests.simulation.drawing import Action, Sequence
 from tests.simulation.replacements import replace_everywhere
 from tests.simulation.sequence import FAILED, HEALTHY, live, shrink
@@ -59,10 +59,10 @@ DEFECTS = {
     "a restore stops no member": Defect(
         [
             (services.stop_leader_last, nothing),
-            (restoring.require_gone, nothing),
-            (restoring.require_silence, nothing),
-            (restoring.require_none_returned, lambda *_: None),
-            (restoring.disable, nothing),
+            (restore_steps.require_gone, nothing),
+            (restore_steps.require_silence, nothing),
+            (restore_steps.require_none_returned, lambda *_: None),
+            (restore_steps.disable, nothing),
         ],
         [Action("restore")],
         "The data of a running member was moved",

@@ -13,7 +13,7 @@ from etcdpilot.features.dashboard.command import watched
 from etcdpilot.features.dashboard.health import verdict
 from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.pages.overview import findings_view
-from etcdpilot.workflows.status import status_of_cluster
+from etcdpilot.workflows.change.status import status_of_cluster
 from tests.simulation import advice, company
 from tests.simulation.actions import fault, lose_state
 from tests.simulation.terminal import KILLED, Command

@@ -7,7 +7,7 @@ import pytest
 
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import GENERATION
-from etcdpilot.workflows import outdated
+from etcdpilot.workflows.change import outdated_copies
 from tests.simulation.actions import bring_back, edit, fault, lose_state
 from tests.simulation.health import why_unhealthy
 from tests.simulation.second_machine import (
@@ -269,6 +269,6 @@ def test_the_invariant_notices_a_machine_that_takes_a_change_back(begin, monkeyp
     edit(user, "option", 1)
     must(user, "apply")
     act_there(user, BOTH, lambda: user.type("apply"))
-    monkeypatch.setattr(outdated, "outdatedness", lambda *_: None)
+    monkeypatch.setattr(outdated_copies, "outdatedness", lambda *_: None)
     with pytest.raises(Failure, match="has taken back a change of max-txn-ops"):
         act_there(user, FILE, lambda: user.type("apply"))

@@ -5,7 +5,7 @@ import shlex
 
 import pytest
 
-from etcdpilot.workflows.time_limit import TIME_LIMIT
+from etcdpilot.workflows.context.time_limit import TIME_LIMIT
 
 TIMED_OUT = 124
 

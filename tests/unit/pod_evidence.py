@@ -9,8 +9,8 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.pods import PodBudget, PodReport, PodsEvidence
 from etcdpilot.model.spec.pod_manager import InPods, Kubectl
-from etcdpilot.observing.log_endings import log_report
-from etcdpilot.observing.pod_reports import report_of
+from etcdpilot.observing.pods.pod_reports import report_of
+from etcdpilot.observing.starts.log_endings import log_report
 from tests.unit.doctor_evidence import NOW, SILENT, cluster_evidence, dead
 
 KUBECTL = Kubectl("apps", "prod")

@@ -17,7 +17,7 @@ from etcdpilot.model.reports.starts import (
     StartQuestion,
 )
 from etcdpilot.model.state.installed import LogSource
-from etcdpilot.observing.log_endings import log_report
+from etcdpilot.observing.starts.log_endings import log_report
 from tests.unit.doctor_evidence import NOW, REFUSED, cluster_evidence, dead, entry
 
 BEGINS = '{"level":"info","caller":"etcdmain/etcd.go:73","msg":"Running: ","args":["etcd"]}'

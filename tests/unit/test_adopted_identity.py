@@ -15,8 +15,8 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import Damage, DataReport, StartEvidence, StartFault
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.state.found import AdoptedCluster, FoundMember
-from etcdpilot.observing.found_members import question_of
-from etcdpilot.observing.stored_members import logged_members
+from etcdpilot.observing.installed.adoptable_members import question_of
+from etcdpilot.observing.starts.stored_members import logged_members
 from etcdpilot.planning.commands.adoption import (
     MemberReading,
     MissingHost,

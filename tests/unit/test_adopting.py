@@ -47,7 +47,7 @@ from etcdpilot.model.steps.steps import (
     StopMembers,
     WriteFiles,
 )
-from etcdpilot.observing.found_members import of_process
+from etcdpilot.observing.installed.adoptable_members import of_process
 from etcdpilot.pki.authority import issue, make_authority
 from etcdpilot.planning.checks.adopted import comparable
 from etcdpilot.planning.commands.apply import plan
@@ -55,14 +55,15 @@ from etcdpilot.planning.commands.down import stop_plan
 from etcdpilot.planning.commands.rescue import rescue_plan
 from etcdpilot.planning.commands.restart import restart_plan
 from etcdpilot.planning.commands.rotation import renewal_plan, rotation_plan
-from etcdpilot.planning.converge.destroying import destroy_plan
+from etcdpilot.planning.converge.destroy import destroy_plan
 from etcdpilot.rendering.options import initial_cluster, member_options
-from etcdpilot.rendering.running import options_that_differ, running_options
+from etcdpilot.rendering.process_options import options_that_differ, running_options
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.records import MACHINES
-from etcdpilot.workflows import adopted_state, adopting
-from etcdpilot.workflows.machines import document_of
-from etcdpilot.workflows.migrating import next_name
+from etcdpilot.workflows.context import adopted_state
+from etcdpilot.workflows.context.machines import document_of
+from etcdpilot.workflows.members import adopt
+from etcdpilot.workflows.members.migrate import next_name
 from tests.doubles.clock import EPOCH
 from tests.doubles.scenario import Scenario
 from tests.doubles.simulated_certificates import simulated_facts
@@ -113,9 +114,9 @@ def test_adopt_says_that_a_release_is_not_supported(monkeypatch: pytest.MonkeyPa
     text = adopted_file(cluster)
 
     async def describe(asked):
-        return adopting.Adoption(text, cluster)
+        return adopt.Adoption(text, cluster)
 
-    monkeypatch.setattr("etcdpilot.workflows.adopting.describe", describe)
+    monkeypatch.setattr("etcdpilot.workflows.members.adopt.describe", describe)
     ended = CliRunner().invoke(main, ["adopt", "10.77.0.11"])
     assert ended.stdout == text and "older than 3.4" in ended.stderr
 
@@ -341,12 +342,12 @@ async def test_a_process_whose_options_cannot_be_read_is_not_adopted(
 ) -> None:
     options = {"name": "a", "advertise-client-urls": "://;"}
 
-    async def read_hosts_of(hosts: adopting.Hosts, _: object) -> tuple[list[FoundMember], list]:
+    async def read_hosts_of(hosts: adopt.Hosts, _: object) -> tuple[list[FoundMember], list]:
         return [FoundMember(login, "", "nobody", "/tmp/x", options) for login in hosts], []
 
-    monkeypatch.setattr(adopting, "read_hosts_of", read_hosts_of)
+    monkeypatch.setattr(adopt, "read_hosts_of", read_hosts_of)
     with pytest.raises(Refused, match="options that cannot be read"):
-        await adopting.describe(adopting.AdoptionOptions(("10.0.0.1",)))
+        await adopt.describe(adopt.AdoptionOptions(("10.0.0.1",)))
 
 
 def test_a_repeated_migration_still_says_what_kubeadm_needs(

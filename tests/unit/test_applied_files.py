@@ -18,7 +18,7 @@ from etcdpilot.planning.checks.applied_files import (
     edit_lines,
     missing_edits,
 )
-from etcdpilot.workflows.outdated import is_reverted
+from etcdpilot.workflows.change.outdated_copies import is_reverted
 
 NOW = datetime(2030, 1, 7, tzinfo=UTC)
 MADE = Authorship("apply", "user", "laptop", NOW)

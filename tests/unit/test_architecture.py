@@ -190,7 +190,7 @@ def test_no_test_asserts_a_raft_term():
 
 def test_the_first_steps_of_a_new_cluster_do_not_wait_for_the_import_of_grpc():
     """It is imported while the members start."""
-    modules = "etcdpilot.workflows.execute, etcdpilot.applying.executor"
+    modules = "etcdpilot.workflows.change.execute, etcdpilot.applying.executor"
     program = f"import sys, {modules}; sys.exit('grpc' in sys.modules)"
     subprocess.run([sys.executable, "-c", program], check=True)
 

@@ -12,18 +12,18 @@ from types import SimpleNamespace
 import pytest
 
 from etcdpilot.backups.catalogue import manifest_bytes
-from etcdpilot.backups.checking import NoBackup, _manifest_named
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.lineage import Lineage, UnclearLineage
+from etcdpilot.backups.verification import NoBackup, _manifest_named
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
 from etcdpilot.model.spec.backups import BackupKeys, StoreSpec
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import IDENTITY, LINEAGE_SUFFIX, Identity
 from etcdpilot.state.restores import note_former
 from etcdpilot.state.sealed_copy import new_key
-from etcdpilot.workflows.backups import prune
-from etcdpilot.workflows.state_in_backups import renew_state_copy
+from etcdpilot.workflows.backup.backups import prune
+from etcdpilot.workflows.change.state_in_backups import renew_state_copy
 from tests.extent import LONG
 
 START = datetime(2024, 1, 1, tzinfo=UTC)

@@ -14,12 +14,12 @@ from unittest.mock import AsyncMock
 import pytest
 from click.testing import CliRunner, Result
 
-from etcdpilot.backups import collecting
+from etcdpilot.backups import host_snapshots
 from etcdpilot.backups.catalogue import manifest_bytes
-from etcdpilot.backups.checking import snapshot_named
-from etcdpilot.backups.collecting import HostSnapshot, NotKept, find, not_collected, why_overdue
 from etcdpilot.backups.directory import DirectoryStore
-from etcdpilot.backups.saving import Saved
+from etcdpilot.backups.host_snapshots import HostSnapshot, NotKept, find, not_collected, why_overdue
+from etcdpilot.backups.save import Saved
+from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.cli.backup.verify import verify_all
 from etcdpilot.cli.main import main
 from etcdpilot.console.backups import fitting
@@ -52,11 +52,11 @@ from etcdpilot.state.schedules import (
     note_members,
     note_scheduled_run,
 )
-from etcdpilot.workflows import state_in_backups
-from etcdpilot.workflows.backup_schedule import collect
-from etcdpilot.workflows.backups import Pruned
-from etcdpilot.workflows.status import known_backups
-from etcdpilot.workflows.timers import scheduling
+from etcdpilot.workflows.backup.backup_schedule import collect
+from etcdpilot.workflows.backup.backups import Pruned
+from etcdpilot.workflows.change import state_in_backups
+from etcdpilot.workflows.change.status import known_backups
+from etcdpilot.workflows.timers import systemd_timer
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.doubles.simulated_host import SimulatedHost
 from tests.states import writing
@@ -181,7 +181,7 @@ async def test_collected_backups_contain_the_state_directory_and_may_be_older_th
         clock=SimpleNamespace(now=lambda: datetime(2026, 3, 2, 1, tzinfo=UTC)),
     )
     collect_one = AsyncMock(return_value=Saved(MANIFEST, ""))
-    monkeypatch.setattr(collecting, "collect_one", collect_one)
+    monkeypatch.setattr(host_snapshots, "collect_one", collect_one)
     monkeypatch.setattr(state_in_backups, "keep_state_copy", AsyncMock(return_value="no copy"))
     monkeypatch.setattr(
         "etcdpilot.etcd.v2_api.v2_store_of", AsyncMock(return_value=V2Store.HAS_KEYS)
@@ -361,7 +361,7 @@ def write_built_cluster(folder: Path, state: str = ".etcdpilot/prod") -> None:
 def test_without_systemd_the_suggested_commands_keep_what_was_typed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(scheduling, "BOOTED", tmp_path / "missing")
+    monkeypatch.setattr(systemd_timer, "BOOTED", tmp_path / "missing")
     write_built_cluster(tmp_path)
     refused = run_schedule(tmp_path, "daily", "--keep", "14d").exception
     assert isinstance(refused, SpecError)
@@ -402,9 +402,9 @@ def test_scheduled_backups_of_an_external_cluster_replace_old_ones(
         return Pruned((), (SimpleNamespace(name="the-old-one"),))
 
     monkeypatch.setattr("etcdpilot.cli.backup.save.opened", lambda *_: nullcontext())
-    monkeypatch.setattr("etcdpilot.workflows.backups.take_backup", take_backup)
+    monkeypatch.setattr("etcdpilot.workflows.backup.backups.take_backup", take_backup)
     monkeypatch.setattr("etcdpilot.console.backups.saved_text", str)
-    monkeypatch.setattr("etcdpilot.workflows.backups.prune", prune)
+    monkeypatch.setattr("etcdpilot.workflows.backup.backups.prune", prune)
     (tmp_path / "cluster.yaml").write_text(f"{EXTERNAL}backup: {{keep: {{daily: 7}}}}\n")
     result = run(tmp_path, "backup", "save", "--scheduled")
     assert "deleted  the-old-one" in result.output, result.exception
@@ -413,7 +413,7 @@ def test_scheduled_backups_of_an_external_cluster_replace_old_ones(
 def test_the_line_for_cron_names_the_state_directory_from_any_directory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(scheduling, "own_command", lambda: "/bin/x")
+    monkeypatch.setattr(systemd_timer, "own_command", lambda: "/bin/x")
     monkeypatch.chdir(tmp_path)
     write_built_cluster(tmp_path, "here")
     result = run_schedule(tmp_path, "daily", "--cron", "--state", "here")
@@ -431,7 +431,7 @@ def test_no_backups_are_scheduled_with_the_state_directory_of_no_cluster(tmp_pat
 def test_removing_the_maintenance_shows_its_line_for_cron_without_systemd(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(scheduling, "BOOTED", tmp_path / "missing")
+    monkeypatch.setattr(systemd_timer, "BOOTED", tmp_path / "missing")
     (tmp_path / "cluster.yaml").write_text(ON_HOSTS)
     state, line = StateFolder(tmp_path / ".etcdpilot/prod"), "5 * * * * etcdpilot upkeep run"
     note_cron_line(state, line)
@@ -462,7 +462,7 @@ def test_removing_the_schedule_names_the_timer_that_takes_the_backups(
 def test_timers_are_not_changed_while_another_command_is_at_work(
     words: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(scheduling, "own_command", lambda: "/bin/x")
+    monkeypatch.setattr(systemd_timer, "own_command", lambda: "/bin/x")
     file, state = tmp_path / "cluster.yaml", StateFolder(tmp_path / "state")
     file.write_text(f"{EXTERNAL}backup: {{schedule: daily}}\n")
     command = [*words.split(), "-f", str(file), "--state", str(state.root)]

@@ -13,7 +13,7 @@ from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.tls_context import client_context
 from etcdpilot.model.knowledge import Known
-from etcdpilot.observing.listeners import certificate_end
+from etcdpilot.observing.probes.listeners import certificate_end
 
 
 @pytest.mark.parametrize("curve", ["prime256v1", "secp384r1"])

@@ -13,29 +13,29 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 
-from etcdpilot.features.cfssl.bundling import bundle, bundle_pem
+from etcdpilot.features.cfssl.bundles import bundle, bundle_pem
+from etcdpilot.features.cfssl.certinfo import certificate_info, signer_info
 from etcdpilot.features.cfssl.defaults import print_defaults
 from etcdpilot.features.cfssl.documents import go_duration
 from etcdpilot.features.cfssl.errors import CfsslError
-from etcdpilot.features.cfssl.issuing import (
+from etcdpilot.features.cfssl.issuance import (
     generate,
     init_authority,
     load_signer,
     renew_authority,
     sign,
 )
-from etcdpilot.features.cfssl.looking import certificate_info, signer_info
 from etcdpilot.features.cfssl.output import Output
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import KeyUsage
-from etcdpilot.pki.keys import key_pem, load_key
-from etcdpilot.pki.reading import (
+from etcdpilot.pki.certificate_parser import (
     chain,
     key_matches,
     load_certificates,
     read_certificate,
     read_certificates,
 )
+from etcdpilot.pki.keys import key_pem, load_key
 
 DATA = Path(__file__).parent.parent / "data" / "cfssl"
 NOW = datetime(2026, 3, 1, 12, 0, 20, tzinfo=UTC)

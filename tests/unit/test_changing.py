@@ -357,7 +357,7 @@ MUTANTS: dict[str, list[tuple[str, object]]] = {
         ("etcdpilot.platforms.member_files.initial_cluster", as_if_it_were_new)
     ],
     "what only a first start reads causes restarts": [
-        ("etcdpilot.rendering.running.is_bootstrap_only", lambda option: False)
+        ("etcdpilot.rendering.process_options.is_bootstrap_only", lambda option: False)
     ],
     "a voter at once, no learner first": [
         NO_PROOF,

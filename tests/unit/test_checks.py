@@ -12,7 +12,7 @@ import pytest
 from etcdpilot.cli.check.hosts import as_text as hosts_text
 from etcdpilot.cli.check.perf import as_text as speed_text
 from etcdpilot.diagnosing.machines import host_findings
-from etcdpilot.hosts.measuring import MEASURE, arguments, measured
+from etcdpilot.hosts.measurements import MEASURE, arguments, measured
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.plans.plans import Refusal
@@ -28,7 +28,7 @@ from etcdpilot.model.reports.host_checks import (
 )
 from etcdpilot.model.reports.performance import Performance, Times
 from etcdpilot.model.state.observation import Machine
-from etcdpilot.workflows.performance import RAMP_SECONDS, wanted_by
+from etcdpilot.workflows.doctor.performance import RAMP_SECONDS, wanted_by
 
 GB = 2**30
 MACHINE = Machine("amd64", "Linux", 252, 4, 16 * GB, 0.0, False, (), 100 * GB)

@@ -22,7 +22,7 @@ from etcdpilot.releases import archives, automatic, local_binaries, packages
 from etcdpilot.releases.binaries import provide_now
 from etcdpilot.releases.cache import place_of
 from etcdpilot.releases.local_binaries import HERE, LocalBinary
-from etcdpilot.releases.waiting import Patience, first_answer, patient
+from etcdpilot.releases.timeouts import Patience, first_answer, patient
 
 
 def binary(version: str, source_text: str = "here") -> LocalBinary:

@@ -16,7 +16,7 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.client_paths import Addresses, ClientAdmission, Obstacle, PeerPorts
-from etcdpilot.observing.client_paths import gateway_at
+from etcdpilot.observing.members.client_paths import gateway_at
 from tests.unit.doctor_evidence import cluster_evidence, entry, member
 
 LISTED, OTHER, EVERY = "https://10.0.0.12:2380", "https://10.0.0.99:2380", "https://0.0.0.0:2380"

@@ -10,9 +10,9 @@ import yaml
 from etcdpilot.hosts.secret_host import rollout_lack
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.consumers import Program
-from etcdpilot.workflows.cluster_file import interpret
-from etcdpilot.workflows.helm_values import values_for
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.clients.helm_values import values_for
+from etcdpilot.workflows.context.cluster_file import interpret
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 IN_PODS = """\
 name: prod

@@ -21,13 +21,13 @@ from etcdpilot.clusterfile.edit import (
     set_version,
 )
 from etcdpilot.clusterfile.load import load
-from etcdpilot.files.reading import read_text
+from etcdpilot.files.user_files import read_text
 from etcdpilot.libs.yaml_text import Setting
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows.backup_schedule import end_schedule
-from etcdpilot.workflows.execute import CurrentFile
+from etcdpilot.workflows.backup.backup_schedule import end_schedule
+from etcdpilot.workflows.change.execute import CurrentFile
 from tests.extent import examples
 
 FLOW = """\

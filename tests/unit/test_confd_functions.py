@@ -14,7 +14,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdpilot.features.confd.processing import ConfdTemplate
+from etcdpilot.features.confd.resource_update import ConfdTemplate
 from etcdpilot.features.confd.templates.globs import glob
 from etcdpilot.features.confd.templates.tree import KeyTree, tree_of
 from etcdpilot.features.confd.templates.world import SrvAnswer, TemplateEnvironment

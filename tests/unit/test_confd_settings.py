@@ -11,9 +11,9 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
-from etcdpilot.features.confd import running
+from etcdpilot.features.confd import program
+from etcdpilot.features.confd.program import tls_of
 from etcdpilot.features.confd.resource_file import parse_duration, read_resource
-from etcdpilot.features.confd.running import tls_of
 from etcdpilot.features.confd.settings import CommandLine, UsageError, read_flags, read_settings
 from etcdpilot.features.confd.values import ConfdSettings
 from etcdpilot.model.errors import SpecError
@@ -91,7 +91,7 @@ def test_all_certificates_of_an_external_cluster_file_are_used(
         used.append(settings)
         return 0
 
-    monkeypatch.setattr(running, "run", run)
+    monkeypatch.setattr(program, "run", run)
     file = tmp_path / "cluster.yaml"
     access = {"endpoints": ["https://10.0.0.1:2379"], **{name: f"/tls/{name}" for name in given}}
     document = {"name": "prod", "hosts": {"kind": "external"}, "access": access}

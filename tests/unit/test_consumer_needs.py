@@ -29,7 +29,7 @@ from etcdpilot.planning.commands.apply import plan
 from etcdpilot.planning.converge.consumers import consumer_refusals, updates_due
 from etcdpilot.rendering.certificate_files import server_certificate
 from etcdpilot.rendering.consumers import common_server_name
-from etcdpilot.workflows.migrating import require_restarts
+from etcdpilot.workflows.members.migrate import require_restarts
 from tests.doubles.clock import EPOCH
 from tests.doubles.simulated_certificates import simulated_authority, simulated_leaf
 from tests.doubles.simulated_cluster import SimulatedCluster

@@ -22,7 +22,7 @@ from etcdpilot.planning.commands.apply import plan
 from etcdpilot.planning.commands.down import stop_plan
 from etcdpilot.planning.commands.restart import restart_plan
 from etcdpilot.planning.commands.rotation import due_renewals_plan
-from etcdpilot.planning.commands.starting import start_plan
+from etcdpilot.planning.commands.up import start_plan
 from etcdpilot.planning.converge.consumers import unreachable_consumers, updates_due
 from etcdpilot.rendering.certificate_files import client_authority
 from etcdpilot.rendering.consumer_files import access_of, default_paths

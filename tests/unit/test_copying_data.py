@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 from google_crc32c import extend
 
-from etcdpilot.hosts.copying import COPY, Unpacking, copy_here
+from etcdpilot.hosts.data_download import COPY, Unpacking, copy_here
 from etcdpilot.hosts.login import SshLogin
 from etcdpilot.hosts.preopened_shell import BEGIN
 from etcdpilot.hosts.shell import Shell

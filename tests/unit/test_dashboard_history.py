@@ -21,10 +21,10 @@ from etcdpilot.features.dashboard import history as module
 from etcdpilot.features.dashboard.changes import ClusterSight, Happening, happened, sight_of
 from etcdpilot.features.dashboard.charts import dots_of, path_of, time_ticks, value_ticks
 from etcdpilot.features.dashboard.history import DAY, MOST_BYTES, MOST_EVENTS, StoredHistory
+from etcdpilot.features.dashboard.history_recorder import HistoryWriter
 from etcdpilot.features.dashboard.pages.backup import grouped
 from etcdpilot.features.dashboard.periods import period_between
 from etcdpilot.features.dashboard.readings import MeasuredValues, p99
-from etcdpilot.features.dashboard.recording import HistoryWriter
 from etcdpilot.model.reports.evidence import Histogram
 from etcdpilot.model.state.membership import Quorum
 from tests.dashboard_history import fill_history

@@ -23,7 +23,7 @@ from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence
 from etcdpilot.model.state.membership import Quorum
-from etcdpilot.observing.status import with_lag
+from etcdpilot.observing.members.status import with_lag
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.runs import RunRecord
 from tests.unit import test_dashboard

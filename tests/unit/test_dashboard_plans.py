@@ -30,7 +30,7 @@ from etcdpilot.planning.checks.proof import planned_steps
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.rotation import note_rotation
 from etcdpilot.state.runs import RunRecord, runs
-from etcdpilot.workflows.opening import ClusterContext
+from etcdpilot.workflows.context.cluster_context import ClusterContext
 from tests.doubles.scenario import Scenario
 from tests.states import writing
 from tests.unit.test_dashboard import Browser

@@ -40,19 +40,19 @@ from etcdpilot.model.reports.stream import Recording, StreamGap
 from etcdpilot.model.spec.backups import LastCopy
 from etcdpilot.model.state.auth_differences import OPEN, AuthDifferences
 from etcdpilot.model.state.entrances import Entrance, EntranceKind
+from etcdpilot.model.state.member_state import Port
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import Marker
 from etcdpilot.model.state.returned import ReturnedMember
-from etcdpilot.model.state.standing import Port
 from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.model.unreachable import NoAnswer
-from etcdpilot.observing import consumers
-from etcdpilot.observing.causes import cause_in
-from etcdpilot.observing.consumers import APISIX, consumers_in
-from etcdpilot.observing.evidence import assigned
-from etcdpilot.observing.metrics import ahead_by, read_arguments, read_metrics
+from etcdpilot.observing.installed import consumers
+from etcdpilot.observing.installed.consumers import APISIX, consumers_in
+from etcdpilot.observing.members.evidence import assigned
+from etcdpilot.observing.probes.metrics import ahead_by, read_arguments, read_metrics
+from etcdpilot.observing.starts.causes import cause_in
 from etcdpilot.rendering.guard import GUARD
-from etcdpilot.workflows.diagnose import (
+from etcdpilot.workflows.doctor.diagnose import (
     ask_members,
     diagnosis_of,
     with_cause,
@@ -890,7 +890,7 @@ async def test_different_revisions_are_reported_only_after_a_second_look(
     async def look(*_: Any, **__: Any) -> ClusterEvidence:
         return looks.pop(0)
 
-    monkeypatch.setattr("etcdpilot.workflows.diagnose.look_at_members", look)
+    monkeypatch.setattr("etcdpilot.workflows.doctor.diagnose.look_at_members", look)
     connection = ClusterConnection({}, None)
     assert diagnose(await ask_members(connection)) == ()
     assert [each.rule for each in diagnose(await ask_members(connection))] == ["DATA-003"]

@@ -32,7 +32,7 @@ from etcdpilot.etcd.other_names import CLIENT
 from etcdpilot.model import errors
 from etcdpilot.model.codes.codes import EXPLANATIONS, PROMISES
 from etcdpilot.model.spec.resources import ResourceName
-from etcdpilot.observing.causes import CAUSES, cause_in
+from etcdpilot.observing.starts.causes import CAUSES, cause_in
 from tests.command_blocks import blocks_of, sections_of
 from tests.unit.test_suggested_commands import problem
 

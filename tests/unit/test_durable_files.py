@@ -16,43 +16,43 @@ WRITES = re.compile(
     r"""|open\((.*, )?["'][wax][b+]*["']|O_CREAT|(?<!api)\.replace\([\w./ ]+\)"""
 )
 TEMPORARY_FILES_CACHES_AND_LOCKS = (
-    "applying/probing.py",
+    "applying/peer_probe.py",
     "applying/trust.py",
     "applying/upgrades.py",
     "backups/catalogue.py",
-    "backups/decrypting.py",
-    "backups/stream/rebuilding.py",
+    "backups/decryption.py",
+    "backups/stream/point_in_time.py",
     "drivers/pod_data.py",
-    "features/confd/processing.py",
+    "features/confd/resource_update.py",
     "features/dashboard/access.py",
     "files/scratch.py",
-    "hosts/copying.py",
+    "hosts/data_download.py",
     "hosts/port_reservations.py",
     "hosts/stand_in.py",
     "libs/archives/",
-    "libs/snapshot/raising.py",
+    "libs/snapshot/revision_bump.py",
     "releases/",
     "state/runs.py",
     "state/upkeep.py",
     "testing/",
-    "workflows/key_lock.py",
+    "workflows/change/key_lock.py",
 )
 KNOWN_CALLS = {
     "applying/client_files.py": 1,
     "backups/directory.py": 4,
-    "features/confd/staging.py": 2,
-    "files/writing.py": 2,
+    "features/confd/staged_file.py": 2,
+    "files/atomic_writes.py": 2,
     "hosts/host_keys.py": 1,
     "hosts/local.py": 1,
-    "hosts/restoring.py": 1,
+    "hosts/data_restore.py": 1,
     "libs/durable_files.py": 2,
-    "libs/snapshot/writing.py": 1,
+    "libs/snapshot/writer.py": 1,
     "state/restores.py": 3,
     "state/shelf.py": 2,
     "state/store.py": 3,
-    "workflows/destroy.py": 1,
-    "workflows/salvaging.py": 2,
-    "workflows/timers/scheduling.py": 3,
+    "workflows/members/destroy.py": 1,
+    "workflows/backup/salvage.py": 2,
+    "workflows/timers/systemd_timer.py": 3,
 }
 
 
@@ -77,7 +77,7 @@ def test_a_file_its_name_and_its_new_directories_are_synced_in_order(tmp_path):
     program = (
         "from pathlib import Path\n"
         "from etcdpilot.files.permissions import make_directory\n"
-        "from etcdpilot.files.writing import write_private\n"
+        "from etcdpilot.files.atomic_writes import write_private\n"
         f"folder = Path({str(tmp_path)!r}, 'a', 'b')\n"
         "make_directory(folder)\n"
         "write_private(folder / 'key', b'secret')\n"

@@ -19,9 +19,9 @@ from etcdpilot.model.steps.steps import RestartMember, Step, WriteFiles
 from etcdpilot.planning.commands.apply import plan as apply_plan
 from etcdpilot.planning.converge.encryption import PeerScheme, peer_schemes, transitional_spec
 from etcdpilot.rendering.options import member_options
-from etcdpilot.rendering.running import environment_options
-from etcdpilot.workflows.certificates import has_run_without_tls
-from etcdpilot.workflows.machines import note_machines
+from etcdpilot.rendering.process_options import environment_options
+from etcdpilot.workflows.context.machines import note_machines
+from etcdpilot.workflows.pki.certificates import has_run_without_tls
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.states import writing
 from tests.unit.clusters import PATHS, cluster

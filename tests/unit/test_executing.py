@@ -1,4 +1,4 @@
-"""Changes through `workflows.execute`: what they record, when they are complete, and what they
+"""Changes through `execute`: what they record, when they are complete, and what they
 print at the end."""
 
 from __future__ import annotations
@@ -37,17 +37,16 @@ from etcdpilot.model.state.observation import EtcdObservation, Marker, Observati
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.member_steps import ProbePeer
-from etcdpilot.observing.status import status_of
+from etcdpilot.observing.members.status import status_of
 from etcdpilot.planning.checks.ownership import is_a_strangers
 from etcdpilot.planning.checks.proof import planned_steps
 from etcdpilot.releases.local_binaries import HERE
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import ADDRESSES, IDENTITY, Identity
 from etcdpilot.state.restores import note_former, token_hash
-from etcdpilot.workflows import ca_rotation, cluster_file, looking, members, opening, operations
-from etcdpilot.workflows.ca_rotation import CaRotation
-from etcdpilot.workflows.destroy import Destruction, require_all_reached
-from etcdpilot.workflows.execute import (
+from etcdpilot.workflows.change import operations
+from etcdpilot.workflows.change import planning_input as looking
+from etcdpilot.workflows.change.execute import (
     Change,
     ChangeOutcome,
     CurrentFile,
@@ -55,10 +54,15 @@ from etcdpilot.workflows.execute import (
     execute,
     require_complete,
 )
-from etcdpilot.workflows.opening import ClusterContext
+from etcdpilot.workflows.context import cluster_context, cluster_file
+from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.members import membership as members
+from etcdpilot.workflows.members.destroy import Destruction, require_all_reached
+from etcdpilot.workflows.members.upgrade import upgrade_to
+from etcdpilot.workflows.pki import ca_rotation
+from etcdpilot.workflows.pki.ca_rotation import CaRotation
 from etcdpilot.workflows.plan_files import make_plan
-from etcdpilot.workflows.selected import SelectedCluster
-from etcdpilot.workflows.upgrade import upgrade_to
 from tests.states import writing
 from tests.unit.clusters import planning_input
 
@@ -156,11 +160,11 @@ async def test_the_lock_is_renewed_while_the_user_types_a_passphrase(
 ) -> None:
     renewed = threading.Event()
     monkeypatch.setattr(
-        "etcdpilot.applying.signing.unlock",
+        "etcdpilot.applying.ca_signer.unlock",
         lambda *_: renewed.wait(20) or pytest.fail("the lock was not renewed"),
     )
     asyncio.get_running_loop().call_later(0.01, renewed.set)
-    async with opening.open_cluster(
+    async with cluster_context.open_cluster(
         cluster_file.interpret(file.read_text(), file)[0], file.parent / "state"
     ) as site:
         await operations.prepare(site, plan_of(WELL))
@@ -189,7 +193,7 @@ async def test_a_change_is_complete_if_the_plan_that_was_carried_out_is(
 
     monkeypatch.setattr(operations, "apply", applied)
     monkeypatch.setattr(operations, "plan", plan)
-    monkeypatch.setattr("etcdpilot.workflows.execute.status_of_cluster", status)
+    monkeypatch.setattr("etcdpilot.workflows.change.execute.status_of_cluster", status)
     outcome = await execute(file, file.parent / "state", Change("apply", plan=plan), Agreeing())
     if comes_back:
         require_complete(outcome)
@@ -224,7 +228,7 @@ async def test_a_member_that_a_restore_has_left_out_can_be_replaced(
         rows = (replace(x, state="voting") if x.name == "a" else x for x in found.members)
         return replace(found, members=tuple(rows))
 
-    monkeypatch.setattr("etcdpilot.workflows.members.status_of_cluster", status)
+    monkeypatch.setattr("etcdpilot.workflows.members.membership.status_of_cluster", status)
     edit = members.replace("b", "10.0.0.9", frozenset()).edit
     assert edit is not None
     new = await edit(
@@ -248,7 +252,7 @@ async def test_the_next_run_forgets_a_replacement_that_was_complete_when_it_was_
     async def status(site: ClusterContext) -> None:
         return None
 
-    monkeypatch.setattr("etcdpilot.workflows.execute.status_of_cluster", status)
+    monkeypatch.setattr("etcdpilot.workflows.change.execute.status_of_cluster", status)
     await execute(file, file.parent / "state", Change("apply", plan=plan), Agreeing())
     assert file.read_text() == text
 
@@ -274,7 +278,7 @@ def steps_succeed(monkeypatch: pytest.MonkeyPatch) -> None:
         return status_with(WELL)
 
     monkeypatch.setattr(operations, "apply", applied)
-    monkeypatch.setattr("etcdpilot.workflows.execute.status_of_cluster", status)
+    monkeypatch.setattr("etcdpilot.workflows.change.execute.status_of_cluster", status)
 
 
 @pytest.mark.usefixtures("steps_succeed")
@@ -464,7 +468,7 @@ async def test_destroy_includes_a_host_that_missed_a_restore(
         return planning_input(site.wanted, observed, recorded)
 
     monkeypatch.setattr(looking, "look", look)
-    async with opening.open_cluster(cluster_file.read_file(file)[0], state) as site:
+    async with cluster_context.open_cluster(cluster_file.read_file(file)[0], state) as site:
         await Destruction(frozenset()).plan(site)
     assert not is_a_strangers(marker, known[0])
 
@@ -485,7 +489,9 @@ async def test_another_change_abandons_a_destroy_that_has_stopped_no_member(
 
 
 async def test_destroy_refuses_a_lost_member_that_does_not_exist(file: Path) -> None:
-    async with opening.open_cluster(cluster_file.read_file(file)[0], file.parent / "state") as site:
+    async with cluster_context.open_cluster(
+        cluster_file.read_file(file)[0], file.parent / "state"
+    ) as site:
         with pytest.raises(SpecError, match="There is no member etcd-9"):
             await Destruction(frozenset({"etcd-9"})).plan(site)
 

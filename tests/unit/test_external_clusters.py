@@ -16,10 +16,10 @@ from etcdpilot.etcd.errors import Failure, TlsProblem, Unavailable
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.etcd.answers import MemberEntry
-from etcdpilot.observing.external import endpoints_of, names_of
+from etcdpilot.observing.members.external import endpoints_of, names_of
 from etcdpilot.planning.commands.external import for_external_cluster
-from etcdpilot.workflows.external import option_for
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.context.external import option_for
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 OURS = "name: prod\netcd: {version: 3.5.35}\nmembers: [{name: etcd-0, host: 10.0.0.1}]\n"
 GIVEN = ExternalCluster(("https://10.9.9.9:2379",))

@@ -16,7 +16,7 @@ from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
 from etcdpilot.model.spec.external import external_cluster
 from etcdpilot.model.state.observation import EtcdObservation, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.observing.members import membership
+from etcdpilot.observing.members.member_status import membership
 from etcdpilot.planning.commands.external_members import (
     join_plan,
     leave_plan,
@@ -25,9 +25,9 @@ from etcdpilot.planning.commands.external_members import (
     replace_plan,
     with_newcomer,
 )
-from etcdpilot.rendering.joining import Newcomer, start_instructions
+from etcdpilot.rendering.join_instructions import Newcomer, start_instructions
 from etcdpilot.state.records import Identity
-from etcdpilot.workflows.external_members import substitute
+from etcdpilot.workflows.members.external_members import substitute
 
 URLS = {name: f"http://10.0.0.{number}:2380" for number, name in enumerate("abcd", 1)}
 

@@ -21,9 +21,9 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation, Marker, Observation
 from etcdpilot.model.steps.steps import DisableService, MoveDataAside
 from etcdpilot.planning.commands.apply import plan
-from etcdpilot.planning.commands.recovering import majority_refusal
-from etcdpilot.planning.commands.restoring import restore_plan
-from etcdpilot.workflows.machines import left_machines, note_machines, note_newcomers
+from etcdpilot.planning.commands.recover_quorum import majority_refusal
+from etcdpilot.planning.commands.restore import restore_plan
+from etcdpilot.workflows.context.machines import left_machines, note_machines, note_newcomers
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.doubles.simulated_host import SimulatedHost
 from tests.states import writing

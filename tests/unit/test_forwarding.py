@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from etcdpilot.etcd import dialing
-from etcdpilot.kube import forwarding
+from etcdpilot.etcd import dialer
+from etcdpilot.kube import port_forward
 
 
 class SlowApi:
@@ -25,8 +25,8 @@ class SlowApi:
 @pytest.mark.parametrize(("needs", "gets"), [(0.1, 3), (2, 10), (60, 15)])
 async def test_members_get_the_time_that_the_api_server_needs(monkeypatch, needs, gets):
     api = SlowApi(needs)
-    monkeypatch.setattr(forwarding, "time", SimpleNamespace(monotonic=lambda: api.now))
-    with forwarding.through_pods(api, "n"):
-        forwarded = dialing.DETOURS[-1].socket_to("etcd-0.etcd.n.svc", 2379, for_http=False)
+    monkeypatch.setattr(port_forward, "time", SimpleNamespace(monotonic=lambda: api.now))
+    with port_forward.through_pods(api, "n"):
+        forwarded = dialer.DETOURS[-1].socket_to("etcd-0.etcd.n.svc", 2379, for_http=False)
         (await asyncio.wrap_future(forwarded)).close()
-        assert dialing.opening_seconds() == gets
+        assert dialer.opening_seconds() == gets

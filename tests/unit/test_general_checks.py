@@ -22,11 +22,11 @@ from etcdpilot.planning.commands.move_leader import move_leader_plan
 from etcdpilot.planning.commands.repairs import remove_learner_plan
 from etcdpilot.planning.commands.rescue import rescue_plan
 from etcdpilot.planning.commands.restart import restart_plan
-from etcdpilot.planning.commands.restoring import restore_plan
+from etcdpilot.planning.commands.restore import restore_plan
 from etcdpilot.planning.commands.rotation import due_renewals_plan, renewal_plan, rotation_plan
 from etcdpilot.planning.commands.space import Worth, defrag_plan, nospace_plan
-from etcdpilot.planning.commands.starting import start_plan
-from etcdpilot.planning.converge.destroying import destroy_plan
+from etcdpilot.planning.commands.up import start_plan
+from etcdpilot.planning.converge.destroy import destroy_plan
 from etcdpilot.planning.converge.schedule import schedule_plan, unschedule_plan
 from tests.unit.test_pausing_patroni import PATRONI
 from tests.unit.test_restoring import restore_of

@@ -19,8 +19,8 @@ from etcdpilot.model.etcd.comparison import Effort, differences
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.abilities import OF_SYSTEMD
 from etcdpilot.model.state.observation import EtcdObservation
-from etcdpilot.observing import digests
 from etcdpilot.observing.clock import until
+from etcdpilot.observing.members import digests
 from tests.doubles.simulated_members import simulated_status
 
 SMALL, MEDIUM, LARGE = 2**20, 100 * 2**20, 4 * 2**30

@@ -19,7 +19,7 @@ from cryptography.x509.oid import NameOID
 from etcdpilot.console.diagnosis_report import html_report, markdown_report
 from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd import http_session, reading
+from etcdpilot.etcd import http_session, responses
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts import look as look_script
 from etcdpilot.hosts.connection_errors import unreachable
@@ -37,15 +37,15 @@ from etcdpilot.model.spec.certificates import AuthoritySpec, name_text
 from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.logins import HostKeys, Ssh
 from etcdpilot.model.state.observation import DataObservation, Machine, ServiceObservation
-from etcdpilot.observing.cluster import look
-from etcdpilot.observing.consumers import FILES, consumers_in, probes_in
-from etcdpilot.observing.found_members import content_of
-from etcdpilot.observing.members import own_status
-from etcdpilot.observing.metrics import read_arguments, read_metrics
+from etcdpilot.observing.installed.adoptable_members import content_of
+from etcdpilot.observing.installed.consumers import FILES, consumers_in, probes_in
+from etcdpilot.observing.members.cluster import look
+from etcdpilot.observing.members.member_status import own_status
+from etcdpilot.observing.probes.metrics import read_arguments, read_metrics
 from etcdpilot.pki.authority import make_authority
-from etcdpilot.pki.reading import read_certificate
+from etcdpilot.pki.certificate_parser import read_certificate
 from etcdpilot.rendering.consumer_settings import document_of
-from etcdpilot.rendering.running import configured_options
+from etcdpilot.rendering.process_options import configured_options
 from tests.unit import doctor_evidence
 from tests.unit.clusters import cluster
 
@@ -189,7 +189,7 @@ def test_text_from_members_is_escaped_in_reports(
     ],
 )
 def test_the_url_of_a_member_is_safe_in_a_command(url: str, read: str) -> None:
-    assert reading.member(pb.Member(peer_urls=[url])).peer_urls == (read,)
+    assert responses.member(pb.Member(peer_urls=[url])).peer_urls == (read,)
 
 
 @pytest.mark.parametrize(

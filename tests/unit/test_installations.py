@@ -20,10 +20,10 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.selection import TAKE_ENDPOINTS, Selection
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rke2, manager_shown_by
 from etcdpilot.model.spec.managers import PLAIN, Kubeadm
-from etcdpilot.observing.installations import MENTIONS, find_etcds
-from etcdpilot.observing.own_machine import client_url, endpoints_of
-from etcdpilot.observing.routes import distinct_url, routes_to
-from etcdpilot.workflows.over_ssh import machines_of
+from etcdpilot.observing.installed.installations import MENTIONS, find_etcds
+from etcdpilot.observing.installed.own_machine import client_url, endpoints_of
+from etcdpilot.observing.installed.routes import distinct_url, routes_to
+from etcdpilot.workflows.context.over_ssh import machines_of
 from tests.unit.test_own_machine import KUBEADM
 from tests.unit.test_suggested_commands import problem
 
@@ -302,7 +302,7 @@ def test_only_one_module_opens_connections_to_etcd():
     package = Path(etcdpilot.__file__).parent
     files = [x for folder in ("etcd", "observing") for x in (package / folder).glob("*.py")]
     direct = [each.name for each in files if "asyncio.open_connection(" in each.read_text()]
-    assert direct == ["dialing.py"]
+    assert direct == ["dialer.py"]
 
 
 def test_the_steps_of_kubeadm_put_a_moved_manifest_back_from_where_it_is():

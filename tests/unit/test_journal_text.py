@@ -10,7 +10,7 @@ import click
 from etcdpilot.console.journal import journal_line
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.journal import Journal, entries
-from etcdpilot.workflows.history import ClusterHistory
+from etcdpilot.workflows.change.journal import ClusterHistory
 from tests.states import writing
 
 

@@ -17,7 +17,7 @@ from etcdpilot.etcd.txn import Get, Put
 from etcdpilot.features.keys.arguments import KeyCluster
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import Header, RangeResult
-from etcdpilot.workflows.keys.changing import KeyImport
+from etcdpilot.workflows.keys.writes import KeyImport
 
 
 @pytest.mark.parametrize(

@@ -18,12 +18,12 @@ import pytest
 import trustme
 import yaml
 
-from etcdpilot.etcd import dialing
-from etcdpilot.kube import errors, opening, transport
+from etcdpilot.etcd import dialer
+from etcdpilot.kube import api_factory, errors, transport
 from etcdpilot.kube.client import KubeClient
-from etcdpilot.kube.forwarding import through_pods
 from etcdpilot.kube.interface import POD, SECRET
 from etcdpilot.kube.kubeconfig import find_access, proxy_for
+from etcdpilot.kube.port_forward import through_pods
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import MissingExtra, SpecError
 from etcdpilot.state import named_object
@@ -199,9 +199,9 @@ def test_the_proxy_of_the_environment_is_used_as_by_kubectl(server, exceptions, 
 
 
 def test_without_the_extra_the_error_says_how_to_install_it(monkeypatch):
-    monkeypatch.setattr(opening, "LIBRARIES", ("not_installed",))
+    monkeypatch.setattr(api_factory, "LIBRARIES", ("not_installed",))
     with pytest.raises(MissingExtra, match=r"etcdpilot\[kubernetes\]"):
-        opening.open_api("never read")
+        api_factory.open_api("never read")
 
 
 async def test_a_client_certificate_a_server_name_and_a_proxy_work_together(
@@ -361,7 +361,7 @@ async def test_a_broken_forward_is_not_taken_for_a_closed_port(tmp_path, server)
     server.answers = [(500, {"message": "dialing the kubelet: connection refused"})]
     with through_pods(client(tmp_path, server), "n"):
         with pytest.raises(OSError, match="forward to its pod fails") as raised:
-            await dialing.connect("etcd-0.etcd.n.svc.cluster.local", 2379)
+            await dialer.connect("etcd-0.etcd.n.svc.cluster.local", 2379)
         assert not isinstance(raised.value, ConnectionRefusedError)
         assert "refused" not in str(raised.value)
-        assert dialing.DETOURS[-1].port_to("etcd-0.etcd.other.svc", 2379) is None
+        assert dialer.DETOURS[-1].port_to("etcd-0.etcd.other.svc", 2379) is None

@@ -28,20 +28,20 @@ from etcdpilot.model.state.observation import (
     ServiceObservation,
 )
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.model.state.restoring import Former, Programs, Restore, RestoreSource
+from etcdpilot.model.state.restore_record import Former, Programs, Restore, RestoreSource
 from etcdpilot.model.steps.node_steps import RenewOnNodes, StartControlPlane, StopControlPlane
 from etcdpilot.model.steps.steps import DisableService, MoveDataAside, StartMembers, StopMembers
 from etcdpilot.pki.authority import issue, make_authority, prolonged
-from etcdpilot.pki.reading import chain, read_certificate
+from etcdpilot.pki.certificate_parser import chain, read_certificate
 from etcdpilot.planning.commands.apply import plan
 from etcdpilot.planning.commands.kubeadm import left_to_manager, rescue_on_nodes_plan
-from etcdpilot.planning.commands.restoring import restore_plan
+from etcdpilot.planning.commands.restore import restore_plan
 from etcdpilot.platforms.member_files import all_files
 from etcdpilot.rendering.consumers import ConsumerAccess
 from etcdpilot.rendering.kubeadm_config import external_etcd, with_external_etcd
 from etcdpilot.rendering.manifests import image_release
-from etcdpilot.workflows.following import KnownPeers, described, listed_by
-from etcdpilot.workflows.kubeadm_config import kubeadm_findings
+from etcdpilot.workflows.change.kubeadm_config import kubeadm_findings
+from etcdpilot.workflows.context.kubeadm_members import KnownPeers, described, listed_by
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
 FILE = """\

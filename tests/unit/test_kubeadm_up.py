@@ -7,7 +7,7 @@ from dataclasses import replace
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.nodes import CONTROL_PLANE
 from etcdpilot.model.steps.node_steps import StartControlPlane
-from etcdpilot.planning.commands.starting import start_plan
+from etcdpilot.planning.commands.up import start_plan
 from tests.unit.test_kubeadm import NAMES, inputs_of, node, steps_of
 
 PARKED = node(active=(), parked=CONTROL_PLANE, api_runs=False)

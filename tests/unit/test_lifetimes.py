@@ -136,7 +136,7 @@ def test_pki_renew_is_not_suggested_for_certificates_of_somebody_else():
 
 
 MUTANT: tuple[str, Callable[..., object]] = (
-    "etcdpilot.planning.converge.changing.renewals_first",
+    "etcdpilot.planning.converge.existing_cluster.renewals_first",
     lambda changes, observed: ({}, changes),
 )
 WITHOUT_EXPIRY_CHECK: tuple[str, Callable[..., object]] = (

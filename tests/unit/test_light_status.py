@@ -8,9 +8,9 @@ from etcdpilot.clusterfile.cache import CHECKING
 OF_STATUS = (
     "cli.status",
     "clusterfile.build",
-    "workflows.cluster_file",
-    "workflows.opening",
-    "workflows.status",
+    "workflows.context.cluster_file",
+    "workflows.context.cluster_context",
+    "workflows.change.status",
 )
 NOT_NEEDED = {
     "shutil",
@@ -19,7 +19,7 @@ NOT_NEEDED = {
     "etcdpilot.model.steps.steps",
     "etcdpilot.rendering.options",
     "etcdpilot.state.restores",
-    "etcdpilot.workflows.external",
+    "etcdpilot.workflows.context.external",
 }
 
 

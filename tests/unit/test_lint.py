@@ -16,11 +16,11 @@ from click.testing import CliRunner, Result
 from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.load import load
 from etcdpilot.features.lint import command
-from etcdpilot.features.lint.checking import check, correct, correct_texts
+from etcdpilot.features.lint.linter import check, correct, correct_texts
 from etcdpilot.features.lint.releases import EVERY_LINE
 from etcdpilot.features.lint.starts import read
 from etcdpilot.features.lint.texts import Document, LintFinding
-from etcdpilot.features.lint.understanding import unchecked
+from etcdpilot.features.lint.unparsed_lines import unchecked
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.etcd.etcd_options import available
 from etcdpilot.model.etcd.versions import Version

@@ -6,9 +6,9 @@ from codecs import BOM_UTF8
 
 import pytest
 
+from etcdpilot.features.lint.correction_check import UnsafeCorrection
 from etcdpilot.features.lint.settings import Setting
 from etcdpilot.features.lint.texts import Edit, Place
-from etcdpilot.features.lint.verifying import UnsafeCorrection
 from etcdpilot.model.errors import SpecError
 from tests.unit.test_lint import found_in, run
 

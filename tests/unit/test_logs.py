@@ -12,8 +12,8 @@ from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.kube.errors import KubeRejected
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.state.installed import LogSource
-from etcdpilot.observing.log_lines import line_of
-from etcdpilot.workflows.logs import follow, installed_reader, tail_of
+from etcdpilot.observing.starts.log_lines import line_of
+from etcdpilot.workflows.doctor.logs import follow, installed_reader, tail_of
 
 
 @pytest.fixture(autouse=True)

@@ -43,7 +43,7 @@ from etcdpilot.model.steps.steps import (
     WriteFiles,
 )
 from etcdpilot.model.steps.user_steps import EnableAuthentication
-from etcdpilot.observing.evidence import others_reach
+from etcdpilot.observing.members.evidence import others_reach
 from etcdpilot.planning.checks.proof import planned_steps
 from etcdpilot.planning.commands.maintenance import (
     default_schedule,
@@ -57,15 +57,15 @@ from etcdpilot.rendering.schedule import Job, service_text, timer_text
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.state.upkeep import TASKS, only_run
-from etcdpilot.workflows import operations
-from etcdpilot.workflows.destroy import archive
-from etcdpilot.workflows.execute import CurrentFile
+from etcdpilot.workflows.change import operations
+from etcdpilot.workflows.change.execute import CurrentFile
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.members.destroy import archive
 from etcdpilot.workflows.plan_files import applying_proposal
-from etcdpilot.workflows.selected import SelectedCluster
-from etcdpilot.workflows.timers import scheduling
-from etcdpilot.workflows.timers.installing import install_timer
+from etcdpilot.workflows.timers import systemd_timer
 from etcdpilot.workflows.timers.jobs import upkeep_job
-from etcdpilot.workflows.timers.scheduling import Installed
+from etcdpilot.workflows.timers.systemd_timer import Installed
+from etcdpilot.workflows.timers.timer_changes import install_timer
 from etcdpilot.workflows.upkeep import repairs
 from etcdpilot.workflows.upkeep.unattended import Postponed, Proposed, SpareUnusable, change_for
 from tests.states import writing
@@ -316,9 +316,9 @@ def test_the_password_of_a_proxy_is_not_written_into_the_unit(
         return Installed("u.timer", (), "")
 
     monkeypatch.setenv("HTTPS_PROXY", "http://jo:s3cret@proxy:3128")
-    monkeypatch.setattr(scheduling, "install", install)
+    monkeypatch.setattr(systemd_timer, "install", install)
     chosen = SelectedCluster(Path("c.yaml"), cluster(), tmp_path / "state", ())
-    monkeypatch.setattr(scheduling, "own_command", lambda: "/bin/x")
+    monkeypatch.setattr(systemd_timer, "own_command", lambda: "/bin/x")
     job = replace(upkeep_job(chosen, None), user="jo")
     asyncio.run(install_timer(chosen, job, cron=False))
     ((job, secrets),) = written

@@ -15,10 +15,10 @@ from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rke2
 from etcdpilot.model.spec.managers import PLAIN, AdoptedKubeadm, Kubeadm
 from etcdpilot.model.spec.pod_manager import InPods, MemberVolume
 from etcdpilot.model.state.old_chart import KEEP_NAMES
-from etcdpilot.observing.installations import find_etcds
-from etcdpilot.observing.old_charts import look_at_chart, synced_by
-from etcdpilot.observing.pod_volumes import member_volumes
-from etcdpilot.workflows.external_members import with_comparison
+from etcdpilot.observing.installed.installations import find_etcds
+from etcdpilot.observing.pods.old_charts import look_at_chart, synced_by
+from etcdpilot.observing.pods.pod_volumes import member_volumes
+from etcdpilot.workflows.members.external_members import with_comparison
 from tests.kubernetes.pods import charts
 from tests.unit.pod_evidence import CRASHED, failing
 from tests.unit.rancher_servers import Server, follow

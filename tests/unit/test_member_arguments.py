@@ -8,11 +8,11 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
-from etcdpilot.console.selecting import select_cluster
+from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IDENTITY, Identity
-from etcdpilot.workflows.members import host_and_port, name_of
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.members.membership import host_and_port, name_of
 from tests.states import writing
 
 FILE = """\

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from etcdpilot.diagnosing import recording
+from etcdpilot.diagnosing import backup_stream
 from etcdpilot.model.moments import moment_of
 from etcdpilot.model.reports.status import Backups
 from etcdpilot.model.reports.stream import Recording, StreamGap, in_utc
@@ -92,5 +92,5 @@ def test_doctor_reports_a_silent_recorder_and_new_gaps(
 ) -> None:
     backups = Backups(None, None, None, recording=noted)
     evidence = SimpleNamespace(now=NOW, desired=SimpleNamespace(backups=backups))
-    found = [each for rule in recording.RULES for each in rule(evidence)]
+    found = [each for rule in backup_stream.RULES for each in rule(evidence)]
     assert [f"{each.severity.value} {each.rule}" for each in found] == expected

@@ -18,12 +18,12 @@ from etcdpilot.diagnosing import thresholds
 from etcdpilot.diagnosing.forecast import forecast_from
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.features.monitor import client_certificate
+from etcdpilot.features.monitor.collector import DataDifference, with_findings_of_hosts
 from etcdpilot.features.monitor.dashboard import dashboard_document
-from etcdpilot.features.monitor.exporting import Latest
-from etcdpilot.features.monitor.looking import DataDifference, with_findings_of_hosts
+from etcdpilot.features.monitor.exporter import Latest
 from etcdpilot.features.monitor.metrics import ClusterLook, KnownBackups, metrics_of
 from etcdpilot.features.monitor.rules import rules_document
-from etcdpilot.features.monitor.scraping import ClientFiles, as_yaml, scrape_document
+from etcdpilot.features.monitor.scrape_config import ClientFiles, as_yaml, scrape_document
 from etcdpilot.features.monitor.targets import (
     MonitoredCluster,
     Target,
@@ -39,8 +39,8 @@ from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.steps.steps import RestartMember
-from etcdpilot.workflows.diagnose import diagnosis_of
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.doctor.diagnose import diagnosis_of
 from tests.grafana_schema import schema_problems
 from tests.unit.clusters import cluster, member
 from tests.unit.doctor_evidence import NOW, cluster_evidence, desired

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 import trustme
 
-from etcdpilot.clusterfile.moving_in import moving_in_file
+from etcdpilot.clusterfile.chart_migration import moving_in_file
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.versions import Version
@@ -18,12 +18,12 @@ from etcdpilot.model.state.observation import EtcdObservation, Observation
 from etcdpilot.model.state.old_chart import OldChart
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.move_in_steps import RetireOldPod
-from etcdpilot.observing.old_charts import token_of
-from etcdpilot.observing.pod_access import dns_name
-from etcdpilot.planning.commands.moving_in import move_in_plan
-from etcdpilot.planning.converge.destroying import destroy_plan
-from etcdpilot.workflows.chart_certificates import why_not_movable
-from etcdpilot.workflows.cluster_file import interpret
+from etcdpilot.observing.pods.old_charts import token_of
+from etcdpilot.observing.pods.pod_access import dns_name
+from etcdpilot.planning.commands.chart_migration import move_in_plan
+from etcdpilot.planning.converge.destroy import destroy_plan
+from etcdpilot.workflows.context.cluster_file import interpret
+from etcdpilot.workflows.members.chart_certificates import why_not_movable
 from tests.unit.clusters import planning_input
 from tests.unit.doctor_evidence import CLUSTER_ID, status
 from tests.unit.test_pods_of_others import Stored, settings

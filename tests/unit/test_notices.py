@@ -23,7 +23,7 @@ from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange, Proposal
 from etcdpilot.planning.commands.notices import new_notices
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import NOTICES, TASKS
-from etcdpilot.workflows.upkeep.notifying import notify
+from etcdpilot.workflows.upkeep.notifications import notify
 
 NOW = datetime(2026, 3, 2, tzinfo=UTC)
 FULL = Trouble("backup", "The disk is full.", "0 bytes are free.", "Free space on it.")

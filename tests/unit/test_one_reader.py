@@ -13,7 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 import etcdpilot
-from etcdpilot.files import reading
+from etcdpilot.files import user_files
 from etcdpilot.libs.saved_text import changed_lines, saved_like, text_of
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import (
@@ -36,19 +36,19 @@ NOT_OF_USERS = (
     "cli/pki/request.py",
     "clusterfile/cache.py",
     "etcd/authorities.py",
-    "features/confd/running.py",
-    "features/confd/staging.py",
+    "features/confd/program.py",
+    "features/confd/staged_file.py",
     "features/dashboard/access.py",
-    "observing/consumers.py",
+    "observing/installed/consumers.py",
     "observing/recorded_state.py",
-    "observing/sockets.py",
+    "observing/probes/sockets.py",
     "state/generations.py",
     "state/lease.py",
     "state/runs.py",
     "state/store.py",
-    "workflows/cluster_file.py",
-    "workflows/machines.py",
-    "workflows/timers/scheduling.py",
+    "workflows/context/cluster_file.py",
+    "workflows/context/machines.py",
+    "workflows/timers/systemd_timer.py",
 )
 
 
@@ -70,11 +70,11 @@ def other_ways_to_read(tree: ast.AST):
 
 
 def test_nothing_but_the_readers_reads_a_file_of_the_user():
-    """Use `files.reading` or `files.pem_files`, or add the file to NOT_OF_USERS."""
+    """Use `files.user_files` or `files.pem_files`, or add the file to NOT_OF_USERS."""
     found = [
         f"{name}: {call}"
         for path in PACKAGE.rglob("*.py")
-        if (name := path.relative_to(PACKAGE).as_posix()) != "files/reading.py"
+        if (name := path.relative_to(PACKAGE).as_posix()) != "files/user_files.py"
         and not name.startswith(NOT_OF_USERS)
         for call in other_ways_to_read(ast.parse(path.read_text()))
     ]
@@ -90,7 +90,7 @@ def test_other_ways_to_read_are_recognised():
 def test_every_saved_form_is_the_same_text_and_is_written_back_as_it_was(form, tmp_path):
     saved = TEXTS[form](TEXT)
     (tmp_path / "a").write_bytes(saved)
-    assert reading.read_text(tmp_path / "a", LINTED_FILE) == TEXT
+    assert user_files.read_text(tmp_path / "a", LINTED_FILE) == TEXT
     assert "".join(line for _, line in lines_of(saved)) == TEXT
     assert saved_like(saved, TEXT + "more\n") == TEXTS[form](TEXT + "more\n")
 
@@ -98,17 +98,17 @@ def test_every_saved_form_is_the_same_text_and_is_written_back_as_it_was(form, t
 @pytest.mark.parametrize("form", TEXTS)
 def test_every_saved_form_is_the_same_password(form, tmp_path):
     (tmp_path / "a").write_bytes(TEXTS[form]("pass wört\n"))
-    assert reading.read_password(tmp_path / "a") == "pass wört"
-    assert reading.read_secret(tmp_path / "a") == "pass wört".encode()
+    assert user_files.read_password(tmp_path / "a") == "pass wört"
+    assert user_files.read_secret(tmp_path / "a") == "pass wört".encode()
 
 
 def test_a_passphrase_of_random_bytes_stays_as_it_is(tmp_path):
     (tmp_path / "a").write_bytes(b"\x81\r\xff\x00\x01\n")
-    assert reading.read_secret(tmp_path / "a") == b"\x81\r\xff\x00\x01"
+    assert user_files.read_secret(tmp_path / "a") == b"\x81\r\xff\x00\x01"
 
 
 def lines_of(saved, kind=EXPORT_LINE):
-    return list(reading.read_lines(io.BytesIO(saved), "keys.jsonl", kind))
+    return list(user_files.read_lines(io.BytesIO(saved), "keys.jsonl", kind))
 
 
 @pytest.mark.parametrize(
@@ -122,7 +122,7 @@ def lines_of(saved, kind=EXPORT_LINE):
     ],
 )
 def test_what_is_no_text_is_refused_with_file_cause_and_cure(saved, cause, cure):
-    for read in (lambda: reading.as_text(saved, "keys.jsonl"), lambda: lines_of(saved)):
+    for read in (lambda: user_files.as_text(saved, "keys.jsonl"), lambda: lines_of(saved)):
         with pytest.raises(SpecError) as caught:
             read()
         assert "keys.jsonl" in caught.value.what
@@ -133,12 +133,12 @@ def test_what_is_no_text_is_refused_with_file_cause_and_cure(saved, cause, cure)
 @pytest.mark.parametrize("kind", INPUT_KINDS, ids=lambda kind: kind.noun)
 def test_a_file_without_an_end_is_refused_with_the_limit(kind):
     with pytest.raises(SpecError, match=f"/dev/zero is too large to be .*\n.*{kind.largest_text}"):
-        reading.read_bytes("/dev/zero", replace(kind, trusted_as=""))
+        user_files.read_bytes("/dev/zero", replace(kind, trusted_as=""))
 
 
 def test_a_file_of_exactly_the_limit_is_read(tmp_path):
     (tmp_path / "a").write_bytes(b"a" * CONFD_TOML.largest)
-    assert len(reading.read_bytes(tmp_path / "a", CONFD_TOML)) == CONFD_TOML.largest
+    assert len(user_files.read_bytes(tmp_path / "a", CONFD_TOML)) == CONFD_TOML.largest
 
 
 def test_lines_are_limited_one_by_one():
@@ -154,12 +154,12 @@ def test_joined_files_may_have_a_mark_each():
 
 @pytest.mark.parametrize("levels", [101, 10_000])
 def test_json_and_toml_have_a_limit_of_nesting(levels):
-    assert reading.parse_json("[" * 100 + "]" * 100, CFSSL_JSON)
+    assert user_files.parse_json("[" * 100 + "]" * 100, CFSSL_JSON)
     with pytest.raises(ValueError, match="more than 100 levels"):
-        reading.parse_json("[" * levels + "]" * levels, CFSSL_JSON)
+        user_files.parse_json("[" * levels + "]" * levels, CFSSL_JSON)
     for text in ("a = " + "[" * levels + "]" * levels, "a." * levels + "a = 1"):
         with pytest.raises(SpecError, match="more than 100 levels"):
-            reading.parse_toml(text, "a.toml", CONFD_TOML)
+            user_files.parse_toml(text, "a.toml", CONFD_TOML)
 
 
 @pytest.mark.parametrize(
@@ -175,7 +175,7 @@ def test_json_and_toml_have_a_limit_of_nesting(levels):
 )
 def test_usual_mistakes_in_json_are_named(text, cause):
     with pytest.raises(ValueError, match=cause):
-        reading.parse_json(text, CFSSL_JSON)
+        user_files.parse_json(text, CFSSL_JSON)
 
 
 LINES = st.lists(st.sampled_from("abcd"), max_size=30)

@@ -30,7 +30,7 @@ from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.records import IDENTITY, RESTORE, Identity
 from etcdpilot.state.restores import begun, last_restore, note_restore
 from etcdpilot.state.rotation import ended_rotation, note_rotation
-from etcdpilot.workflows.unfinished import binding_operations
+from etcdpilot.workflows.change.open_operations import binding_operations
 from tests.commands_by_effect import CHANGE_NO_RECORD, LOOKING
 from tests.states import RecordsInMemory
 

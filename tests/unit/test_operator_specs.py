@@ -16,7 +16,7 @@ from etcdpilot.clusterfile import fields
 from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.resource import ALLOWED, file_text
 from etcdpilot.clusterfile.schema import ClusterFile
-from etcdpilot.features.operator.recording import is_replaced
+from etcdpilot.features.operator.backup_stream import is_replaced
 from etcdpilot.features.operator.requests import read_request
 from etcdpilot.features.operator.workers import inherited
 from etcdpilot.model.errors import SpecError
@@ -201,7 +201,7 @@ def test_a_request_names_no_file_and_no_other_command(text):
 CONFINED = """
 import subprocess, sys
 from pathlib import Path
-from etcdpilot.features.operator.confining import confine
+from etcdpilot.features.operator.file_confinement import confine
 
 own, other = Path(sys.argv[1], "own"), Path(sys.argv[1], "own-too")
 confine(own, may_start_programs=False)

@@ -12,8 +12,13 @@ import pytest
 import trustme
 
 from etcdpilot.hosts.inventory import FIND, PROCESSES
-from etcdpilot.observing import own_machine
-from etcdpilot.observing.own_machine import access_at, access_to, endpoints_of, find_own_etcds
+from etcdpilot.observing.installed import own_machine
+from etcdpilot.observing.installed.own_machine import (
+    access_at,
+    access_to,
+    endpoints_of,
+    find_own_etcds,
+)
 from lab.probes import until
 
 FLAGS = (

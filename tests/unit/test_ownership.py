@@ -26,8 +26,8 @@ from etcdpilot.model.steps.steps import RenameData
 from etcdpilot.planning.commands.apply import plan
 from etcdpilot.planning.commands.down import stop_plan
 from etcdpilot.planning.commands.restart import restart_plan
-from etcdpilot.planning.converge.destroying import destroy_plan
-from etcdpilot.platforms.choosing import platform_of
+from etcdpilot.planning.converge.destroy import destroy_plan
+from etcdpilot.platforms.registry import platform_of
 from etcdpilot.state.records import KEPT_DATA
 from tests.doubles.scenario import Scenario
 from tests.states import writing

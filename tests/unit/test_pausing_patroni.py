@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from etcdpilot.applying import failover
-from etcdpilot.hosts import quoting
+from etcdpilot.hosts import shell_words
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.consumers import (
@@ -111,7 +111,7 @@ def carry_out(work: AsyncIterator[str]) -> None:
 @pytest.fixture
 def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Machine:
     monkeypatch.setenv("HERE", str(tmp_path))
-    monkeypatch.setattr(quoting, "PREAMBLE", f"export PATH={tmp_path}\n")
+    monkeypatch.setattr(shell_words, "PREAMBLE", f"export PATH={tmp_path}\n")
     monkeypatch.setattr(failover, "read_settings_file", no_settings)
     return Machine(tmp_path)
 

@@ -20,14 +20,14 @@ from etcdpilot.model.spec.certificates import (
     KeyUsage,
     Purpose,
 )
-from etcdpilot.pki import reading
+from etcdpilot.pki import certificate_parser
 from etcdpilot.pki.authority import (
     Authority,
     issue,
     load_authority,
     make_authority,
 )
-from etcdpilot.pki.reading import (
+from etcdpilot.pki.certificate_parser import (
     chain,
     facts,
     key_matches,
@@ -203,7 +203,7 @@ def test_a_long_chain_with_one_key_is_verified_quickly(monkeypatch: pytest.Monke
         assert len(tried) < 1000
         return signed_by(certificate, issuer)
 
-    monkeypatch.setattr(reading, "signed_by", counted)
+    monkeypatch.setattr(certificate_parser, "signed_by", counted)
     alike = b"".join(_signed_as_intermediate(middle, middle) for _ in range(12))
     assert not chain(leaf + alike, other.certificate_pem)
 

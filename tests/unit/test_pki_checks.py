@@ -10,7 +10,7 @@ import pytest
 
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.spec.certificates import CertificateFacts, KeyUsage, Purpose
-from etcdpilot.observing.certificate_files import purpose_of
+from etcdpilot.observing.certificates.certificate_files import purpose_of
 from etcdpilot.pki.checks import CertificateContext, check_authority, check_certificate, covers
 from etcdpilot.pki.remedies import IssuedBy
 

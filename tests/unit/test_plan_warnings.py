@@ -26,8 +26,8 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.steps import RestartMember, Step, WriteFiles
 from etcdpilot.planning.checks.ownership import unseen_warnings
-from etcdpilot.planning.converge.building import hardware_warnings, room_refusals
 from etcdpilot.planning.converge.differences import file_changes, unified
+from etcdpilot.planning.converge.new_cluster import hardware_warnings, room_refusals
 from tests.unit.clusters import cluster, member, observation, planning_input
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)

@@ -12,8 +12,8 @@ PACKAGE = Path(__file__).parents[2] / "src" / "etcdpilot"
 KINDS = {"local", "ssh", "external"}
 HOST_CLASSES = {"SshHost", "LocalHost"}
 MAY_KNOW_THE_KIND = (
-    "platforms/choosing.py",
-    "drivers/choosing.py",
+    "platforms/registry.py",
+    "drivers/registry.py",
     "hosts/cluster_hosts.py",
     "model/spec/cluster.py",
     "clusterfile/",

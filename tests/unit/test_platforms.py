@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from etcdpilot.diagnosing.rules import diagnose
-from etcdpilot.drivers.choosing import driver_of
+from etcdpilot.drivers.registry import driver_of
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.cluster import HostKind
@@ -20,8 +20,8 @@ from etcdpilot.model.steps.steps import (
 )
 from etcdpilot.planning.commands.apply import plan
 from etcdpilot.planning.commands.down import stop_plan
-from etcdpilot.platforms.choosing import platform_of
-from etcdpilot.workflows.diagnose import with_log
+from etcdpilot.platforms.registry import platform_of
+from etcdpilot.workflows.doctor.diagnose import with_log
 from tests.doubles.scenario import Scenario
 from tests.unit import doctor_evidence
 from tests.unit.clusters import SERVICE, cluster, member

@@ -16,11 +16,11 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.selection import TAKE_ENDPOINTS, PodsAsked, Selection
-from etcdpilot.observing import pod_access
-from etcdpilot.observing.pod_groups import etcd_container
-from etcdpilot.observing.pod_reports import budgets_of
-from etcdpilot.observing.pod_settings import NamespaceValues, PodSettings
-from etcdpilot.workflows.over_pods import listener_of, short_lived_volume
+from etcdpilot.observing.pods import pod_access
+from etcdpilot.observing.pods.pod_groups import etcd_container
+from etcdpilot.observing.pods.pod_reports import budgets_of
+from etcdpilot.observing.pods.pod_settings import NamespaceValues, PodSettings
+from etcdpilot.workflows.context.over_pods import listener_of, short_lived_volume
 from tests.unit.doctor_evidence import NO_LEADER, dead, member
 from tests.unit.pod_evidence import CRASHED, KILLED, KUBECTL, NO_IMAGE, failing, in_pods, pod
 from tests.unit.test_suggested_commands import problem

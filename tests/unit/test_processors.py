@@ -13,7 +13,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import TlsMode
 from etcdpilot.releases import automatic, local_binaries
-from etcdpilot.releases.waiting import Patience
+from etcdpilot.releases.timeouts import Patience
 from tests.doubles import simulated_host
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.unit.clusters import cluster

@@ -31,7 +31,7 @@ from etcdpilot.planning.commands.apply import plan
 from etcdpilot.rendering.certificate_files import certificate_files, wanted_requests
 from etcdpilot.rendering.options import member_options
 from etcdpilot.rendering.schedule import etcdctl
-from etcdpilot.workflows.certificate_requests import import_certificates, make_requests
+from etcdpilot.workflows.pki.certificate_requests import import_certificates, make_requests
 from tests.outside_ca import OutsideCa
 from tests.states import writing
 from tests.unit.clusters import cluster, initial, member, observation, planning_input
@@ -322,7 +322,7 @@ def test_a_wrong_clock_is_accepted_without_certificates():
 @pytest.mark.parametrize(("days", "warned"), [(300, True), (3000, False)])
 def test_a_ca_that_expires_is_reported_a_year_before(days: int, warned: bool):
     from etcdpilot.pki.authority import make_authority
-    from etcdpilot.pki.reading import read_certificate
+    from etcdpilot.pki.certificate_parser import read_certificate
 
     made = make_authority(AuthoritySpec("peer-ca", "peer ca", lifetime=timedelta(days=days)), NOW)
     kept = AuthorityKept(

@@ -15,15 +15,15 @@ from etcdpilot.console.documents import step_document
 from etcdpilot.model.codec import decode
 from etcdpilot.model.spec.files import FileObservation, FileSpec, Text
 from etcdpilot.model.steps.certificate_steps import CreateAuthorities
-from etcdpilot.observing.causes import cause_in
+from etcdpilot.observing.starts.causes import cause_in
 from etcdpilot.platforms.units import needs_restart
 from etcdpilot.releases import archives
 from etcdpilot.rendering import first_release
 from etcdpilot.rendering.guard import GUARD
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import GENERATION, MACHINES
-from etcdpilot.workflows.cluster_file import interpret
-from etcdpilot.workflows.machines import document_of, with_kept_timers
+from etcdpilot.workflows.context.cluster_file import interpret
+from etcdpilot.workflows.context.machines import document_of, with_kept_timers
 from tests.released import inspection
 from tests.released.facts import breaks, fields_of, read_facts
 from tests.released.program import FIRST, HERE, RELEASES, releases_with

@@ -15,9 +15,9 @@ from etcdpilot.model.spec.cluster import (
     TlsMode,
 )
 from etcdpilot.model.state.observation import Process
-from etcdpilot.platforms.choosing import platform_of
+from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.options import flag, member_options, split, variable
-from etcdpilot.rendering.running import options_that_differ, running_options
+from etcdpilot.rendering.process_options import options_that_differ, running_options
 from tests.unit.clusters import cluster, initial, member
 
 

@@ -10,16 +10,17 @@ import pytest
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.status import Status
-from etcdpilot.observing.status import status_of
+from etcdpilot.observing.members.status import status_of
 from etcdpilot.planning.commands.apply import plan as apply_plan
 from etcdpilot.planning.commands.repairs import other_changes
-from etcdpilot.planning.commands.starting import is_housekeeping
+from etcdpilot.planning.commands.up import is_housekeeping
 from etcdpilot.planning.converge.membership import REDUCED_REDUNDANCY
 from etcdpilot.state.records import MACHINES
-from etcdpilot.workflows import cluster_file, members
-from etcdpilot.workflows.execute import CurrentFile
-from etcdpilot.workflows.machines import document_of, former_machines, left_machines
-from etcdpilot.workflows.opening import ClusterContext
+from etcdpilot.workflows.change.execute import CurrentFile
+from etcdpilot.workflows.context import cluster_file
+from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.context.machines import document_of, former_machines, left_machines
+from etcdpilot.workflows.members import membership
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.states import writing
 
@@ -51,7 +52,7 @@ class Replacement:
         return status_of(context.wanted.roster, site.etcd_observation(), None, {}, site.recorded)
 
     async def edit(self, text: str, host: str) -> str:
-        edit = members.replace("b", host, frozenset()).edit
+        edit = membership.replace("b", host, frozenset()).edit
         assert edit is not None
         wanted = cluster_file.interpret(text, self.path)[0]
         return await edit(CurrentFile(self.path, text, wanted, self.state))
@@ -71,7 +72,7 @@ class Replacement:
 @pytest.fixture
 def replacement(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Replacement:
     made = Replacement(tmp_path)
-    monkeypatch.setattr(members, "status_of_cluster", made.status)
+    monkeypatch.setattr(membership, "status_of_cluster", made.status)
     return made
 
 

@@ -40,7 +40,7 @@ from etcdpilot.model.reports.survivors import (
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.old_logs import LogEnd
-from etcdpilot.model.state.restoring import (
+from etcdpilot.model.state.restore_record import (
     Programs,
     Restore,
     Restored,
@@ -52,15 +52,15 @@ from etcdpilot.model.state.restoring import (
 from etcdpilot.model.state.returned import ReturnedMember
 from etcdpilot.model.steps.restore_steps import PrepareData, ProveRestored, SwitchToRestoredCluster
 from etcdpilot.model.steps.steps import InstallBinaries, MoveDataAside, StartMembers
-from etcdpilot.observing import comparing
+from etcdpilot.observing.keys import snapshot_comparison
 from etcdpilot.planning.commands.apply import plan as apply_plan
-from etcdpilot.planning.commands.restoring import restore_plan
+from etcdpilot.planning.commands.restore import restore_plan
 from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.state.restores import note_restore, recovery_folder
-from etcdpilot.workflows import recovering
-from etcdpilot.workflows.recovering import RestoreOptions, settle
-from etcdpilot.workflows.restore import QuorumRecovery, SnapshotRestore, continued
-from etcdpilot.workflows.survivors import SurvivorCollector
+from etcdpilot.workflows.backup import restore_plans
+from etcdpilot.workflows.backup.restore import QuorumRecovery, SnapshotRestore, continued
+from etcdpilot.workflows.backup.restore_plans import RestoreOptions, settle
+from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from tests.doubles.scenario import Scenario
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.extent import examples
@@ -281,8 +281,8 @@ def test_a_recovery_looks_at_the_survivors_unless_the_old_cluster_was_stopped(
     nothing: Any = None
     recovery = QuorumRecovery(RestoreOptions("recover quorum"), None, nothing, nothing)
     monkeypatch.setattr(recovery, "collect", collected := AsyncMock())
-    monkeypatch.setattr(recovering, "settle_above_all_revisions", AsyncMock())
-    monkeypatch.setattr(recovering, "plan", AsyncMock())
+    monkeypatch.setattr(restore_plans, "settle_above_all_revisions", AsyncMock())
+    monkeypatch.setattr(restore_plans, "plan", AsyncMock())
     context: Any = SimpleNamespace(state=state)
     asyncio.run(recovery.plan(context))
     assert collected.called is not stopped
@@ -498,15 +498,15 @@ async def test_leases_that_end_during_a_drill_are_not_missing(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     keys = {
-        name: comparing.digest(KeyValue(name, b"", 1, 1, 1, lease))
+        name: snapshot_comparison.digest(KeyValue(name, b"", 1, 1, 1, lease))
         for name, lease in ((b"short", 15), (b"long", 3600), (b"without a lease", 0))
     }
     leases = tuple(StoredLease(ttl, ttl, 0) for ttl in (15, 3600))
     tables = SimpleNamespace(leases=leases, users=(), roles=())
-    monkeypatch.setattr(comparing, "read_snapshot", lambda path: (keys, tables))
+    monkeypatch.setattr(snapshot_comparison, "read_snapshot", lambda path: (keys, tables))
     empty = MagicMock(leases=AsyncMock(), auth=AsyncMock())
     began = asyncio.get_running_loop().time() - 20
-    found = await comparing.compared(Path("s.db"), empty, began)
+    found = await snapshot_comparison.compared(Path("s.db"), empty, began)
     assert found.differences == (
         "b'long' is missing",
         "b'without a lease' is missing",
@@ -533,7 +533,7 @@ async def test_a_drill_of_a_file_succeeds_although_its_disk_can_only_be_read(
 ) -> None:
     (tmp_path / "copy.json").touch()
     refuse = MagicMock(side_effect=OSError(errno.EROFS, "Read-only file system"))
-    monkeypatch.setattr("etcdpilot.files.writing.write_private", refuse)
+    monkeypatch.setattr("etcdpilot.files.atomic_writes.write_private", refuse)
     nothing: Any = None
     await record_success(nothing, str(tmp_path / "copy.db"), MANIFEST.proved(TAKEN))
     assert "copy.json: Read-only file system." in capsys.readouterr().err

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.backups.unpacking import UNCHECKED_VALUES, BackupInput, readable
+from etcdpilot.backups.plain_snapshot import UNCHECKED_VALUES, BackupInput, readable
 from etcdpilot.console.salvage import notes_of
 from etcdpilot.libs.wal.frames import ENTRY, intact_records
-from etcdpilot.workflows.salvaging import SalvageOrder, salvage_to_file
+from etcdpilot.workflows.backup.salvage import SalvageOrder, salvage_to_file
 from tests.fuzzing.data_files import sample
 
 
@@ -79,7 +79,7 @@ async def test_a_data_directory_says_if_nothing_has_confirmed_its_values(tmp_pat
 def test_only_a_salvage_needs_sqlite(tmp_path: Path) -> None:
     script = (
         "import sys, runpy; sys.modules['sqlite3'] = None\n"
-        "import etcdpilot.workflows.destroy, etcdpilot.workflows.restore\n"
+        "import etcdpilot.workflows.members.destroy, etcdpilot.workflows.backup.restore\n"
         "runpy.run_module('etcdpilot', run_name='__main__')"
     )
     words = ("recover", "data", str(member_in(tmp_path)), "--out", str(tmp_path / "out.db"))

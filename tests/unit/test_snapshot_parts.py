@@ -10,7 +10,7 @@ from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.libs.identifiers import cluster_id
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import Corrupt
-from etcdpilot.libs.snapshot.belonging import MOST_MEMBERS, is_of_cluster
+from etcdpilot.libs.snapshot.cluster_identity import MOST_MEMBERS, is_of_cluster
 from etcdpilot.libs.snapshot.records import key_of, key_value, name_after, revision_of
 from etcdpilot.libs.snapshot.sizes import group_of
 from etcdpilot.libs.snapshot.table_values import (
@@ -21,8 +21,8 @@ from etcdpilot.libs.snapshot.table_values import (
     Tables,
 )
 from etcdpilot.libs.snapshot.trailer import has_room_for_trailer
-from etcdpilot.model.state.restoring import Programs
-from etcdpilot.observing.restoring import find_programs
+from etcdpilot.model.state.restore_record import Programs
+from etcdpilot.observing.restore_source import find_programs
 
 numbers = some.integers(0, 2**63 - 1)
 pairs = some.builds(

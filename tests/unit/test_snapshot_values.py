@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as some
 
-from etcdpilot.backups.collecting import HostSnapshot, not_collected
+from etcdpilot.backups.host_snapshots import HostSnapshot, not_collected
 from etcdpilot.libs.snapshot.values import (
     Fault,
     FaultKind,

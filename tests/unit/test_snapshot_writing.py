@@ -11,7 +11,7 @@ from etcdpilot.libs.snapshot.bbolt import BRANCH, PAGE, BoltFile
 from etcdpilot.libs.snapshot.events import record_name, record_value
 from etcdpilot.libs.snapshot.mvcc import live_keys
 from etcdpilot.libs.snapshot.verify import verify
-from etcdpilot.libs.snapshot.writing import CHILDREN, PAGE_SIZE, write_snapshot
+from etcdpilot.libs.snapshot.writer import CHILDREN, PAGE_SIZE, write_snapshot
 
 FULL_PAGE = 3900  # bytes of a value, so that each record has its own leaf
 

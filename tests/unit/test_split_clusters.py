@@ -14,10 +14,11 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import DataReport, StartEvidence
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.state.found import FoundMember
-from etcdpilot.observing.found_members import question_of
+from etcdpilot.observing.installed.adoptable_members import question_of
 from etcdpilot.planning.commands.adoption import MemberReading, identify
-from etcdpilot.workflows import adopting, following
-from etcdpilot.workflows.following import KnownPeers, listed_by
+from etcdpilot.workflows.context import kubeadm_members
+from etcdpilot.workflows.context.kubeadm_members import KnownPeers, listed_by
+from etcdpilot.workflows.members import adopt
 from tests.unit.test_kubeadm import FILE, entry
 
 ALL = (entry(1), entry(2), entry(3))
@@ -72,11 +73,11 @@ async def test_adopt_does_not_ask_for_the_host_of_a_member_that_has_formed_anoth
         answer = Known(answers.pop(0))
         return SimpleNamespace(status=lambda _: answer)
 
-    monkeypatch.setattr(adopting, "ask_members", ask_members)
-    hosts, asked = {found(x).login: None for x in (2, 3)}, adopting.AdoptionOptions(())
-    await adopting.require_all_that_work(identity, hosts, None, asked)
+    monkeypatch.setattr(adopt, "ask_members", ask_members)
+    hosts, asked = {found(x).login: None for x in (2, 3)}, adopt.AdoptionOptions(())
+    await adopt.require_all_that_work(identity, hosts, None, asked)
     with pytest.raises(Refused, match="has more members"):
-        await adopting.require_all_that_work(identity, hosts, None, asked)
+        await adopt.require_all_that_work(identity, hosts, None, asked)
 
 
 @pytest.mark.parametrize(("index", "names"), [(900, ["n1", "n2", "n3"]), (3, ["n1"])])
@@ -93,8 +94,8 @@ async def test_stopped_nodes_stay_members_unless_they_were_removed(monkeypatch, 
         pass
 
     for each in (answers_of, view_in_data, open_tunnels):
-        monkeypatch.setattr(following, each.__name__, each)
-    monkeypatch.setattr(following, "begun", lambda _: None)
+        monkeypatch.setattr(kubeadm_members, each.__name__, each)
+    monkeypatch.setattr(kubeadm_members, "begun", lambda _: None)
     identity = SimpleNamespace(cluster_id="c1", member_ids=[(x.name, str(x.id)) for x in ALL])
-    views = await following.views_of(load(FILE).spec, identity, None, SimpleNamespace())
+    views = await kubeadm_members.views_of(load(FILE).spec, identity, None, SimpleNamespace())
     assert sorted(each.name for each in listed_by(views)) == names

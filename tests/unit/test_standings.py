@@ -11,13 +11,13 @@ from etcdpilot.model.plans.plans import PlannedStep
 from etcdpilot.model.reports.evidence import MemberEvidence, MemberMetrics, with_reports
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.spec.cluster import Roster, RosterEntry
+from etcdpilot.model.state.member_state import Port, Signs, Standing, standings
 from etcdpilot.model.state.membership import Membership, MemberState, Quorum
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.model.state.standing import Port, Signs, Standing, standings
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
 from etcdpilot.model.unreachable import NoAnswer
-from etcdpilot.observing.members import first_inquiry
+from etcdpilot.observing.members.member_status import first_inquiry
 from etcdpilot.planning.checks.proof import broken_promise
 from tests.unit.doctor_evidence import cluster_evidence
 

@@ -15,17 +15,17 @@ from google_crc32c import extend
 from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.diagnosing.starts import CODE_OF
-from etcdpilot.hosts.examining import listeners
+from etcdpilot.hosts.failed_start_scripts import listeners
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT, encoded, framed
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import StartFault, StartQuestion
 from etcdpilot.model.state.installed import LogSource
-from etcdpilot.observing.failed_starts import examine
-from etcdpilot.observing.log_endings import log_report, plain_lines
-from etcdpilot.observing.own_machine import find_own_etcds
-from etcdpilot.workflows.failed_starts import question_about
+from etcdpilot.observing.installed.own_machine import find_own_etcds
+from etcdpilot.observing.starts.failed_starts import examine
+from etcdpilot.observing.starts.log_endings import log_report, plain_lines
+from etcdpilot.workflows.change.failed_starts import question_about
 from tests.unit.doctor_evidence import cluster_evidence, dead
 from tests.unit.start_evidence import (
     BAD_DATABASE,

@@ -27,8 +27,8 @@ from etcdpilot.model.spec.cluster import Roster, RosterEntry
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.steps import StartMembers
-from etcdpilot.observing.members import SILENT
-from etcdpilot.observing.status import status_of, with_lag
+from etcdpilot.observing.members.member_status import SILENT
+from etcdpilot.observing.members.status import status_of, with_lag
 from tests.doubles.simulated_members import simulated_status
 
 ROSTER = Roster("dev", (RosterEntry("etcd-0", ("http://a:2380",), ("http://a:2379",)),))

@@ -1,7 +1,7 @@
 """Which members a recovery counts as damaged."""
 
 from etcdpilot.model.etcd.revisions import RevisionFloor
-from etcdpilot.workflows.survivors import SurvivorCollector
+from etcdpilot.workflows.backup.survivors import SurvivorCollector
 
 
 def test_a_damaged_copy_of_a_running_member_does_not_make_it_damaged() -> None:

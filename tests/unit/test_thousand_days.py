@@ -35,12 +35,13 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.commands.apply import plan as apply_plan
-from etcdpilot.planning.commands.starting import is_housekeeping
+from etcdpilot.planning.commands.up import is_housekeeping
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import MACHINES, Identity
 from etcdpilot.state.upkeep import HISTORY
-from etcdpilot.workflows import looking, machines, operations
-from etcdpilot.workflows.execute import Change, CurrentFile, Goal, require_no_refusals
+from etcdpilot.workflows.change import operations, planning_input
+from etcdpilot.workflows.change.execute import Change, CurrentFile, Goal, require_no_refusals
+from etcdpilot.workflows.context import machines
 from etcdpilot.workflows.upkeep import repairs
 from etcdpilot.workflows.upkeep.repairs import repair_problems
 from etcdpilot.workflows.upkeep.unattended import (
@@ -137,7 +138,7 @@ class World:
         return True
 
     async def change(self, change: Change, dialog: Any) -> Any:
-        """Replaces `workflows.execute.execute`."""
+        """Replaces `workflows.change.execute.execute`."""
         if self.site.clock.passed < self.busy_until:
             raise Busy("Another etcdpilot is changing this cluster: restart.")
         text, edited, state = self.text, self.text, StateFolder(self.folder)
@@ -317,7 +318,7 @@ def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.Fixtu
         return False
 
     monkeypatch.setattr(repairs, "others_reach", others_reach)
-    monkeypatch.setattr(looking, "look", look)
+    monkeypatch.setattr(planning_input, "look", look)
     monkeypatch.setattr(operations, "plan", plan)
     monkeypatch.setattr("os.fsync", lambda _: None)
     made.append(World(tmp_path, random.Random(request.param)))

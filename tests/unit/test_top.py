@@ -25,7 +25,7 @@ from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.runs import recorded
 from etcdpilot.workflows.live.rates import View, view_of
-from etcdpilot.workflows.live.sampling import MemberSample, PrefixWrites, TopSample, WriteCounter
+from etcdpilot.workflows.live.sampler import MemberSample, PrefixWrites, TopSample, WriteCounter
 from tests.unit.doctor_evidence import MIB, NOW, metrics, status
 
 LATER = NOW + timedelta(seconds=10)

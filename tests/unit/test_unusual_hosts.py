@@ -21,7 +21,7 @@ from etcdpilot.hosts.ssh_config import SshSettings
 from etcdpilot.hosts.write import MAKE_USER
 from etcdpilot.planning.checks.systems import unfit_system_refusals
 from etcdpilot.rendering.consumer_commands import CONNECTIONS
-from etcdpilot.workflows.machines import document_of
+from etcdpilot.workflows.context.machines import document_of
 from tests.unit.clusters import cluster, observation, planning_input
 from tests.unit.test_plan_warnings import GOOD, MEMORY, host
 

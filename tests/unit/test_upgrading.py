@@ -34,7 +34,7 @@ from etcdpilot.planning.checks.last_runs import files_as_they_were
 from etcdpilot.planning.commands.apply import plan
 from etcdpilot.releases.shelf import Shelf
 from etcdpilot.rendering.marker import marker_text, read_marker, with_last_run, without_last_run
-from etcdpilot.workflows.upgrade import complete_release, upgrades
+from etcdpilot.workflows.members.upgrade import complete_release, upgrades
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.extent import LONG
 from tests.unit import test_changing as changing

@@ -13,8 +13,8 @@ from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.certificate_rows import CertificateReport
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec, Purpose
 from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in, named_files
-from etcdpilot.observing.certificates_here import read
-from etcdpilot.observing.used_certificates import used_rows
+from etcdpilot.observing.certificates.certificates_here import read
+from etcdpilot.observing.certificates.used_certificates import used_rows
 from etcdpilot.pki.authority import issue, make_authority
 
 BEGIN = datetime(2026, 1, 1, tzinfo=UTC)

@@ -17,8 +17,8 @@ from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.v2_api import V2Content, V2Logins, V2Node
 from etcdpilot.model.etcd.v2_summary import digest_of
 from etcdpilot.model.steps.release_steps import DropV2Store
-from etcdpilot.observing import v2_store
-from etcdpilot.rendering.running import with_present_names
+from etcdpilot.observing.keys import v2_store
+from etcdpilot.rendering.process_options import with_present_names
 
 NODES = (
     V2Node("/a", None, 100),

@@ -10,9 +10,9 @@ from etcdpilot.model.errors import ClusterFailed, LeftUnhealthy
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.planning.commands.verdict import verdict
-from etcdpilot.workflows import execute as executing
-from etcdpilot.workflows import operations
-from etcdpilot.workflows.execute import Change, Goal, execute
+from etcdpilot.workflows.change import execute as executing
+from etcdpilot.workflows.change import operations
+from etcdpilot.workflows.change.execute import Change, Goal, execute
 from tests.unit.test_executing import (
     ONE_DOWN,
     STEP,

@@ -12,8 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, assert_never
 
-from etcdpilot.applying.client_files import follow_trust
-from etcdpilot.applying.signing import (
+from etcdpilot.applying.ca_signer import (
     Issue,
     SignerChanged,
     issuing,
@@ -22,8 +21,9 @@ from etcdpilot.applying.signing import (
     seal,
     signer_pair,
 )
+from etcdpilot.applying.client_files import follow_trust
 from etcdpilot.files.pem_files import clean_pem
-from etcdpilot.files.reading import UnreadableFile, read_bytes
+from etcdpilot.files.user_files import UnreadableFile, read_bytes
 from etcdpilot.model.errors import SpecError, StalePlanError
 from etcdpilot.model.inputs import PEM_FILE
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec, KeyKind
@@ -46,8 +46,8 @@ from etcdpilot.model.steps.steps import WriteFiles
 from etcdpilot.observing.recorded_state import authority as kept_authority
 from etcdpilot.observing.recorded_state import trusted
 from etcdpilot.rendering.certificate_files import client_authority
-from etcdpilot.state.declaring import file_record
 from etcdpilot.state.directory import KeptPair, LockedState, StateFolder
+from etcdpilot.state.record_types import file_record
 from etcdpilot.state.records import AUTHORITIES, ISSUED, damaged
 
 if TYPE_CHECKING:
@@ -189,7 +189,7 @@ def issue_leaf(spec: CertificateSpec, context: StepContext) -> Issued:
 
 
 def fingerprint_and_hash(leaf: Issued) -> tuple[str, str]:
-    from etcdpilot.pki.reading import read_certificates
+    from etcdpilot.pki.certificate_parser import read_certificates
 
     return read_certificates(leaf.certificate_pem)[0].fingerprint, hashlib.sha256(
         leaf.key_pem

@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from etcdpilot.files.atomic_writes import Owner, write_private
 from etcdpilot.files.permissions import find_weakness, make_directory, opened_directory
-from etcdpilot.files.writing import Owner, write_private
 from etcdpilot.libs.durable_files import sync
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import CertificateFacts
@@ -143,7 +143,7 @@ def issued_certificate(client: IssuedClient | None, path: Path) -> CertificateFa
     It may be one of another client: certificates are public, and the client's program may be able
     to replace files.
     """
-    from etcdpilot.pki.reading import read_certificate
+    from etcdpilot.pki.certificate_parser import read_certificate
 
     try:
         found = read_certificate(read_regular(path))

@@ -35,8 +35,8 @@ from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import CLIENT_CA
 
 if TYPE_CHECKING:
+    from etcdpilot.applying.ca_signer import Issue
     from etcdpilot.applying.context import StepContext
-    from etcdpilot.applying.signing import Issue
     from etcdpilot.model.steps.consumer_steps import RenewClients
 
 
@@ -44,7 +44,7 @@ def issue_client(
     wanted: ClusterSpec, state: LockedState, options: ClientOptions, now: datetime
 ) -> IssuedClient:
     """Record the certificate, then write three files, the key first."""
-    from etcdpilot.pki.reading import read_certificate
+    from etcdpilot.pki.certificate_parser import read_certificate
 
     before = issued_to(state, options.name, options.directory)
     require_free(options, before)

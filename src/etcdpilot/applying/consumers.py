@@ -22,7 +22,7 @@ from etcdpilot.model.spec.consumers import (
 )
 from etcdpilot.model.spec.files import FileToWrite, LeafCertificate, LeafKey
 from etcdpilot.model.steps.consumer_steps import PauseFailover, UpdateConsumer, UpdateKubeadm
-from etcdpilot.observing.consumer_files import look_at_files, read_template
+from etcdpilot.observing.installed.consumer_files import look_at_files, read_template
 from etcdpilot.rendering.consumer_commands import (
     check_after_update,
     reload_command,

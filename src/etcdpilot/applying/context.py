@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 
-from etcdpilot.applying.locking import HeldLock
-from etcdpilot.drivers.choosing import driver_of
+from etcdpilot.applying.host_lock import HeldLock
 from etcdpilot.drivers.interface import Driver
+from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.etcd.versions import Version
@@ -17,11 +17,11 @@ from etcdpilot.model.state.locks import Progress
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.model.state.restoring import Restore
+from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.model.state.rollout import ChangedMember, Rollout, settings_digest
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.observing.clock import Clock
-from etcdpilot.observing.members import ask, membership, patience_with
+from etcdpilot.observing.members.member_status import ask, membership, patience_with
 from etcdpilot.observing.recorded_state import open_connection
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.journal import Journal

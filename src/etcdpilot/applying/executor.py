@@ -14,12 +14,12 @@ from etcdpilot.applying import (
     failover,
     files,
     members,
-    probing,
+    peer_probe,
+    rollout_watch,
     rotation,
     services,
     users,
     versions,
-    watching,
 )
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.rollback import disable_rollback
@@ -112,7 +112,7 @@ class StepExecutor(StepContext):
         if any(Trait.RESTARTS in step.traits or changes_running_member(step) for step in steps):
             starts = (step for step in steps if Trait.STARTS in step.traits)
             self.to_start = [name for step in starts for name in step.hosts]
-            self.watch_seconds = watching.watch_seconds(self.wanted)
+            self.watch_seconds = rollout_watch.watch_seconds(self.wanted)
 
     def finish(self) -> None:
         if any(changes_running_member(each.step) for each in self.planned):
@@ -133,7 +133,7 @@ class StepExecutor(StepContext):
     async def roll_back_if_ended(self) -> AsyncIterator[str]:
         if self.to_start:
             with suppress(HostFailed):
-                async for on in watching.confirm_none_ended(self):
+                async for on in rollout_watch.confirm_none_ended(self):
                     yield on
 
     def watched(self, step: Step) -> Iterator[AsyncIterator[str]]:
@@ -141,13 +141,13 @@ class StepExecutor(StepContext):
         self.before_step = next(each.relies_on for each in self.planned if each.step is step)
         self.just_started.clear()
         if step is self.planned[0].step:
-            yield watching.take_up(self)
+            yield rollout_watch.take_up(self)
         stops = step.traits & (Trait.PAUSES_MEMBER | Trait.MAY_COST_QUORUM)
         if stops or isinstance(step, UpdateMember):
-            yield watching.before_stopping(self)
+            yield rollout_watch.before_stopping(self)
         yield self.work(step)
         if Trait.STARTS in step.traits:
-            yield watching.after_starting(step, self)
+            yield rollout_watch.after_starting(step, self)
 
     async def work(self, step: Step) -> AsyncIterator[str]:
         match step:
@@ -204,7 +204,7 @@ class StepExecutor(StepContext):
             case MoveLeader():
                 return members.move_leader(step, self)
             case ProbePeer():
-                return probing.probe(step, self)
+                return peer_probe.probe(step, self)
             case AddLearner():
                 return members.add_learner(step, self)
             case StartLearner():
@@ -236,7 +236,7 @@ class StepExecutor(StepContext):
 
                 return change_nodes(step, self)
             case CopyTokenKey() | SwitchService() | RetireOldPod():
-                from etcdpilot.applying.moving_in import ChartChanges
+                from etcdpilot.applying.chart_migration import ChartChanges
 
                 return ChartChanges(self).carry_out(step)
             case StartTimers():
@@ -307,19 +307,19 @@ class StepExecutor(StepContext):
         | StartMembers
         | ProveRestored,
     ) -> Work:
-        from etcdpilot.applying import restoring
+        from etcdpilot.applying import restore_steps
 
         match step:
             case PrepareData():
-                return restoring.prepare(step, self)
+                return restore_steps.prepare(step, self)
             case SwitchToRestoredCluster():
-                return restoring.switch_to_restored_cluster(step, self)
+                return restore_steps.switch_to_restored_cluster(step, self)
             case ActivateRestoredData():
-                return restoring.place(step, self)
+                return restore_steps.place(step, self)
             case StartMembers():
-                return restoring.start_restored(step, self)
+                return restore_steps.start_restored(step, self)
             case ProveRestored():
-                return restoring.prove_restored(step, self)
+                return restore_steps.prove_restored(step, self)
             case _:
                 assert_never(step)
 

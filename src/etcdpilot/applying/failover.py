@@ -12,7 +12,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.spec.consumers import RESTART_NEEDED, ConsumerSpec
 from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover
-from etcdpilot.observing.consumer_files import look_at_consumer
+from etcdpilot.observing.installed.consumer_files import look_at_consumer
 from etcdpilot.rendering.consumer_commands import check_command, stopped_command
 from etcdpilot.rendering.failover_note import is_noted_as_paused, note_file
 from etcdpilot.rendering.patroni_commands import (

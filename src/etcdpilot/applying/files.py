@@ -7,11 +7,11 @@ import asyncio
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from etcdpilot.applying.certificate_reload import replace_and_prove, served_files, working_ports
 from etcdpilot.applying.certificates import materialise
 from etcdpilot.applying.last_runs import last_run
 from etcdpilot.applying.rollback import keep_files
-from etcdpilot.applying.serving import replace_and_prove, served_files, working_ports
-from etcdpilot.hosts.gathering import gather_all
+from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.model.steps.steps import WriteFiles
 from etcdpilot.rendering.marker import with_last_run

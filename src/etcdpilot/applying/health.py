@@ -15,8 +15,8 @@ from etcdpilot.model.etcd.comparison import Effort, HashOfPresentKeys, differenc
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.health import Health, Proof, ProofOf
 from etcdpilot.model.state.observation import EtcdObservation
-from etcdpilot.observing.digests import AnsweringMember, digests_of
-from etcdpilot.observing.members import DECIDING_SECONDS, ask
+from etcdpilot.observing.members.digests import AnsweringMember, digests_of
+from etcdpilot.observing.members.member_status import DECIDING_SECONDS, ask
 
 PREFIX = "/etcdpilot/health/"
 LEASE_SECONDS = 30

@@ -11,7 +11,7 @@ import posixpath
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.hosts.gathering import gather_all
+from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
@@ -19,7 +19,7 @@ from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.rendering.certificate_files import files_owner
 from etcdpilot.rendering.marker import read_marker, with_last_run
-from etcdpilot.rendering.running import running_options
+from etcdpilot.rendering.process_options import running_options
 from etcdpilot.state.records import LAST_RUNS
 
 if TYPE_CHECKING:

@@ -19,8 +19,8 @@ from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import plain_name
+from etcdpilot.model.state.member_state import described
 from etcdpilot.model.state.observation import EtcdObservation
-from etcdpilot.model.state.standing import described
 from etcdpilot.model.steps.member_steps import (
     AddLearner,
     MoveLeader,
@@ -29,7 +29,7 @@ from etcdpilot.model.steps.member_steps import (
     UpdateMember,
 )
 from etcdpilot.observing.clock import until
-from etcdpilot.observing.members import ask, ask_only
+from etcdpilot.observing.members.member_status import ask, ask_only
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext

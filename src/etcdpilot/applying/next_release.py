@@ -18,10 +18,10 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec, Directory
 from etcdpilot.observing.clock import until
-from etcdpilot.observing.members import ask
-from etcdpilot.observing.pages import page_in, read_page
-from etcdpilot.observing.same_subject import MemberSession
-from etcdpilot.observing.users import ask_whether_enabled
+from etcdpilot.observing.members.member_status import ask
+from etcdpilot.observing.members.users import ask_whether_enabled
+from etcdpilot.observing.probes.pages import page_in, read_page
+from etcdpilot.observing.probes.same_subject import MemberSession
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext

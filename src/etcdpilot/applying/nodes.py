@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING
 
-from etcdpilot.applying.restoring import complete
+from etcdpilot.applying.restore_steps import complete
 from etcdpilot.applying.rotation import read_again
 from etcdpilot.hosts import static_pods
-from etcdpilot.hosts.gathering import gather_all
+from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.model.advice import Command, Remedy, ShellSyntax
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.sentences import listed
@@ -21,7 +21,7 @@ from etcdpilot.model.steps.node_steps import (
     StartControlPlane,
     StopControlPlane,
 )
-from etcdpilot.observing.node_certificates import newest_credentials
+from etcdpilot.observing.certificates.node_certificates import newest_credentials
 from etcdpilot.state.restores import has_switched, unfinished
 
 if TYPE_CHECKING:

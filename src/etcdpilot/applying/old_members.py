@@ -1,6 +1,6 @@
 """Makes sure that the old cluster has ended before a restored one takes its place.
 
-`planning/commands/restoring.py` says when this is done, and why that is enough.
+`planning/commands/restore.py` says when this is done, and why that is enough.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from collections.abc import Collection
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.hosts.gathering import gather_all
+from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused, StalePlanError
@@ -19,9 +19,9 @@ from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.old_logs import LogEnd
-from etcdpilot.model.state.restoring import Restore
-from etcdpilot.observing.data_copies import end_of_log
-from etcdpilot.observing.members import ask
+from etcdpilot.model.state.restore_record import Restore
+from etcdpilot.observing.members.member_status import ask
+from etcdpilot.observing.starts.data_copies import end_of_log
 from etcdpilot.state.restores import note_restore, recovery_folder
 
 if TYPE_CHECKING:

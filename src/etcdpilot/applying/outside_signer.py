@@ -21,7 +21,7 @@ from etcdpilot.model.inputs import PEM_FILE
 from etcdpilot.model.spec.certificates import CertificateSpec
 from etcdpilot.model.spec.given import SigningCommand
 from etcdpilot.pki.authority import Issued, make_request
-from etcdpilot.pki.reading import read_certificate
+from etcdpilot.pki.certificate_parser import read_certificate
 from etcdpilot.pki.signed_outside import accepted
 
 LAST_WORDS = 600  # characters of its standard error that a message shows

@@ -15,7 +15,7 @@ from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.last_runs import last_run, record_configured_releases, record_next_release
 from etcdpilot.applying.members import hand_over_first
 from etcdpilot.applying.waits import answers
-from etcdpilot.hosts.gathering import gather_all
+from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.libs import pem
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed, StalePlanError
@@ -25,7 +25,7 @@ from etcdpilot.model.spec.files import FileToWrite, Text
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.rollout import CORRECT_OR_RETRY, ChangedMember, PreviousFile
 from etcdpilot.model.steps.steps import WriteFiles
-from etcdpilot.observing.members import ask_only
+from etcdpilot.observing.members.member_status import ask_only
 
 
 async def keep_files(

@@ -12,8 +12,8 @@ from dataclasses import replace
 from datetime import datetime
 from typing import TYPE_CHECKING, assert_never
 
+from etcdpilot.applying.ca_signer import kept_key, signer_pair
 from etcdpilot.applying.certificates import authority_spec, write_operator
-from etcdpilot.applying.signing import kept_key, signer_pair
 from etcdpilot.applying.trust import all_accept, all_refuse, all_show
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
@@ -97,7 +97,7 @@ def settle(names: tuple[str, ...], state: LockedState, began: str, now: datetime
 
 
 def key_id(state: LockedState, name: str) -> str:
-    from etcdpilot.pki.reading import read_certificate
+    from etcdpilot.pki.certificate_parser import read_certificate
 
     old = state.pair(AUTHORITIES.pair(name))
     if old is None:

@@ -13,7 +13,7 @@ from etcdpilot.applying.rollback import require_others_running, roll_back
 from etcdpilot.applying.waits import answers, size_on_host
 from etcdpilot.etcd.cluster_connection import time_to_connect
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.hosts.gathering import gather_all
+from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.model.errors import ClusterFailed, StalePlanError
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.state.observation import EtcdObservation
@@ -28,7 +28,7 @@ from etcdpilot.model.steps.steps import (
     StopMembers,
 )
 from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
-from etcdpilot.observing.members import ask
+from etcdpilot.observing.members.member_status import ask
 from etcdpilot.rendering.schedule import script_path
 
 if TYPE_CHECKING:

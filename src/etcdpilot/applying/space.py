@@ -22,7 +22,7 @@ from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.etcd.space import NEARLY_FULL
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.state.membership import LAGGING
-from etcdpilot.model.state.restoring import DEFAULT_QUOTA
+from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.model.steps.space_steps import (
     CompactHistory,
     DefragmentMember,
@@ -31,8 +31,8 @@ from etcdpilot.model.steps.space_steps import (
 )
 from etcdpilot.model.units import size
 from etcdpilot.observing.clock import until
-from etcdpilot.observing.evidence import quota_in_metrics
-from etcdpilot.observing.members import ask
+from etcdpilot.observing.members.evidence import quota_in_metrics
+from etcdpilot.observing.members.member_status import ask
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
@@ -171,7 +171,7 @@ async def explain_size(
     """What fills a database that was just defragmented, and what would free enough. Reads all
     keys."""
     from etcdpilot.model.reports.room import room_remedy, usage_text
-    from etcdpilot.observing.contents import look_at_contents
+    from etcdpilot.observing.keys.contents import look_at_contents
 
     contents = await look_at_contents(connection.client(), only_sizes=True)
     whole, quota = status.db_size, status.db_size_quota or 0

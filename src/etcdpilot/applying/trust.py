@@ -13,18 +13,18 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.applying.signing import PROBE_LIFETIME, SignerChanged, issuing
+from etcdpilot.applying.ca_signer import PROBE_LIFETIME, SignerChanged, issuing
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.spec.certificates import CertificateSpec
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.observing.clock import until
-from etcdpilot.observing.handshake import ClientPair, HandshakeTarget, shake_hands
+from etcdpilot.observing.probes.handshake import ClientPair, HandshakeTarget, shake_hands
 from etcdpilot.observing.recorded_state import authority, trusted
 from etcdpilot.rendering.certificate_files import client_authority, peer_authority
 from etcdpilot.rendering.security import tls_options
-from etcdpilot.state.declaring import Family
+from etcdpilot.state.record_types import Family
 from etcdpilot.state.records import NEXT_AUTHORITIES
 
 if TYPE_CHECKING:
@@ -64,7 +64,7 @@ def all_refuse(place: Family, context: StepContext) -> AsyncIterator[str]:
 
 def all_show(context: StepContext) -> AsyncIterator[str]:
     """Wait until all members show a certificate of the present authority."""
-    from etcdpilot.pki.reading import read_certificate
+    from etcdpilot.pki.certificate_parser import read_certificate
 
     def shows(each: Listener, met: Handshake) -> bool:
         signer = authority(context.state, each.authority)
@@ -135,7 +135,7 @@ async def meet_all(place: Family | None, context: StepContext) -> list[tuple[Lis
 def can_sign(place: Family, name: str, context: StepContext) -> bool:
     """Whether the authority exists and has not expired. Not an old one whose outside signer is
     gone, or that a rescue has taken from the same signer again."""
-    from etcdpilot.pki.reading import read_certificate
+    from etcdpilot.pki.certificate_parser import read_certificate
 
     pair, new = (context.state.pair(each.pair(name)) for each in (place, NEXT_AUTHORITIES))
     if pair is None or (place is not NEXT_AUTHORITIES and pair == new):

@@ -13,11 +13,11 @@ from etcdpilot.applying.next_release import cluster_version_reached
 from etcdpilot.applying.v2_data import require_no_v2_data
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.keyring import Keyring
-from etcdpilot.backups.saving import save_to_store
+from etcdpilot.backups.save import save_to_store
 from etcdpilot.backups.source import choose_source
 from etcdpilot.backups.v2_keys import v2_exporter
 from etcdpilot.etcd.errors import Rejected
-from etcdpilot.files.writing import writing
+from etcdpilot.files.atomic_writes import writing
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.table_values import StoredMember
@@ -38,7 +38,7 @@ from etcdpilot.model.steps.release_steps import (
 )
 from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.observing.clock import until
-from etcdpilot.observing.members import ask, ask_only
+from etcdpilot.observing.members.member_status import ask, ask_only
 from etcdpilot.state.last_backup import note_backup
 
 if TYPE_CHECKING:
@@ -76,7 +76,7 @@ def store_for_snapshot(context: StepContext) -> SnapshotStore:
     backup, keyring = context.wanted.backup, Keyring.of(context.wanted, context.state)
     if context.wanted.state is None or backup is None or not backup.store:
         return DirectoryStore(context.state.backups, keyring)
-    from etcdpilot.backups.opening import open_store
+    from etcdpilot.backups.store_urls import open_store
 
     return open_store(backup.store, dict(backup.options), keyring)
 

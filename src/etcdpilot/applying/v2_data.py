@@ -6,9 +6,9 @@ from collections.abc import AsyncIterator
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.drivers.choosing import driver_of
+from etcdpilot.drivers.registry import driver_of
+from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.permissions import make_private_directory
-from etcdpilot.files.writing import write_private
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
@@ -21,7 +21,7 @@ from etcdpilot.state.restores import has_switched, note_restore
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
-    from etcdpilot.model.state.restoring import Restore
+    from etcdpilot.model.state.restore_record import Restore
 
 READS = 5  # of a log that is being written
 REPORTED = 500  # keys between two lines of progress
@@ -84,7 +84,7 @@ async def drop_v2_store(step: DropV2Store, context: StepContext) -> AsyncIterato
     """Each key is deleted only if it is unchanged, and each directory only if it is empty. So a
     client that still writes loses nothing."""
     from etcdpilot.model.etcd.v2_summary import digest_of
-    from etcdpilot.observing.v2_store import hidden_on_hosts, read_v2_store, v2_client
+    from etcdpilot.observing.keys.v2_store import hidden_on_hosts, read_v2_store, v2_client
 
     connection = context.connection
     content = await read_v2_store(connection, hidden_on_hosts(context.wanted, context.hosts))

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.applying.last_runs import record_next_release
 from etcdpilot.applying.rollback import keep_programs
-from etcdpilot.drivers.choosing import driver_of
 from etcdpilot.drivers.host_facts import question_for, version_of
+from etcdpilot.drivers.registry import driver_of
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
-from etcdpilot.hosts.gathering import gather_all
+from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.install import can_install_own, hash_in_advance, install_own
 from etcdpilot.hosts.interface import Binaries
 from etcdpilot.model.errors import SpecError

@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import AsyncGenerator, Iterable
 from typing import TYPE_CHECKING
 
-from etcdpilot.hosts.gathering import gather_all
+from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed
@@ -15,10 +15,10 @@ from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import EtcdObservation
-from etcdpilot.observing.causes import FoundCause, Outlook
-from etcdpilot.observing.members import ask, ask_only, membership, require_login
-from etcdpilot.observing.peer_rejection import diagnose_peer_rejection
-from etcdpilot.observing.services import todos_of, why_not_running
+from etcdpilot.observing.members.member_status import ask, ask_only, membership, require_login
+from etcdpilot.observing.starts.causes import FoundCause, Outlook
+from etcdpilot.observing.starts.peer_rejection import diagnose_peer_rejection
+from etcdpilot.observing.starts.services import todos_of, why_not_running
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext

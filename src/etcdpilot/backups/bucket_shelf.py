@@ -13,7 +13,7 @@ from typing import Any
 from etcdpilot.backups.object_store import ObjectStore
 from etcdpilot.backups.providers import AMAZON, CredentialSource
 from etcdpilot.backups.store_failures import PASSING, StoreTrouble, judge
-from etcdpilot.libs.tracing import traced
+from etcdpilot.libs.request_log import traced
 from etcdpilot.model.store_errors import StoreSilent, WriteConflict
 from etcdpilot.state.shelf import LARGEST, ShelfFile
 

@@ -32,8 +32,8 @@ from etcdpilot.backups.interface import (
     read_all,
 )
 from etcdpilot.backups.lineage import Attribution, Lineage
-from etcdpilot.backups.signing import authenticity_of
-from etcdpilot.files.writing import writing
+from etcdpilot.backups.signatures import authenticity_of
+from etcdpilot.files.atomic_writes import writing
 from etcdpilot.libs.snapshot.values import ENCRYPTED_FORMAT, SEALED, V2_ENDING, Manifest
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import quoted

@@ -30,8 +30,8 @@ from etcdpilot.backups.interface import (
     require_name,
 )
 from etcdpilot.backups.keyring import Keyring
+from etcdpilot.files.atomic_writes import NO_ROOM
 from etcdpilot.files.permissions import is_trusted, make_directory
-from etcdpilot.files.writing import NO_ROOM
 from etcdpilot.libs.durable_files import rename_durably, sync
 
 DRAFTS = ".drafts"

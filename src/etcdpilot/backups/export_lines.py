@@ -20,7 +20,7 @@ import binascii
 import json
 from typing import Any
 
-from etcdpilot.files.reading import json_mistake
+from etcdpilot.files.user_files import json_mistake
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError

@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.files.reading import read_text
+from etcdpilot.files.user_files import read_text
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import DECRYPTION_KEY
 from etcdpilot.model.spec.backups import BackupKeys

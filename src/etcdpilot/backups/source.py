@@ -11,7 +11,7 @@ from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.state.membership import LAGGING
-from etcdpilot.observing.members import denial, note_cluster, require_login
+from etcdpilot.observing.members.member_status import denial, note_cluster, require_login
 
 ANSWER_SECONDS = 3.0
 

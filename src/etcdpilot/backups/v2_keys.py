@@ -58,7 +58,12 @@ def v2_exporter(
 async def export_v2(
     connection: ClusterConnection, wanted: ClusterSpec, hosts: ClusterHosts, member: str = ""
 ) -> V2Export:
-    from etcdpilot.observing.v2_store import LOGIN, V2LoginNeeded, hidden_on_hosts, read_v2_store
+    from etcdpilot.observing.keys.v2_store import (
+        LOGIN,
+        V2LoginNeeded,
+        hidden_on_hosts,
+        read_v2_store,
+    )
 
     try:
         found = await read_v2_store(connection, hidden_on_hosts(wanted, hosts), member)

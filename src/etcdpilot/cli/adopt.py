@@ -62,7 +62,7 @@ def adopt(
     from etcdpilot.console.endpoints import ExternalCluster
     from etcdpilot.model.etcd.releases import warnings_when_building
     from etcdpilot.model.etcd.versions import Version
-    from etcdpilot.workflows.adopting import AdoptionOptions, describe
+    from etcdpilot.workflows.members.adopt import AdoptionOptions, describe
 
     repeat_only_options()
     login, password = ExternalCluster(user=user).login()

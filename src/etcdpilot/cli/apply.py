@@ -62,7 +62,7 @@ def apply(
     chosen = call.select_cluster()
     change = applying(chosen, stored, waived(reduced_redundancy=reduced_redundancy, revert=revert))
     if users:
-        from etcdpilot.workflows.new_passwords import with_new_passwords
+        from etcdpilot.workflows.change.new_passwords import with_new_passwords
 
         change = with_new_passwords(change, users)
     change_cluster(call, chosen, change, confirm_removals(remove, yes=call.yes))

@@ -11,7 +11,7 @@ import click
 from etcdpilot.console.endpoints import ExternalCluster, external_environment
 from etcdpilot.console.invocation import FILE, Invocation, shared
 from etcdpilot.releases.etcdctl import find_etcdctl, leave_to_user
-from etcdpilot.workflows.etcdctl import own_environment, run_etcdctl, takes_one_endpoint
+from etcdpilot.workflows.clients.etcdctl import own_environment, run_etcdctl, takes_one_endpoint
 
 
 @click.command(context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False})

@@ -47,7 +47,7 @@ def defrag(
     """Return free space in the databases to the disks, one member at a time, the leader last. All
     members must be healthy."""
     from etcdpilot.planning.commands.space import Worth
-    from etcdpilot.workflows.space import defragmentation
+    from etcdpilot.workflows.members.space import defragmentation
 
     share = None if min_share is None else min_share / 100
     free = None if min_free is None else min_free * MEBIBYTE

@@ -10,6 +10,7 @@ import click
 
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say
+from etcdpilot.console.cluster_selection import LOCAL_FOLDER, NoClusterFile, select_cluster
 from etcdpilot.console.dialog import Terminal, confirm_name
 from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import (
@@ -20,7 +21,6 @@ from etcdpilot.console.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.selecting import LOCAL_FOLDER, NoClusterFile, select_cluster
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
@@ -28,8 +28,8 @@ from etcdpilot.model.sentences import listed
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.workflows.destroy import Destroyed
-    from etcdpilot.workflows.opening import ClusterContext
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+    from etcdpilot.workflows.members.destroy import Destroyed
 
 
 @click.command()
@@ -70,7 +70,7 @@ def destroy(
     are renamed, not deleted. Services, configuration, certificates and their keys are removed. The
     binaries of etcd are removed too, unless another service uses them.
     """
-    from etcdpilot.workflows import destroy as workflow
+    from etcdpilot.workflows.members import destroy as workflow
 
     if call.yes and meant is None:
         meant = ""
@@ -116,7 +116,7 @@ def schedule_text(destroyed: Destroyed) -> Remedy:
 
 def free_host(call: Invocation, name: str | None, host: str, meant: str | None) -> None:
     """Free the host of a former member, while its cluster exists or after it was destroyed."""
-    from etcdpilot.workflows import destroy as workflow
+    from etcdpilot.workflows.members import destroy as workflow
 
     try:
         chosen = call.select_cluster(needs_hosts=False)

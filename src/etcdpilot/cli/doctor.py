@@ -9,6 +9,7 @@ from pathlib import Path
 import click
 
 from etcdpilot.console.advice import say
+from etcdpilot.console.cluster_queries import find_diagnosis, once
 from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import (
     ENDPOINTS,
@@ -18,7 +19,6 @@ from etcdpilot.console.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.looking import find_diagnosis, once
 from etcdpilot.model.errors import SpecError
 
 

@@ -10,15 +10,15 @@ import click
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.changes import format_for
+from etcdpilot.console.cluster_selection import LOCAL_FOLDER, select_cluster
 from etcdpilot.console.dialog import Terminal, confirm_name
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.selecting import LOCAL_FOLDER, select_cluster
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Refused
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.workflows.opening import ClusterContext
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 
 @click.command()
@@ -38,8 +38,8 @@ if TYPE_CHECKING:
 )
 def down(call: Invocation, name: str | None, meant: str | None) -> None:
     """Stop every member. The data is kept. `up` starts the members again."""
-    from etcdpilot.workflows import operations
-    from etcdpilot.workflows.execute import Change, Goal, execute
+    from etcdpilot.workflows.change import operations
+    from etcdpilot.workflows.change.execute import Change, Goal, execute
 
     chosen = select_cluster(
         str(LOCAL_FOLDER / name / "cluster.yaml") if name else call.file, call.state

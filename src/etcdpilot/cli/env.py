@@ -20,15 +20,15 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.releases.etcdctl import environment_for, find_etcdctl
-from etcdpilot.workflows.client_settings import (
+from etcdpilot.workflows.clients.client_settings import (
     find_certificate,
     showing_root_password,
     urls_for_clients,
     with_login,
     with_server_name,
 )
-from etcdpilot.workflows.etcdctl import access, is_out_of_reach
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.clients.etcdctl import access, is_out_of_reach
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 
 @click.command()
@@ -111,7 +111,7 @@ def print_external(chosen: ExternalCluster, consumer: str | None) -> None:
                 say("# " + step)
         return
     if chosen.in_pods is not None:
-        from etcdpilot.workflows.over_pods import etcdctl_lines
+        from etcdpilot.workflows.context.over_pods import etcdctl_lines
 
         click.echo("\n".join(etcdctl_lines(chosen.in_pods)))
         return
@@ -137,7 +137,7 @@ def print_parameters(chosen: SelectedCluster, consumer: str) -> None:
 
 
 def print_helm_values(call: Invocation, consumer: str | None) -> None:
-    from etcdpilot.workflows.helm_values import program_with_chart, values_for
+    from etcdpilot.workflows.clients.helm_values import program_with_chart, values_for
 
     program = program_with_chart(consumer)
     lines, needed = values_for(call.select_cluster(), program)

@@ -9,6 +9,7 @@ import click
 from etcdpilot.console import documents
 from etcdpilot.console import status as looks
 from etcdpilot.console.advice import say
+from etcdpilot.console.cluster_queries import look_at_health, run_check
 from etcdpilot.console.invocation import (
     ENDPOINTS,
     FILE,
@@ -16,7 +17,6 @@ from etcdpilot.console.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.looking import look_at_health, run_check
 
 
 @click.command(hidden=True)  # `doctor --deep` does this too

@@ -22,7 +22,7 @@ from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 def journal(call: Invocation, last: int) -> None:
     """Show what was done to the cluster, when, and by whom. Times are in UTC."""
     from etcdpilot.console.journal import journal_lines
-    from etcdpilot.workflows.history import history_of
+    from etcdpilot.workflows.change.journal import history_of
 
     chosen = call.select_cluster(needs_hosts=False)
     history = history_of(chosen.state)

@@ -14,7 +14,7 @@ from etcdpilot.console import documents
 from etcdpilot.console.completion import complete_members
 from etcdpilot.console.endpoints import ExternalCluster, opened, print_note
 from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.drivers.log_readers import LogReader
@@ -41,7 +41,7 @@ def logs(call: Invocation, member: str, last: int, follow: bool, previous: bool,
 
     With --host or --pods, MEMBER may also be its host or its pod.
     """
-    from etcdpilot.workflows import logs as workflow
+    from etcdpilot.workflows.doctor import logs as workflow
 
     if follow and previous:
         raise click.UsageError("--previous cannot be followed: that container has ended.")
@@ -75,7 +75,7 @@ async def reader_for(
     chosen: SelectedCluster | ExternalCluster, member: str
 ) -> AsyncIterator[LogReader]:
     """Asks no etcd: logs matter most when none answers."""
-    from etcdpilot.workflows.logs import installed_reader, reader_of
+    from etcdpilot.workflows.doctor.logs import installed_reader, reader_of
 
     if isinstance(chosen, ExternalCluster):
         yield installed_reader(replace(chosen, user=None).config().installed, member)

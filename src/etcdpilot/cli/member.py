@@ -16,6 +16,7 @@ from etcdpilot.console import documents
 from etcdpilot.console import external_members as texts
 from etcdpilot.console.advice import say
 from etcdpilot.console.changes import change_cluster, confirm_removals, maintain
+from etcdpilot.console.cluster_queries import look_at_status
 from etcdpilot.console.completion import complete_members
 from etcdpilot.console.dialog import Terminal, confirm_steps
 from etcdpilot.console.endpoints import ExternalCluster, execute_on
@@ -29,18 +30,17 @@ from etcdpilot.console.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.looking import look_at_status
 from etcdpilot.console.options import ALLOW_REDUCED_REDUNDANCY, waived
 from etcdpilot.console.text import columns
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec, Discovery, Dns
 from etcdpilot.model.spec.managers import PLAIN
-from etcdpilot.workflows.selected import SelectedCluster, require_records
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.status import Status
-    from etcdpilot.workflows.execute import Change
+    from etcdpilot.workflows.change.execute import Change
 
 UNKNOWN = "The members of this cluster are not known here."
 
@@ -113,11 +113,11 @@ def add(
     HOST is a name, an address, or a peer URL as etcdctl takes it. If etcdpilot does not manage the
     hosts, it prints what to start there. Start it, then run the same command again.
     """
-    from etcdpilot.workflows import members
+    from etcdpilot.workflows.members import membership
 
     chosen = call.choose_cluster()
     if isinstance(chosen, SelectedCluster):
-        name, host, port = members.newcomer(chosen.wanted, name, host)
+        name, host, port = membership.newcomer(chosen.wanted, name, host)
         peer_port = peer_port or port
         if isinstance(chosen.wanted.bootstrap, Discovery):
             click.echo(
@@ -125,14 +125,14 @@ def add(
                 err=True,
             )
         if isinstance(chosen.wanted.bootstrap, Dns):
-            grown = members.cluster_with(chosen, name, host, client_port, peer_port)
+            grown = membership.cluster_with(chosen, name, host, client_port, peer_port)
             ask_for_dns_records(chosen, grown, name, wait_for_dns)
     elif client_port or peer_port or extra_names:
         raise SpecError(
             "--client-port, --peer-port and --extra-name need hosts that etcdpilot manages.",
             remedy="To choose a port, write HOST as a peer URL, such as https://10.0.1.13:2380.",
         )
-    change = members.add(name, host, client_port, peer_port, extra_names)
+    change = membership.add(name, host, client_port, peer_port, extra_names)
     change_members(call, chosen, change, partial(texts.added_text, name))
 
 
@@ -146,7 +146,7 @@ def ask_for_dns_records(
     record.
     """
     from etcdpilot.rendering import dns_records
-    from etcdpilot.workflows.dns import domain_of, wait_for
+    from etcdpilot.workflows.doctor.dns import domain_of, wait_for
 
     domain = domain_of(grown, None)
     alone = dataclasses.replace(grown, members=(grown.member(name),))
@@ -166,19 +166,21 @@ def remove(call: Invocation, name: str) -> None:
 
     NAME may also be the ID of the member.
     """
-    from etcdpilot.workflows import members
+    from etcdpilot.workflows.members import membership
 
     chosen, name = choose_member(call, name)
     again = (
-        members.adding_again(chosen.wanted, name) if isinstance(chosen, SelectedCluster) else None
+        membership.adding_again(chosen.wanted, name)
+        if isinstance(chosen, SelectedCluster)
+        else None
     )
     if isinstance(chosen, SelectedCluster) and chosen.wanted.abilities.follows_manager:
-        maintain(call, chosen, members.dismiss(name))
+        maintain(call, chosen, membership.dismiss(name))
         say(chosen.wanted.manager.after_removal(name))
         return
     manager = chosen.manager if isinstance(chosen, ExternalCluster) else PLAIN
     left_to_do = partial(texts.removed_text, name, manager=manager)
-    change_members(call, chosen, members.remove(name), left_to_do, (name,))
+    change_members(call, chosen, membership.remove(name), left_to_do, (name,))
     if again is not None and call.prints_text:
         say(Remedy("Its certificates had extra names. To add it again with them:", again))
 
@@ -198,10 +200,10 @@ def replace(
     HOST is the host of the replacement, if it is another machine. NAME may also be the ID of the
     member.
     """
-    from etcdpilot.workflows import members
+    from etcdpilot.workflows.members import membership
 
     chosen, name = choose_member(call, name)
-    change = members.replace(name, host or place, waived(reduced_redundancy=reduced_redundancy))
+    change = membership.replace(name, host or place, waived(reduced_redundancy=reduced_redundancy))
     change_members(call, chosen, change, partial(texts.replaced_text, name))
 
 
@@ -216,7 +218,7 @@ def update(call: Invocation, name: str, address: str | None, host: str | None) -
 
     NAME may also be the ID of the member. HOST may also be a peer URL, as for etcdctl.
     """
-    from etcdpilot.workflows import members
+    from etcdpilot.workflows.members import membership
 
     chosen, name = choose_member(call, name)
     place = host or address
@@ -225,16 +227,16 @@ def update(call: Invocation, name: str, address: str | None, host: str | None) -
             "The new address is missing.",
             remedy=Remedy("Add it:", Command("member update {} HOST", name)),
         )
-    change_members(call, chosen, members.move(name, place), partial(texts.moved_text, name))
+    change_members(call, chosen, membership.move(name, place), partial(texts.moved_text, name))
 
 
 @member.command()
 @shared(FILE, ENDPOINTS, CHANGES)
 def promote(call: Invocation) -> None:
     """Finish an interrupted `member add`: promote the learners once they have caught up."""
-    from etcdpilot.workflows import members
+    from etcdpilot.workflows.members import membership
 
-    change_members(call, call.choose_cluster(), members.promote(), texts.promoted_text)
+    change_members(call, call.choose_cluster(), membership.promote(), texts.promoted_text)
 
 
 @member.command("move-leader")
@@ -243,15 +245,15 @@ def promote(call: Invocation) -> None:
 def move_leader(call: Invocation, name: str | None) -> None:
     """Hand the leadership to NAME. Without NAME, any other voter gets it. Does not edit the cluster
     file."""
-    from etcdpilot.workflows import rolling
+    from etcdpilot.workflows.members import restart
 
     terminal = Terminal(confirm_steps(yes=True), call.format, f"{name} is the leader already.")
-    asyncio.run(execute_on(call.choose_cluster(), rolling.move_leader(name), terminal))
+    asyncio.run(execute_on(call.choose_cluster(), restart.move_leader(name), terminal))
 
 
 def choose_member(call: Invocation, name: str) -> tuple[SelectedCluster | ExternalCluster, str]:
     """The cluster, and the name of the member, which the user may have given by its ID."""
-    from etcdpilot.workflows.members import name_of
+    from etcdpilot.workflows.members.membership import name_of
 
     chosen = call.choose_cluster()
     if isinstance(chosen, ExternalCluster):

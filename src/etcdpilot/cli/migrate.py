@@ -10,19 +10,19 @@ import click
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.changes import change_cluster
+from etcdpilot.console.cluster_selection import NoClusterFile, select_cluster
 from etcdpilot.console.dialog import confirm, confirm_steps, wait_for_answer
 from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import CHANGES, FILE, Invocation, checked_pods, shared
-from etcdpilot.console.selecting import NoClusterFile, select_cluster
-from etcdpilot.files.writing import write_private
+from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.selection import PodsAsked
 from etcdpilot.model.spec.cluster import USUAL_NAME
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.adopting import AdoptionOptions
+    from etcdpilot.workflows.members.adopt import AdoptionOptions
 
 BETWEEN = (
     Remedy(
@@ -123,13 +123,13 @@ def migrate(
         return
     if not to:
         raise click.UsageError("Missing option '--to'. For a StatefulSet, use --pods.")
-    from etcdpilot.workflows import migrating
-    from etcdpilot.workflows.adopting import AdoptionOptions
+    from etcdpilot.workflows.members import migrate as workflow
+    from etcdpilot.workflows.members.adopt import AdoptionOptions
 
     asked = AdoptionOptions(source, name, identity, accept_new_host_keys, ca_key, to_leave=True)
     chosen = selected(call.file, call.state, asked)
-    leaves_kubeadm = migrating.leaves_kubeadm(chosen.wanted, chosen.state, to)
-    change = migrating.migration(to, None if call.yes else wait_for_clients)
+    leaves_kubeadm = workflow.leaves_kubeadm(chosen.wanted, chosen.state, to)
+    change = workflow.migration(to, None if call.yes else wait_for_clients)
     change_cluster(call, chosen, change, confirm_steps(yes=call.yes))
     if leaves_kubeadm:
         say(KUBEADM, err=True)
@@ -137,17 +137,19 @@ def migrate(
 
 def move_in(call: Invocation, asked: PodsAsked, name: str, image: str) -> None:
     """The cluster file is written first, unless there is one."""
-    from etcdpilot.workflows import moving_in
+    from etcdpilot.workflows.members import chart_migration
 
     path = Path(call.file or "cluster.yaml")
     if not path.exists():
-        write_private(path, asyncio.run(moving_in.describe(asked, name, image)).encode(), 0o644)
+        write_private(
+            path, asyncio.run(chart_migration.describe(asked, name, image)).encode(), 0o644
+        )
         click.echo(f"{path} describes the new members. To edit it first, answer no.", err=True)
     chosen = select_cluster(call.file or str(path), call.state)
-    change = moving_in.taking_over(asked, encrypted=chosen.wanted.encrypted)
+    change = chart_migration.taking_over(asked, encrypted=chosen.wanted.encrypted)
     outcome = change_cluster(call, chosen, change, confirm_steps(yes=call.yes))
     if outcome.steps and call.prints_text:
-        say(moving_in.afterwards(outcome.wanted, asked))
+        say(chart_migration.afterwards(outcome.wanted, asked))
 
 
 async def wait_for_clients() -> None:
@@ -158,7 +160,7 @@ async def wait_for_clients() -> None:
 
 def selected(file: str | None, state: str | None, asked: AdoptionOptions) -> SelectedCluster:
     """The cluster of the cluster file, which is written first if only the old hosts are known."""
-    from etcdpilot.workflows.adopting import describe
+    from etcdpilot.workflows.members.adopt import describe
 
     path = Path(file or "cluster.yaml")
     if asked.hosts and not path.exists():

@@ -11,6 +11,7 @@ import click
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import Finder, with_keys
+from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.dialog import Terminal
 from etcdpilot.console.groups import RenamedOption
@@ -39,11 +40,10 @@ from etcdpilot.console.restores import (
     backup_text,
     confirm_restore,
 )
-from etcdpilot.console.selecting import select_cluster
 from etcdpilot.console.text import clean
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import PastMoment
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 
 @click.command()
@@ -115,15 +115,15 @@ def restore(
     `kv undo`.
     """
     from etcdpilot.backups.lineage import ANOTHER_CLUSTER, REQUESTED
-    from etcdpilot.workflows.execute import execute
-    from etcdpilot.workflows.recovering import RestoreOptions
-    from etcdpilot.workflows.restore import (
+    from etcdpilot.workflows.backup.restore import (
         SnapshotFile,
         completed_restore,
         interrupted_at,
         restoring,
         terms_for,
     )
+    from etcdpilot.workflows.backup.restore_plans import RestoreOptions
+    from etcdpilot.workflows.change.execute import execute
 
     def select_target() -> SelectedCluster:
         return select_cluster(into, None) if into else call.select_cluster()

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import click
 
-from etcdpilot.console import sharing
+from etcdpilot.console import shared_state
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import find_where, with_lineage, with_store
 from etcdpilot.console.dialog import confirm
@@ -45,11 +45,13 @@ def share(call: Invocation) -> None:
     Run it again after you have changed one of them. If a key was removed, it lists the secrets that
     you should replace. $ETCDPILOT_DECRYPT_WITH names the file with your private key.
     """
-    from etcdpilot.workflows.sharing import share as run
+    from etcdpilot.workflows.state.share import share as run
 
     chosen = call.select_cluster()
-    plan = run(chosen, lambda plan: agree(call, sharing.sharing_text(plan, chosen.file)))
-    call.print_result(sharing.sharing_document(plan), sharing.shared_text(plan, chosen.file))
+    plan = run(chosen, lambda plan: agree(call, shared_state.sharing_text(plan, chosen.file)))
+    call.print_result(
+        shared_state.sharing_document(plan), shared_state.shared_text(plan, chosen.file)
+    )
 
 
 @state.command()
@@ -57,11 +59,11 @@ def share(call: Invocation) -> None:
 def history(call: Invocation) -> None:
     """List the kept versions of a shared state: who wrote each, with which command and key. Times
     are in UTC."""
-    from etcdpilot.workflows.state_versions import kept_versions
+    from etcdpilot.workflows.state.state_versions import kept_versions
 
     versions = kept_versions(call.select_cluster())
-    document = {"versions": [sharing.version_document(each) for each in versions]}
-    call.print_result(document, sharing.history_text(versions))
+    document = {"versions": [shared_state.version_document(each) for each in versions]}
+    call.print_result(document, shared_state.history_text(versions))
 
 
 @state.command()
@@ -73,10 +75,12 @@ def revert(call: Invocation, number: int | None) -> None:
     Without VERSION, it repairs a store that is damaged or was rolled back. It then takes the newest
     intact version that the store or this machine has.
     """
-    from etcdpilot.workflows.state_versions import revert as run
+    from etcdpilot.workflows.state.state_versions import revert as run
 
-    plan = run(call.select_cluster(), number, lambda plan: agree(call, sharing.revert_text(plan)))
-    call.print_result(sharing.revert_document(plan), sharing.reverted_text(plan, number))
+    plan = run(
+        call.select_cluster(), number, lambda plan: agree(call, shared_state.revert_text(plan))
+    )
+    call.print_result(shared_state.revert_document(plan), shared_state.reverted_text(plan, number))
 
 
 @state.command()
@@ -85,7 +89,7 @@ def revert(call: Invocation, number: int | None) -> None:
 def remove(call: Invocation, names: tuple[str, ...]) -> None:
     """Remove records from a shared state, as `rm` does in a state directory. Earlier versions keep
     them."""
-    from etcdpilot.workflows.state_versions import is_reverted, remove_records
+    from etcdpilot.workflows.state.state_versions import is_reverted, remove_records
 
     chosen, asked = call.select_cluster(), f"This removes {', '.join(names)} from the state."
     number = remove_records(chosen, names, lambda: agree(call, asked))
@@ -108,7 +112,7 @@ def export(call: Invocation, target: str) -> None:
 
     The passphrase is asked for, or read from $ETCDPILOT_PASSPHRASE.
     """
-    from etcdpilot.workflows.state_copies import export_to
+    from etcdpilot.workflows.state.state_copies import export_to
 
     chosen, path = call.select_cluster(), Path(target)
     export_to(chosen, path, partial(passphrase, confirm=True))
@@ -123,7 +127,7 @@ def export(call: Invocation, target: str) -> None:
 @click.argument("source", metavar="FILE")
 def import_(call: Invocation, source: str) -> None:
     """Import a file that `state export` wrote, to manage the cluster from this machine."""
-    from etcdpilot.workflows.state_copies import import_from
+    from etcdpilot.workflows.state.state_copies import import_from
 
     chosen = call.select_cluster()
     before = import_from(chosen, source, passphrase)
@@ -149,7 +153,7 @@ def new_key(call: Invocation, target: str | None) -> None:
     `backup.encrypt-to`. Without FILE, the key is derived from a passphrase. The passphrase is
     asked for, or read from $ETCDPILOT_PASSPHRASE.
     """
-    from etcdpilot.workflows.state_copies import new_recovery_key
+    from etcdpilot.workflows.state.state_copies import new_recovery_key
 
     path = None if target is None else Path(target)
     public = new_recovery_key(path, partial(passphrase, confirm=True))
@@ -192,8 +196,8 @@ def take_over(call: Invocation, url: str | None, key: str | None, this_copy: boo
     directory, with the CA keys, from the newest backup. What has changed since is read from the
     hosts. If the old machine returns, the hosts refuse its changes.
     """
-    from etcdpilot.workflows import take_over as workflow
-    from etcdpilot.workflows.state_copies import recovery_secret
+    from etcdpilot.workflows.state import take_over as workflow
+    from etcdpilot.workflows.state.state_copies import recovery_secret
 
     if this_copy and (url or key):
         raise click.UsageError("--this-copy uses no backup, so it needs neither a store nor a key.")

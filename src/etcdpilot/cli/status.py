@@ -9,6 +9,7 @@ import click
 
 from etcdpilot.console import status as looks
 from etcdpilot.console.advice import say
+from etcdpilot.console.cluster_queries import judge_status, run_check
 from etcdpilot.console.endpoints import ExternalCluster
 from etcdpilot.console.invocation import (
     ENDPOINTS,
@@ -18,8 +19,7 @@ from etcdpilot.console.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.looking import judge_status, run_check
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.status import Status
@@ -51,7 +51,7 @@ def status(call: Invocation) -> None:
 
 
 def say_what_to_do(found: Status, chosen: SelectedCluster | ExternalCluster) -> None:
-    from etcdpilot.workflows.status import unfinished_work
+    from etcdpilot.workflows.change.status import unfinished_work
 
     for text in filter(None, (looks.findings_text(found), looks.reminders_text(found))):
         say(text)

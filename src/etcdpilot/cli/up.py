@@ -14,6 +14,12 @@ from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
 from etcdpilot.console import documents, plans, status
 from etcdpilot.console.advice import as_called
 from etcdpilot.console.changes import format_for
+from etcdpilot.console.cluster_selection import (
+    LOCAL_FOLDER,
+    read,
+    select_cluster,
+    select_file,
+)
 from etcdpilot.console.dialog import Terminal, ignoring_closed_output
 from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import (
@@ -23,13 +29,7 @@ from etcdpilot.console.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.selecting import (
-    LOCAL_FOLDER,
-    read,
-    select_cluster,
-    select_file,
-)
-from etcdpilot.files.reading import folder_of
+from etcdpilot.files.user_files import folder_of
 from etcdpilot.hosts.local import refuse_sudo
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
@@ -37,11 +37,11 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import Directory
 from etcdpilot.releases.local_binaries import named
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.workflows.execute import ChangeOutcome
+    from etcdpilot.workflows.change.execute import ChangeOutcome
 
 
 DEFAULT_NAME = "dev"
@@ -158,7 +158,7 @@ def local_cluster(
     name: str | None, directory: str | None, requested: UpOptions
 ) -> tuple[SelectedCluster, str]:
     """A local cluster, and which etcd it will run if it is new."""
-    from etcdpilot.workflows.new_local_cluster import begin_local
+    from etcdpilot.workflows.context.new_local_cluster import begin_local
 
     called = name_of(name, directory)
     file = Path(directory or LOCAL_FOLDER / called, "cluster.yaml").absolute()
@@ -206,8 +206,8 @@ def require_same_settings(chosen: SelectedCluster, requested: UpOptions) -> None
 
 
 def bring_up(chosen: SelectedCluster, etcd_text: str, shown: Format) -> None:
-    from etcdpilot.workflows import operations
-    from etcdpilot.workflows.execute import Change, execute
+    from etcdpilot.workflows.change import operations
+    from etcdpilot.workflows.change.execute import Change, execute
 
     if etcd_text and shown is Format.TEXT:
         click.echo(etcd_text)

@@ -48,7 +48,7 @@ def upgrade(
     from etcdpilot.model.etcd.versions import Version
     from etcdpilot.planning.commands.v2_store import V2Terms
     from etcdpilot.releases.shelf import shelf_of
-    from etcdpilot.workflows import upgrade as workflow
+    from etcdpilot.workflows.members import upgrade as workflow
 
     if v2_export and not drop_v2:
         raise click.UsageError("--v2-export needs --drop-v2.")

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from etcdpilot import __version__
+from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.permissions import is_trusted, make_directory
-from etcdpilot.files.writing import write_private
 from etcdpilot.releases.local_binaries import cache_root
 
 MAX_FILES = 200

@@ -27,7 +27,7 @@ from etcdpilot.clusterfile.pods import with_counted_members
 from etcdpilot.clusterfile.report import Path, Report, path_text
 from etcdpilot.clusterfile.schema import ClusterFile
 from etcdpilot.clusterfile.yamltree import NotYaml, YamlTree, read_tree
-from etcdpilot.files.reading import folder_of, read_text
+from etcdpilot.files.user_files import folder_of, read_text
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.etcd.releases import warnings_when_building

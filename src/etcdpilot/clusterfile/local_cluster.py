@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
 
-from etcdpilot.files.writing import write_private
+from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.hosts.port_reservations import Reservations
 from etcdpilot.model.addresses import is_address
 from etcdpilot.model.advice import Command

@@ -13,7 +13,7 @@ from typing import Any
 
 import yaml
 
-from etcdpilot.files.reading import lookalike
+from etcdpilot.files.user_files import lookalike
 from etcdpilot.libs.yaml_text import LOADER
 from etcdpilot.model.inputs import CLUSTER_FILE
 

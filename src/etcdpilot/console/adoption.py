@@ -10,7 +10,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import clean, listed
 from etcdpilot.model.spec.users import ROOT
-from etcdpilot.workflows.adopting import Adoption
+from etcdpilot.workflows.members.adopt import Adoption
 
 
 def adoption_text(adoption: Adoption) -> Remedy:

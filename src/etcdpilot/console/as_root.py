@@ -35,15 +35,15 @@ def continue_as_root(instead: Advice = "", *, yes: bool = False) -> None:
 
 def own_call() -> list[str]:
     """This command, with the path of etcdpilot: root has another PATH."""
-    from etcdpilot.workflows.timers.scheduling import own_command
+    from etcdpilot.workflows.timers.systemd_timer import own_command
 
     return [own_command(), *sys.argv[1:]]
 
 
 def with_sudo() -> list[str]:
     """sudo drops most variables. It keeps those that are named."""
-    from etcdpilot.workflows.timers.scheduling import SETTINGS
     from etcdpilot.workflows.timers.store_access import STORE_VARIABLES
+    from etcdpilot.workflows.timers.systemd_timer import SETTINGS
 
     names = [name for name in (*CHOICE, *SETTINGS, *STORE_VARIABLES) if os.environ.get(name)]
     return ["sudo", f"--preserve-env={','.join(names)}"] if names else ["sudo"]

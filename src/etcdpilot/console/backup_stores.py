@@ -11,18 +11,18 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from etcdpilot.console.cluster_selection import Callback, select_cluster
 from etcdpilot.console.groups import RenamedOption
-from etcdpilot.console.selecting import Callback, select_cluster
 from etcdpilot.console.text import clean
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.backups.interface import SnapshotStore
     from etcdpilot.backups.keyring import Keyring
-    from etcdpilot.backups.unpacking import BackupInput
+    from etcdpilot.backups.plain_snapshot import BackupInput
     from etcdpilot.libs.snapshot.bbolt import BoltFile
     from etcdpilot.libs.snapshot.values import Manifest
 
@@ -108,7 +108,7 @@ class BackupLocation:
 def find_where(
     file: str | None, state: str | None, url: str | None, *, needs_hosts: bool = False
 ) -> BackupLocation:
-    from etcdpilot.workflows.backups import store_of
+    from etcdpilot.workflows.backup.backups import store_of
 
     chosen = select_cluster(file, state, needs_hosts=needs_hosts)
     return BackupLocation(store_of(chosen.wanted, chosen.state, url), chosen.wanted.name, chosen)
@@ -117,8 +117,8 @@ def find_where(
 def other_folder(where: BackupLocation) -> Path | None:
     """The folder for backups in the state directory, if it exists and the store is another
     place."""
-    from etcdpilot.backups.opening import open_store
-    from etcdpilot.workflows.backups import LOCAL_STORE
+    from etcdpilot.backups.store_urls import open_store
+    from etcdpilot.workflows.backup.backups import LOCAL_STORE
 
     folder = where.chosen.state / LOCAL_STORE
     return folder if folder.is_dir() and open_store(str(folder)).url != where.store.url else None
@@ -148,7 +148,7 @@ class Finder:
     def keyring(self) -> Keyring:
         """That of the cluster. A file can also be read where there is no cluster file."""
         from etcdpilot.backups.keyring import Keyring
-        from etcdpilot.workflows.backups import keyring_of
+        from etcdpilot.workflows.backup.backups import keyring_of
 
         try:
             chosen = select_cluster(self.file, self.state, needs_hosts=False)
@@ -161,7 +161,7 @@ class Finder:
     @asynccontextmanager
     async def snapshot(self, word: str, *, quiet: bool = False) -> AsyncIterator[BackupInput]:
         """As a plain file. Unless `quiet`, says on standard error how that was made."""
-        from etcdpilot.backups.checking import snapshot_at, snapshot_named
+        from etcdpilot.backups.verification import snapshot_at, snapshot_named
 
         async with AsyncExitStack() as stack:
             if is_path(word):
@@ -192,10 +192,10 @@ class Finder:
 @contextmanager
 def naming_second_store(where: BackupLocation, *more: type[EtcdpilotError]) -> Iterator[None]:
     """It is not used without being asked for, because it may lack the newest backups."""
-    from etcdpilot.backups.checking import NoBackup
     from etcdpilot.backups.interface import StoreFailed
     from etcdpilot.backups.lineage import UnclearLineage
-    from etcdpilot.backups.unpacking import NoSnapshot
+    from etcdpilot.backups.plain_snapshot import NoSnapshot
+    from etcdpilot.backups.verification import NoBackup
     from etcdpilot.libs.snapshot.values import FaultKind
 
     try:

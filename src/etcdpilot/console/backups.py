@@ -22,10 +22,10 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from etcdpilot.backups.catalogue import StoredBackups
-    from etcdpilot.backups.saving import Saved
+    from etcdpilot.backups.save import Saved
     from etcdpilot.libs.prefixes import PrefixSize
     from etcdpilot.libs.snapshot.bbolt import BoltFile
-    from etcdpilot.workflows.backups import Pruned
+    from etcdpilot.workflows.backup.backups import Pruned
 
 SIGNS = {
     ChangeKind.ADDED: "+",

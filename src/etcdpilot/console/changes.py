@@ -15,11 +15,11 @@ from etcdpilot.console.endpoints import ExternalCluster, execute_on
 from etcdpilot.console.invocation import Format, Invocation
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.steps.steps import SaveSnapshot
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.execute import Change, ChangeOutcome
-    from etcdpilot.workflows.opening import ClusterContext
+    from etcdpilot.workflows.change.execute import Change, ChangeOutcome
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 
 def change_cluster(
@@ -27,7 +27,7 @@ def change_cluster(
 ) -> ChangeOutcome:
     """Carry out a change after which the cluster matches its file, and print its new state."""
     from etcdpilot.planning.converge.repair_first import WHOLE
-    from etcdpilot.workflows.execute import execute, require_complete
+    from etcdpilot.workflows.change.execute import execute, require_complete
 
     if change.command.split()[0] == "member":  # these cannot confirm the removal of other members
         change = replace(change, waived=change.waived | {WHOLE})

@@ -11,7 +11,7 @@ from typing import Any
 import click
 from click.shell_completion import CompletionItem
 
-from etcdpilot.console.selecting import default_state, find_file
+from etcdpilot.console.cluster_selection import default_state, find_file
 
 
 def complete_members(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
@@ -45,7 +45,7 @@ def cluster_file(ctx: click.Context) -> tuple[Path | None, dict[str, Any]]:
     """The path and the contents of the cluster file. Empty if it cannot be read."""
     import yaml
 
-    from etcdpilot.files.reading import read_text
+    from etcdpilot.files.user_files import read_text
     from etcdpilot.libs.yaml_text import read_document
     from etcdpilot.model.errors import EtcdpilotError
 

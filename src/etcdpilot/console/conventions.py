@@ -46,7 +46,7 @@ def show_requests(ctx: click.Context, option: click.Parameter, is_wanted: bool) 
         return
     import logging
 
-    from etcdpilot.libs.tracing import REQUESTS, is_tracing
+    from etcdpilot.libs.request_log import REQUESTS, is_tracing
     from etcdpilot.model.sentences import clean
 
     class ToStderr(logging.Handler):
@@ -66,7 +66,7 @@ def limit_time(ctx: click.Context, option: click.Parameter, text: str | None) ->
         return
     from etcdpilot.console.errors import show
     from etcdpilot.model.spec.backups import duration_of
-    from etcdpilot.workflows.time_limit import TIME_LIMIT
+    from etcdpilot.workflows.context.time_limit import TIME_LIMIT
 
     limit, call = duration_of(f"{text}s" if text.isdecimal() else text), ctx.ensure_object(dict)
     if not limit:

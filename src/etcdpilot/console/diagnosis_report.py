@@ -15,7 +15,7 @@ from etcdpilot.console.diagnosis import counted
 from etcdpilot.console.status import quorum_text
 from etcdpilot.console.text import clean
 from etcdpilot.diagnosing.cluster_state import CLUSTER, standing
-from etcdpilot.files.writing import write_private
+from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.model.advice import Advice, Command, Part, Remedy
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known

@@ -17,12 +17,12 @@ from etcdpilot.console.invocation import Format, wants_details
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, Refused
-from etcdpilot.workflows.asking import ask_in_own_thread
+from etcdpilot.workflows.context.prompts import ask_in_own_thread
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.events import Event
     from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.workflows.opening import ClusterContext
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 # Returns if the user agrees, and raises Refused otherwise.
 Question = Callable[["ClusterContext", "Plan"], None]

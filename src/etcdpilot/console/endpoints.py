@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import select, selection
-from etcdpilot.console.selecting import (
+from etcdpilot.console.cluster_selection import (
     NoClusterFile,
     default_state,
     find_file,
@@ -28,15 +28,15 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.selection import HostsAsked, PodsAsked, Selection
 from etcdpilot.model.sentences import clean, listed
 from etcdpilot.model.spec.cluster import ClientAccess
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.spec.managers import Manager
-    from etcdpilot.workflows.execute import Change, ChangeOutcome, Dialog
-    from etcdpilot.workflows.opening import ClusterContext
-    from etcdpilot.workflows.over_pods import FoundPods
+    from etcdpilot.workflows.change.execute import Change, ChangeOutcome, Dialog
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+    from etcdpilot.workflows.context.over_pods import FoundPods
 
 PASSWORD = "ETCDPILOT_PASSWORD"
 MOST_SHOWN = 4
@@ -91,7 +91,7 @@ class ExternalCluster:
 
     def config(self) -> ClientConfig:
         """Raises SpecError if the key of the certificate or the password of the user is missing."""
-        from etcdpilot.workflows.external import config_of, with_given
+        from etcdpilot.workflows.context.external import config_of, with_given
 
         user, password = self.login()
         access = ClientAccess(
@@ -118,7 +118,7 @@ class ExternalCluster:
             return name, password
         if self.password_file:
             from etcdpilot.files.permissions import require_private
-            from etcdpilot.files.reading import read_password
+            from etcdpilot.files.user_files import read_password
 
             text = read_password(Path(self.password_file)).strip()
             require_private(Path(self.password_file), f"the password of {name}")
@@ -238,7 +238,7 @@ def from_file(
 
 def on_hosts(external: ExternalCluster) -> ExternalCluster:
     """The connections to the hosts last until the command ends."""
-    from etcdpilot.workflows.over_ssh import through_hosts
+    from etcdpilot.workflows.context.over_ssh import through_hosts
 
     ctx = click.get_current_context()
     if ON_HOSTS not in ctx.meta:
@@ -257,7 +257,7 @@ def on_hosts(external: ExternalCluster) -> ExternalCluster:
 
 def in_pods(external: ExternalCluster) -> ExternalCluster:
     """The ports are forwarded until the command ends."""
-    from etcdpilot.workflows.over_pods import reaching
+    from etcdpilot.workflows.context.over_pods import reaching
 
     if external.endpoints or external.hosts.hosts:
         raise SpecError(
@@ -274,7 +274,7 @@ def in_pods(external: ExternalCluster) -> ExternalCluster:
 def on_this_machine(missing: NoClusterFile) -> ExternalCluster:
     """The cluster that has a member here. Raises `missing` if there is none, if there are several,
     or if this user cannot use it."""
-    from etcdpilot.observing.own_machine import (
+    from etcdpilot.observing.installed.own_machine import (
         access_to,
         endpoints_of,
         find_own_etcds,
@@ -291,8 +291,8 @@ def on_this_machine(missing: NoClusterFile) -> ExternalCluster:
             f"Using the etcd of this machine ({found[0].where}): {access.endpoints[0]}{with_pair}"
         )
         if "listen-client-http-urls" in found[0].options:
-            from etcdpilot.etcd.dialing import by_way_of
-            from etcdpilot.observing.routes import DirectRoutes
+            from etcdpilot.etcd.dialer import by_way_of
+            from etcdpilot.observing.installed.routes import DirectRoutes
 
             click.get_current_context().with_resource(by_way_of(DirectRoutes(found)))
         return ExternalCluster(access.endpoints, access.cacert, access.cert, access.key)
@@ -341,13 +341,17 @@ async def opened(
 ) -> AsyncIterator[ClusterContext]:
     """Open the chosen cluster. `external` has the command's options; --user also applies to a
     cluster of a cluster file."""
-    from etcdpilot.workflows import opening
+    from etcdpilot.workflows.context import cluster_context
 
     if isinstance(chosen, ExternalCluster):
-        async with opening.open_external(chosen.config(), chosen.name, chosen.state) as context:
+        async with cluster_context.open_external(
+            chosen.config(), chosen.name, chosen.state
+        ) as context:
             yield context
     else:
-        async with opening.open_cluster(chosen.wanted, chosen.state, chosen.warnings) as context:
+        async with cluster_context.open_cluster(
+            chosen.wanted, chosen.state, chosen.warnings
+        ) as context:
             external.log_in(context.connection)
             yield context
 
@@ -355,7 +359,7 @@ async def opened(
 async def execute_on(
     chosen: SelectedCluster | ExternalCluster, change: Change, dialog: Dialog
 ) -> ChangeOutcome:
-    from etcdpilot.workflows.execute import execute, execute_external
+    from etcdpilot.workflows.change.execute import execute, execute_external
 
     if isinstance(chosen, ExternalCluster):
         return await execute_external(chosen.config(), chosen.name, chosen.state, change, dialog)
@@ -363,7 +367,7 @@ async def execute_on(
 
 
 async def preview_on(chosen: SelectedCluster | ExternalCluster, change: Change) -> Plan:
-    from etcdpilot.workflows.execute import plan_if_allowed, preview
+    from etcdpilot.workflows.change.execute import plan_if_allowed, preview
 
     if isinstance(chosen, ExternalCluster):
         async with opened(chosen, chosen) as context:

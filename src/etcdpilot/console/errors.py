@@ -12,7 +12,7 @@ import click
 
 from etcdpilot.console.advice import selection
 from etcdpilot.console.text import clean, indented, more_about, wrapped
-from etcdpilot.files.writing import NO_ROOM, no_room
+from etcdpilot.files.atomic_writes import NO_ROOM, no_room
 from etcdpilot.model.advice import Remedy, remedy_fields
 from etcdpilot.model.errors import EtcdpilotError, InternalError, SpecError
 from etcdpilot.model.selection import Selection

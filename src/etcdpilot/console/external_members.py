@@ -66,7 +66,7 @@ def next_step(name: str, status: Status, steps: int) -> str:
     row = row_of(status, name)
     if row is None or row.state != "added":
         return f"{summary(status)}\n{client_urls(status)}" if steps else ""
-    from etcdpilot.rendering.joining import Newcomer, start_instructions
+    from etcdpilot.rendering.join_instructions import Newcomer, start_instructions
 
     other = next(each for each in status.members if each.client_urls and each.peer_urls)
     peers = {each.name: each.peer_urls for each in status.members}

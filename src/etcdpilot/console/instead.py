@@ -12,7 +12,7 @@ from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.adoptable import with_hosts
 from etcdpilot.model.state.installed import manager_of
-from etcdpilot.observing.own_machine import find_own_etcds, members_at
+from etcdpilot.observing.installed.own_machine import find_own_etcds, members_at
 
 REPAIRS = ("restore", "recover quorum", "recover data", "pki rescue")
 

@@ -12,12 +12,12 @@ from typing import Any
 import click
 
 from etcdpilot.console.advice import FOR_PROGRAM, say
+from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.console.endpoints import PASSWORD, ExternalCluster, choose_cluster, split
-from etcdpilot.console.selecting import select_cluster
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.selection import HostsAsked, PodsAsked
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 Callback = Callable[..., Any]
 Decorator = Callable[[Callback], Callback]

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.backup_stores import naming_second_store
+from etcdpilot.console.cluster_selection import Callback
 from etcdpilot.console.groups import RenamedOption
-from etcdpilot.console.selecting import Callback
 from etcdpilot.console.text import clean, columns, mark
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
@@ -19,8 +19,8 @@ from etcdpilot.model.moments import PastMoment, moment_of
 from etcdpilot.model.reports.stream import in_utc
 
 if TYPE_CHECKING:
+    from etcdpilot.backups.plain_snapshot import BackupInput
     from etcdpilot.backups.stream.chains import Chain, Chains
-    from etcdpilot.backups.unpacking import BackupInput
     from etcdpilot.console.backup_stores import Finder
 
 FORMS = "10m, 14:05, '2026-01-31 14:05:30' (local time), 2026-01-31T14:05:30Z or latest"
@@ -70,7 +70,7 @@ def one_moment(
 
 
 def chains_of(finder: Finder) -> Chains:
-    from etcdpilot.workflows.recorded_changes import chains_in
+    from etcdpilot.workflows.context.recorded_changes import chains_in
 
     where = finder.where
     return chains_in(where.store, where.cluster, where.chosen.state)
@@ -105,7 +105,7 @@ async def snapshot_of_moment(
     """As a plain file. Says on standard error how it was made, and what was checked."""
     from etcdpilot.backups.stream.chains import BrokenChain
     from etcdpilot.backups.stream.moments import NothingRecorded, locate
-    from etcdpilot.backups.stream.rebuilding import rebuilt
+    from etcdpilot.backups.stream.point_in_time import rebuilt
 
     if moment.time is not None and moment.time > datetime.now(UTC):
         raise SpecError(f"{in_utc(moment.time)} is in the future.", remedy=f"Write {FORMS}.")

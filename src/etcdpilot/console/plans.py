@@ -30,7 +30,7 @@ from etcdpilot.model.plans.plans import FileChange, Plan, Refusal
 from etcdpilot.model.reports.progress import report
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.state.standing import described
+from etcdpilot.model.state.member_state import described
 from etcdpilot.model.steps.steps import FreeHosts, Step, WriteFiles
 from etcdpilot.model.units import plural, size
 
@@ -137,7 +137,7 @@ OPTION_LINE = re.compile(
 
 def option_value(known: Option, value: str | None) -> str:
     from etcdpilot.model.etcd.etcd_option_table import OptionKind
-    from etcdpilot.model.state.restoring import DEFAULT_QUOTA
+    from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 
     if value is None and known.name != ENABLE_V2:  # its default depends on the release
         value = known.default

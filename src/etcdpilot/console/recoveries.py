@@ -18,8 +18,8 @@ from etcdpilot.model.reports.survivors import Survivor, has_majority, loses_leas
 
 if TYPE_CHECKING:
     from etcdpilot.console.invocation import Invocation
-    from etcdpilot.workflows.recovering import RestoreOptions
-    from etcdpilot.workflows.survivors import SurvivorCollector
+    from etcdpilot.workflows.backup.restore_plans import RestoreOptions
+    from etcdpilot.workflows.backup.survivors import SurvivorCollector
 
 MEMBER = click.option(
     "--member",
@@ -41,7 +41,7 @@ def recover_cluster(
     base: str | None = None,
 ) -> None:
     """`base`: a file, or the name of a backup."""
-    from etcdpilot.workflows.restore import QuorumRecovery, completed_restore, recover_quorum
+    from etcdpilot.workflows.backup.restore import QuorumRecovery, completed_restore, recover_quorum
 
     def report(doing: str) -> None:
         if call.prints_text:

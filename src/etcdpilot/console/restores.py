@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from etcdpilot.libs.snapshot.values import Manifest
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.model.state.restoring import Restore
-    from etcdpilot.workflows.opening import ClusterContext
+    from etcdpilot.model.state.restore_record import Restore
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 
 LOST = click.option(

@@ -12,7 +12,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.salvaging import SalvagedFile
+    from etcdpilot.workflows.backup.salvage import SalvagedFile
 
 SHOWN_RANGES = 8
 UNCHECKED = (

@@ -14,8 +14,8 @@ from etcdpilot.model.advice import Command, Remedy
 
 if TYPE_CHECKING:
     from etcdpilot.console.invocation import Invocation
-    from etcdpilot.workflows.timers.installing import TimerChange
-    from etcdpilot.workflows.timers.scheduling import Installed
+    from etcdpilot.workflows.timers.systemd_timer import Installed
+    from etcdpilot.workflows.timers.timer_changes import TimerChange
 
 
 def installed_text(installed: Installed) -> str:

@@ -9,7 +9,7 @@ from etcdpilot.diagnosing.cluster_state import quorum_of, standings_of_voters
 from etcdpilot.diagnosing.peers import APART
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.state.standing import Standing
+from etcdpilot.model.state.member_state import Standing
 
 NO_QUORUM, NO_LEADER = "CLU-003", "CLU-026"
 

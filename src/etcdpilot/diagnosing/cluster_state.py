@@ -22,9 +22,9 @@ from etcdpilot.model.reports.evidence import (
 )
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.model.spec.upgrade_first import UpgradeFirst, workable
+from etcdpilot.model.state.member_state import Port, Signs, Standing, standings
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.state.returned import OfFormerCluster
-from etcdpilot.model.state.standing import Port, Signs, Standing, standings
 from etcdpilot.model.unreachable import NoAnswer
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick

@@ -30,7 +30,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence
 from etcdpilot.model.reports.room import room_remedy
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.restoring import DEFAULT_QUOTA
+from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.model.units import plural, size
 
 

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from datetime import timedelta
 
-from etcdpilot.diagnosing import recording
+from etcdpilot.diagnosing import backup_stream
 from etcdpilot.diagnosing.access import refused_login
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
@@ -250,7 +250,7 @@ RULES = (
     differs,
     backups,
     backup_stores,
-    *recording.RULES,
+    *backup_stream.RULES,
     shared_zone,
     weak_hardware,
 )

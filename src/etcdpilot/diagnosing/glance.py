@@ -12,8 +12,8 @@ from etcdpilot.diagnosing.histories import with_histories
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.status import MemberRow, Status
+from etcdpilot.model.state.member_state import Port, Signs
 from etcdpilot.model.state.observation import EtcdObservation
-from etcdpilot.model.state.standing import Port, Signs
 
 # In the order of `rules.RULES`.
 RULES = (

@@ -16,7 +16,7 @@ from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.units import size
-from etcdpilot.rendering.running import NOT_OPTIONS, PREFIX
+from etcdpilot.rendering.process_options import NOT_OPTIONS, PREFIX
 
 MEMORY = (Severity.CRITICAL, "It is in memory: after a restart of the machine the data is gone.")
 NETWORK = (Severity.WARNING, "Every write waits for the network, and locks may not work.")

@@ -19,8 +19,8 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.member_state import Standing, described
 from etcdpilot.model.state.membership import Quorum
-from etcdpilot.model.state.standing import Standing, described
 
 
 def nobody_answers(evidence: ClusterEvidence) -> Iterator[Finding]:

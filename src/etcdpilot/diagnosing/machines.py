@@ -23,7 +23,7 @@ from etcdpilot.model.reports.host_checks import (
     percentile,
 )
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.restoring import DEFAULT_QUOTA
+from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.model.units import milliseconds, size
 
 VERY_SLOW_SYNC = 0.100  # from here on members miss heartbeats

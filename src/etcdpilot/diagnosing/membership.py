@@ -31,7 +31,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.lost_nodes import for_lost_node
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.standing import Port, Standing, described
+from etcdpilot.model.state.member_state import Port, Standing, described
 from etcdpilot.model.unreachable import (
     NoAnswer,
 )

@@ -11,7 +11,7 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import quoted
-from etcdpilot.rendering.running import command_line_options, running_options
+from etcdpilot.rendering.process_options import command_line_options, running_options
 
 REMOVE = "Remove the option from the service or manifest of the member, then restart the member."
 DEFAULT_HEARTBEAT, DEFAULT_ELECTION = 100, 1000  # milliseconds

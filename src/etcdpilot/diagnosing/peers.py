@@ -17,7 +17,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.sentences import listed, quoted
-from etcdpilot.model.state.standing import Port, Standing
+from etcdpilot.model.state.member_state import Port, Standing
 
 APART = "CLU-011"
 

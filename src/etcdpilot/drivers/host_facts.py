@@ -90,7 +90,7 @@ def certificates(files: Iterable[FileObservation]) -> Iterable[tuple[str, Certif
     for file in files:
         if "BEGIN CERTIFICATE" in file.text:
             # Imported here because it is slow, and many commands do not need it.
-            from etcdpilot.pki.reading import read_certificates
+            from etcdpilot.pki.certificate_parser import read_certificates
 
             try:
                 facts = read_certificates(file.text.encode())

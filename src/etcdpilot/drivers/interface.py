@@ -20,7 +20,7 @@ from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.spec.files import FileSpec, FileToWrite
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.model.state.restoring import RestoreSource
+from etcdpilot.model.state.restore_record import RestoreSource
 
 
 class Driver(ABC):

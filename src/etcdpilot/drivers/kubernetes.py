@@ -58,7 +58,7 @@ from etcdpilot.model.spec.pods import (
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.model.state.restoring import DEFAULT_QUOTA, RestoreSource
+from etcdpilot.model.state.restore_record import DEFAULT_QUOTA, RestoreSource
 from etcdpilot.rendering import pods
 
 PAUSE_SECONDS = 0.2

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from etcdpilot.drivers.on_host import HostDriver
 from etcdpilot.hosts import v2_store
-from etcdpilot.hosts.listening import listening_here
+from etcdpilot.hosts.probe_listener import listening_here
 from etcdpilot.hosts.stand_in import StandIn, running_here
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.addresses import MemberUrl

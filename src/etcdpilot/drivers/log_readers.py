@@ -11,7 +11,7 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.installed import LogSource
 
 if TYPE_CHECKING:
-    from etcdpilot.hosts.examining import RunScript
+    from etcdpilot.hosts.failed_start_scripts import RunScript
     from etcdpilot.kube.interface import KubeApi
 
 PAUSE = 1.0  # seconds between two looks for new lines

@@ -12,9 +12,9 @@ from etcdpilot.drivers.host_facts import host_observation, question_for
 from etcdpilot.drivers.interface import Driver
 from etcdpilot.hosts import separate_wal
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
-from etcdpilot.hosts.freeing import Installation
 from etcdpilot.hosts.interface import Host, HostQuery, Restoration
-from etcdpilot.hosts.listening import Trial
+from etcdpilot.hosts.probe_listener import Trial
+from etcdpilot.hosts.uninstall import Installation
 from etcdpilot.hosts.v2_store import FOUND, MISSING, NONE
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.reports.starts import StartQuestion
@@ -22,8 +22,8 @@ from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import FileSpec, FileToWrite
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.model.state.restoring import RestoreSource
-from etcdpilot.rendering.running import running_options
+from etcdpilot.model.state.restore_record import RestoreSource
+from etcdpilot.rendering.process_options import running_options
 from etcdpilot.rendering.schedule import timer_unit
 
 

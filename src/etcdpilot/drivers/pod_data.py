@@ -25,11 +25,11 @@ from etcdpilot.drivers.pod_claims import (
     Claims,
 )
 from etcdpilot.drivers.pod_upload import restore_in_pod
+from etcdpilot.files.atomic_writes import writing
 from etcdpilot.files.permissions import make_directory
-from etcdpilot.files.writing import writing
 from etcdpilot.hosts import v2_store
-from etcdpilot.hosts.copying import KEPT
-from etcdpilot.hosts.restoring import LOG_BYTES, MARGIN
+from etcdpilot.hosts.data_download import KEPT
+from etcdpilot.hosts.data_restore import LOG_BYTES, MARGIN
 from etcdpilot.hosts.stand_in import StandIn
 from etcdpilot.kube.interface import CLAIM, POD, KubeApi, KubeObject
 from etcdpilot.model.advice import Remedy
@@ -47,7 +47,7 @@ from etcdpilot.model.spec.pods import (
     amount,
     pod_name,
 )
-from etcdpilot.model.state.restoring import RestoreSource, identity_in_flags
+from etcdpilot.model.state.restore_record import RestoreSource, identity_in_flags
 from etcdpilot.model.units import size
 from etcdpilot.rendering import helper_pods
 from etcdpilot.rendering.pods import pods_of

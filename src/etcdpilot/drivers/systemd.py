@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 
 from etcdpilot.drivers.on_host import HostDriver
-from etcdpilot.hosts import listening, v2_store
+from etcdpilot.hosts import probe_listener, v2_store
 from etcdpilot.hosts.stand_in import IN_PLACE_OF_UNIT, StandIn, arguments
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.reports.starts import StartQuestion
@@ -77,8 +77,8 @@ class SystemdDriver(HostDriver):
 
     @asynccontextmanager
     async def listening(self, options: Mapping[str, str]) -> AsyncIterator[None]:
-        host, words = await self.hosts.ssh(self.name), listening.arguments(self.trial(options))
-        async with host.shell.hold("starting a temporary etcd", listening.LISTEN, *words):
+        host, words = await self.hosts.ssh(self.name), probe_listener.arguments(self.trial(options))
+        async with host.shell.hold("starting a temporary etcd", probe_listener.LISTEN, *words):
             yield
 
     async def why_not_reached(self, url: MemberUrl, seconds: float) -> str | None:

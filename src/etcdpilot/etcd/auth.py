@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Literal
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd import methods, reading
+from etcdpilot.etcd import methods, responses
 from etcdpilot.etcd.calls import Part
 from etcdpilot.etcd.keys import key_range
 from etcdpilot.model.etcd.answers import Access, AuthStatus, Permission
@@ -31,7 +31,7 @@ class Auth(Part):
     async def status(self, *, timeout: float | None = None) -> AuthStatus:
         """Whether auth is enabled. Raises Unsupported before etcd 3.5."""
         answer = await self._calls.unary(methods.AUTH_STATUS, pb.AuthStatusRequest(), timeout)
-        return AuthStatus(reading.header(answer.header), answer.enabled, answer.auth_revision)
+        return AuthStatus(responses.header(answer.header), answer.enabled, answer.auth_revision)
 
     async def check_password(
         self, name: str, password: str, *, timeout: float | None = None
@@ -83,7 +83,7 @@ class Auth(Part):
         self, role: str, *, timeout: float | None = None
     ) -> tuple[Permission, ...]:
         answer = await self._calls.unary(methods.ROLE_GET, pb.RoleGetRequest(role=role), timeout)
-        return tuple(reading.permission(permission) for permission in answer.permissions)
+        return tuple(responses.permission(permission) for permission in answer.permissions)
 
     async def roles(self, *, timeout: float | None = None) -> tuple[str, ...]:
         return tuple(

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 import grpc
 import grpc.aio
 
-from etcdpilot.etcd import dialing
+from etcdpilot.etcd import dialer
 from etcdpilot.etcd.connection_problems import hanging, not_sent
 from etcdpilot.etcd.connections import STREAMS, Connection, Connections
 from etcdpilot.etcd.endpoints import Endpoint
@@ -23,7 +23,7 @@ from etcdpilot.etcd.errors import EtcdError, Failure, Unavailable
 from etcdpilot.etcd.failures import FailureMeaning, classify_failure, error_of
 from etcdpilot.etcd.login import TokenLogin
 from etcdpilot.etcd.methods import AUTHENTICATE, Answer, Request, RpcMethod
-from etcdpilot.libs.tracing import is_tracing, traced
+from etcdpilot.libs.request_log import is_tracing, traced
 
 CONNECT_SECONDS = 2.0
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 0.5
@@ -416,4 +416,4 @@ async def failure_of_ended(connection: Connection, stream: Any) -> Failure:
 
 
 def connect_seconds() -> float:
-    return CONNECT_SECONDS + dialing.opening_seconds()
+    return CONNECT_SECONDS + dialer.opening_seconds()

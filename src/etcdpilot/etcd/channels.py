@@ -8,11 +8,11 @@ from dataclasses import field
 import grpc
 import grpc.aio
 
-from etcdpilot.etcd import dialing
+from etcdpilot.etcd import dialer
 from etcdpilot.etcd.authorities import system_authorities
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.tls_files import read_client_files
-from etcdpilot.files.reading import UnreadableFile
+from etcdpilot.files.user_files import UnreadableFile
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 
@@ -106,7 +106,7 @@ class Tls:
 def open_channel(endpoint: Endpoint, tls: Tls | None) -> grpc.aio.Channel:
     """A channel that connects when it is first used. Call this in the event loop that uses the
     channel."""
-    endpoint = dialing.near(endpoint)
+    endpoint = dialer.near(endpoint)
     if not endpoint.secure:
         return grpc.aio.insecure_channel(endpoint.address, options=SETTINGS)
     credentials, name = _credentials(endpoint, tls or Tls())
@@ -115,7 +115,7 @@ def open_channel(endpoint: Endpoint, tls: Tls | None) -> grpc.aio.Channel:
 
 def open_plain_channel(endpoint: Endpoint, tls: Tls | None) -> grpc.Channel:
     """A channel without asyncio, for a thread that waits for its answers."""
-    endpoint = dialing.near(endpoint)
+    endpoint = dialer.near(endpoint)
     if not endpoint.secure:
         return grpc.insecure_channel(endpoint.address, options=SETTINGS)
     credentials, name = _credentials(endpoint, tls or Tls())

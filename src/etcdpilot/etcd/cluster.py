@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd import reading
+from etcdpilot.etcd import responses
 from etcdpilot.etcd.calls import Part
 from etcdpilot.etcd.learners import require_learners, withdraw_voter
 from etcdpilot.etcd.methods import (
@@ -37,7 +37,7 @@ class Cluster(Part):
         answer = await self._calls.unary(
             method, pb.MemberListRequest(linearizable=linearizable), timeout
         )
-        return MemberList(reading.header(answer.header), reading.members(answer.members))
+        return MemberList(responses.header(answer.header), responses.members(answer.members))
 
     async def add(
         self, peer_urls: Iterable[str], *, learner: bool = False, timeout: float | None = None
@@ -51,9 +51,9 @@ class Cluster(Part):
         if learner and not answer.member.is_learner:
             await withdraw_voter(self._calls, answer.member.id, timeout)
         return MemberAdded(
-            reading.header(answer.header),
-            reading.member(answer.member),
-            reading.members(answer.members),
+            responses.header(answer.header),
+            responses.member(answer.member),
+            responses.members(answer.members),
         )
 
     async def add_learner(
@@ -71,18 +71,18 @@ class Cluster(Part):
         answer = await self._calls.unary(
             MEMBER_PROMOTE, pb.MemberPromoteRequest(id=member_id), timeout
         )
-        return MemberList(reading.header(answer.header), reading.members(answer.members))
+        return MemberList(responses.header(answer.header), responses.members(answer.members))
 
     async def update(
         self, member_id: int, peer_urls: Iterable[str], *, timeout: float | None = None
     ) -> MemberList:
         request = pb.MemberUpdateRequest(id=member_id, peer_urls=peer_urls)
         answer = await self._calls.unary(MEMBER_UPDATE, request, timeout)
-        return MemberList(reading.header(answer.header), reading.members(answer.members))
+        return MemberList(responses.header(answer.header), responses.members(answer.members))
 
     async def remove(self, member_id: int, *, timeout: float | None = None) -> MemberList:
         """Remove a member permanently. Raises NotFound if it is not in the list."""
         answer = await self._calls.unary(
             MEMBER_REMOVE, pb.MemberRemoveRequest(id=member_id), timeout
         )
-        return MemberList(reading.header(answer.header), reading.members(answer.members))
+        return MemberList(responses.header(answer.header), responses.members(answer.members))

@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import field, replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.etcd import dialing
+from etcdpilot.etcd import dialer
 from etcdpilot.etcd.endpoints import HTTP2_GREETING, Endpoint
 from etcdpilot.libs.values import dataclass
 
@@ -196,10 +196,10 @@ async def time_to_connect(endpoint: Endpoint, seconds: float) -> float | None:
 async def connect_once(endpoint: Endpoint, seconds: float) -> float:
     """Open a TCP connection, and close it. The seconds until it was open, or OSError."""
     began = asyncio.get_running_loop().time()
-    opening = asyncio.ensure_future(dialing.connect(endpoint.host, endpoint.port))
+    opening = asyncio.ensure_future(dialer.connect(endpoint.host, endpoint.port))
     # Wait in short steps. If this process is paused, for example on a busy machine, the pause
     # counts as one step only.
-    for _ in range(max(1, round((seconds + dialing.opening_seconds()) / WAIT))):
+    for _ in range(max(1, round((seconds + dialer.opening_seconds()) / WAIT))):
         await asyncio.wait((opening,), timeout=WAIT)
         if opening.done():
             break
@@ -232,7 +232,7 @@ async def speaks_tls(endpoint: Endpoint, seconds: float) -> bool | None:
     connection, but answers HTTP/2. A tunnel to a closed port does neither.
     """
     # A forward to a pod needs a second to pass on that a connection was closed.
-    is_slow = not endpoint.secure and dialing.opening_seconds() > 0
+    is_slow = not endpoint.secure and dialer.opening_seconds() > 0
     if is_slow and await answer_to(HTTP2_GREETING, endpoint, seconds) == b"\0":
         return False
     greeted = await answer_to(client_hello(endpoint), endpoint, seconds)
@@ -260,8 +260,8 @@ async def answer_to(request: bytes, endpoint: Endpoint, seconds: float) -> bytes
     """The first byte of the answer, or nothing if the connection was closed; None without a
     listener or an answer."""
     try:
-        async with asyncio.timeout(seconds + dialing.opening_seconds()):
-            reader, writer = await dialing.connect(endpoint.host, endpoint.port)
+        async with asyncio.timeout(seconds + dialer.opening_seconds()):
+            reader, writer = await dialer.connect(endpoint.host, endpoint.port)
             try:
                 writer.write(request)
                 return await reader.read(1)

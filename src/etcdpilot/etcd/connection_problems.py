@@ -10,7 +10,7 @@ import ssl
 from contextlib import suppress
 from dataclasses import replace
 
-from etcdpilot.etcd import dialing
+from etcdpilot.etcd import dialer
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.endpoints import HTTP2_GREETING, Endpoint
 from etcdpilot.etcd.errors import CLOSED, Failure, TlsProblem
@@ -28,7 +28,7 @@ async def find_connection_problem(endpoint: Endpoint, tls: Tls | None, within: f
     try:
         # Reading the authorities of this machine may take longer than the connection.
         context = _context(tls or Tls()) if endpoint.secure else None
-        async with asyncio.timeout(within + dialing.opening_seconds()):
+        async with asyncio.timeout(within + dialer.opening_seconds()):
             await _connect(endpoint, context, name if endpoint.secure else None)
     except TimeoutError:
         return hanging(endpoint, within)
@@ -74,7 +74,7 @@ def _context(tls: Tls) -> ssl.SSLContext:
 
 
 async def _connect(endpoint: Endpoint, context: ssl.SSLContext | None, name: str | None) -> None:
-    reader, writer = await dialing.connect(
+    reader, writer = await dialer.connect(
         endpoint.host, endpoint.port, ssl=context, server_hostname=name
     )
     try:

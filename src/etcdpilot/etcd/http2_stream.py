@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Any
 
-from etcdpilot.etcd import dialing
+from etcdpilot.etcd import dialer
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.tls_context import client_context
@@ -52,7 +52,7 @@ class Http2Stream:
         metadata: tuple[tuple[str, str], ...],
     ) -> None:
         """Connect. Raises StreamLost if that fails."""
-        endpoint = dialing.near(endpoint)
+        endpoint = dialer.near(endpoint)
         try:
             self._socket = socket.create_connection(
                 (endpoint.host, endpoint.port), timeout=CONNECT_SECONDS

@@ -13,9 +13,9 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Self
 
-from etcdpilot.etcd import dialing
+from etcdpilot.etcd import dialer
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.libs.tracing import traced
+from etcdpilot.libs.request_log import traced
 from etcdpilot.libs.values import dataclass
 
 LARGEST = 8 * 2**20
@@ -94,7 +94,7 @@ class HttpSession:
         to = self.endpoint
         if to.secure and self._context is None:
             raise ValueError("the certificates cannot be used")
-        return await dialing.connect(
+        return await dialer.connect(
             to.host,
             to.port,
             ssl=self._context if to.secure else None,

@@ -6,13 +6,13 @@ from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from typing import Never
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd import reading
+from etcdpilot.etcd import responses
 from etcdpilot.etcd.calls import Part
 from etcdpilot.etcd.errors import Unavailable
 from etcdpilot.etcd.keys import HasLeaseId, as_bytes, key_range, lease_id
 from etcdpilot.etcd.methods import COMPACT, DELETE_RANGE, PUT, RANGE, RANGE_LOCAL, TXN, TXN_OF_READS
 from etcdpilot.etcd.other_names import no_argument
-from etcdpilot.etcd.paging import Pager
+from etcdpilot.etcd.range_pages import Pager
 from etcdpilot.etcd.txn import (
     Delete,
     Get,
@@ -54,7 +54,7 @@ class Kv(Part):
             request.serializable = True
         method = RANGE_LOCAL if serializable else RANGE
         found = (await self._calls.unary(method, request, timeout)).kvs
-        return reading.key_value(found[0]) if found else None
+        return responses.key_value(found[0]) if found else None
 
     async def range(
         self,
@@ -92,7 +92,7 @@ class Kv(Part):
 
     async def _range(self, request: pb.RangeRequest, timeout: float | None) -> RangeResult:
         method = RANGE_LOCAL if request.serializable else RANGE
-        return reading.range_result(await self._calls.unary(method, request, timeout))
+        return responses.range_result(await self._calls.unary(method, request, timeout))
 
     async def scan(
         self,
@@ -169,7 +169,7 @@ class Kv(Part):
             request.lease = lease_id(lease)
         if previous:
             request.prev_kv = True
-        return reading.put_result(await self._calls.unary(PUT, request, timeout, repeat=repeat))
+        return responses.put_result(await self._calls.unary(PUT, request, timeout, repeat=repeat))
 
     async def create(
         self,
@@ -210,7 +210,7 @@ class Kv(Part):
         as for `put`."""
         request = delete_request(Delete(key, prefix, range_end, previous))
         answer = await self._calls.unary(DELETE_RANGE, request, timeout, repeat=repeat)
-        return reading.delete_result(answer)
+        return responses.delete_result(answer)
 
     async def txn(
         self,
@@ -228,7 +228,7 @@ class Kv(Part):
         txn = Txn(conditions, all_of(then), all_of(otherwise))
         method = TXN_OF_READS if txn.only_reads else TXN
         answer = await self._calls.unary(method, request_of(txn), timeout, repeat=repeat)
-        return reading.txn_result(answer)
+        return responses.txn_result(answer)
 
     async def compact(
         self, revision: int, *, physical: bool = False, timeout: float | None = None
@@ -236,4 +236,4 @@ class Kv(Part):
         """Delete all revisions before this one. `physical` waits until their space is free for new
         data."""
         request = pb.CompactionRequest(revision=revision, physical=physical)
-        return reading.header((await self._calls.unary(COMPACT, request, timeout)).header)
+        return responses.header((await self._calls.unary(COMPACT, request, timeout)).header)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd import reading
+from etcdpilot.etcd import responses
 from etcdpilot.etcd.calls import Part
 from etcdpilot.etcd.methods import (
     ALARM,
@@ -39,12 +39,12 @@ DEFRAGMENT_SECONDS = 300.0
 class Maintenance(Part):
     async def status(self, *, timeout: float | None = None) -> MemberStatus:
         """The state of the member that answers. Also works without quorum."""
-        return reading.status(await self._calls.unary(STATUS, pb.StatusRequest(), timeout))
+        return responses.status(await self._calls.unary(STATUS, pb.StatusRequest(), timeout))
 
     async def alarms(self, *, timeout: float | None = None) -> tuple[Alarm, ...]:
         """The alarms of the whole cluster; needs quorum."""
         request = pb.AlarmRequest(action=pb.AlarmRequest.GET)
-        return reading.alarms(await self._calls.unary(ALARM_LIST, request, timeout))
+        return responses.alarms(await self._calls.unary(ALARM_LIST, request, timeout))
 
     async def activate_alarm(
         self, alarm: Alarm, *, timeout: float | None = None
@@ -75,7 +75,7 @@ class Maintenance(Part):
         timeout: float | None,
     ) -> tuple[Alarm, ...]:
         request = pb.AlarmRequest(action=action, member_id=member_id, alarm=ALARM_TYPES[alarm])
-        return reading.alarms(await self._calls.unary(ALARM, request, timeout))
+        return responses.alarms(await self._calls.unary(ALARM, request, timeout))
 
     async def defragment(self, *, timeout: float = DEFRAGMENT_SECONDS) -> None:
         """Return free space in the member's database to its disk. The member does not answer
@@ -92,7 +92,7 @@ class Maintenance(Part):
         answer = await self._calls.unary(HASH_KV, pb.HashKVRequest(revision=revision), timeout)
         hashed_at = answer.hash_revision or revision or answer.header.revision
         return HashOfKeys(
-            reading.header(answer.header), answer.hash, hashed_at, answer.compact_revision
+            responses.header(answer.header), answer.hash, hashed_at, answer.compact_revision
         )
 
     def snapshot(self) -> SnapshotStream:
@@ -106,7 +106,7 @@ class Maintenance(Part):
         answer = await self._calls.unary(
             MOVE_LEADER, pb.MoveLeaderRequest(target_id=member_id), timeout
         )
-        return reading.header(answer.header)
+        return responses.header(answer.header)
 
     async def validate_downgrade(self, version: str, *, timeout: float | None = None) -> str:
         """Check whether the cluster can be downgraded to `version`, such as `3.5`. Returns the

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, cast
 import grpc.aio
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd import reading
+from etcdpilot.etcd import responses
 from etcdpilot.etcd.calls import Calls, TryFailed, cancel_and_wait, failure_of, failure_of_ended
 from etcdpilot.etcd.connections import Connection
 from etcdpilot.etcd.endpoints import Endpoint
@@ -358,7 +358,7 @@ class ResumePoint:
 
     def new_events(self, answer: pb.WatchResponse) -> tuple[WatchEvent, ...]:
         """The events of this answer that were not received before."""
-        return tuple(reading.event(event) for event in answer.events if self._is_new(event))
+        return tuple(responses.event(event) for event in answer.events if self._is_new(event))
 
     def pass_by(self, answer: pb.WatchResponse) -> None:
         """Resume after the events of this answer."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from etcdpilot.files.reading import read_bytes
+from etcdpilot.files.user_files import read_bytes
 from etcdpilot.libs import pem
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import PEM_FILE

@@ -10,7 +10,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from etcdpilot.files.writing import Owner
+from etcdpilot.files.atomic_writes import Owner
 
 
 def caller_in(folder: Path) -> Owner | None:

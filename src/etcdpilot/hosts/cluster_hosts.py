@@ -170,10 +170,10 @@ def hosts_of(wanted: ClusterSpec) -> ClusterHosts:
 
 def kube_of(pods: PodsSpec) -> KubeApi:
     """From now on, the names of the members lead to their pods. Repeating this costs nothing."""
-    from etcdpilot.kube import forwarding, opening
+    from etcdpilot.kube import api_factory, port_forward
 
-    api = opening.open_api(pods.kubeconfig, pods.context)
-    forwarding.forward_into(api, pods.namespace)
+    api = api_factory.open_api(pods.kubeconfig, pods.context)
+    port_forward.forward_into(api, pods.namespace)
     return api
 
 

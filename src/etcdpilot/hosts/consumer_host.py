@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager
 from typing import Protocol
 
 from etcdpilot.hosts.labels import LABEL
-from etcdpilot.hosts.quoting import command
+from etcdpilot.hosts.shell_words import command
 from etcdpilot.hosts.write import GO_TO, SUFFIX
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import HostFailed

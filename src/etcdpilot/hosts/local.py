@@ -21,11 +21,10 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+from etcdpilot.files.atomic_writes import NO_ROOM, no_room, write_private, writing
 from etcdpilot.files.permissions import make_directory
 from etcdpilot.files.sudo import caller_in
-from etcdpilot.files.writing import NO_ROOM, no_room, write_private, writing
 from etcdpilot.hosts.data import look_at_data
-from etcdpilot.hosts.freeing import Installation
 from etcdpilot.hosts.interface import STACK, Binaries, HostFacts, HostQuery, Restoration
 from etcdpilot.hosts.lock import HostLock
 from etcdpilot.hosts.processes import (
@@ -36,6 +35,7 @@ from etcdpilot.hosts.processes import (
     started_at,
 )
 from etcdpilot.hosts.snapshots import Listed
+from etcdpilot.hosts.uninstall import Installation
 from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import HostFailed, Refused
@@ -195,7 +195,7 @@ class LocalHost:
             raise self._failed(f"{path} could not be read", error) from error
 
     async def copy_data(self, path: str, into: Path) -> None:
-        from etcdpilot.hosts.copying import copy_here
+        from etcdpilot.hosts.data_download import copy_here
 
         try:
             with writing(into):
@@ -204,7 +204,7 @@ class LocalHost:
             raise self._failed(f"The data of {self.name} could not be copied", error) from error
 
     async def prepare_data(self, restoration: Restoration) -> None:
-        from etcdpilot.hosts.restoring import prepare_here
+        from etcdpilot.hosts.data_restore import prepare_here
 
         try:
             await prepare_here(restoration)
@@ -212,7 +212,7 @@ class LocalHost:
             raise self._failed(f"The data of {self.name} could not be restored", error) from error
 
     async def place_data(self, path: str, mark: str, *, user: str) -> None:
-        from etcdpilot.hosts.restoring import place_here
+        from etcdpilot.hosts.data_restore import place_here
 
         try:
             place_here(Path(path), mark)

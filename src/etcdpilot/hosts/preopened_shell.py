@@ -12,7 +12,7 @@ from contextlib import suppress
 
 import asyncssh
 
-from etcdpilot.hosts.quoting import command, line
+from etcdpilot.hosts.shell_words import command, line
 
 # On both outputs, after all that the login shell and sudo print, such as an `echo` in .bashrc.
 BEGIN = b"\0etcdpilot\0"

@@ -7,7 +7,7 @@ renames it. So it must be able to write to the directory above, and nothing is k
 
 from __future__ import annotations
 
-from etcdpilot.hosts.restoring import BESIDE
+from etcdpilot.hosts.data_restore import BESIDE
 from etcdpilot.hosts.write import GO_TO, MAKE_USER
 
 MAKE_PARENT = r"""

@@ -20,7 +20,7 @@ from etcdpilot.hosts.preopened_shell import (
     script_line,
     waiting_shell,
 )
-from etcdpilot.libs.tracing import traced
+from etcdpilot.libs.request_log import traced
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import HostFailed, LockLost
 from etcdpilot.model.state.locks import printable

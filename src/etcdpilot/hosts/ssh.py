@@ -9,9 +9,18 @@ from pathlib import Path
 
 import asyncssh
 
-from etcdpilot.files.writing import writing
-from etcdpilot.hosts import copying, freeing, install, look, moving, restoring, snapshots, write
-from etcdpilot.hosts.gathering import gather_all
+from etcdpilot.files.atomic_writes import writing
+from etcdpilot.hosts import (
+    data_download,
+    data_move,
+    data_restore,
+    install,
+    look,
+    snapshots,
+    uninstall,
+    write,
+)
+from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.interface import Binaries, HostFacts, HostQuery, Restoration
 from etcdpilot.hosts.inventory import IS_ETCD, POD_PROCESS
 from etcdpilot.hosts.lock import ACQUIRE, RELEASE, RENEW, STALE_SECONDS, HostLock, lock_state
@@ -255,10 +264,10 @@ class SshHost:
     async def end_process(self, pid: int) -> None:
         await self.shell.run(f"ending process {pid}", END, str(pid), patience=STOP_SECONDS)
 
-    async def free(self, installed: freeing.Installation) -> None:
+    async def free(self, installed: uninstall.Installation) -> None:
         doing = f"removing what belongs to {installed.unit}"
         await self.shell.run(
-            doing, freeing.FREE, *freeing.arguments(installed), patience=STOP_SECONDS
+            doing, uninstall.FREE, *uninstall.arguments(installed), patience=STOP_SECONDS
         )
 
     async def move_aside(self, path: str, stamp: str) -> str:
@@ -268,12 +277,12 @@ class SshHost:
 
     async def require_space(self, before: str, path: str) -> None:
         doing = f"checking whether the data in {before} can be moved to {path}"
-        await self.shell.run(doing, moving.REQUIRE_SPACE, before, path, changes=False)
+        await self.shell.run(doing, data_move.REQUIRE_SPACE, before, path, changes=False)
 
     async def move_data(self, before: str, path: str, stamp: str, *, user: str) -> None:
         doing = f"moving the data in {before} to {path}"
         await self.shell.run(
-            doing, moving.MOVE_DATA, before, path, stamp, user, patience=MOVE_SECONDS
+            doing, data_move.MOVE_DATA, before, path, stamp, user, patience=MOVE_SECONDS
         )
 
     async def snapshots(self, directory: str) -> tuple[snapshots.Listed, ...]:
@@ -290,9 +299,14 @@ class SshHost:
 
     async def copy_data(self, path: str, into: Path, wal: str = "") -> None:
         try:
-            with writing(into), closing(copying.Unpacking(into)) as unpacking:
+            with writing(into), closing(data_download.Unpacking(into)) as unpacking:
                 await self.shell.pour(
-                    "copying its data", copying.COPY, unpacking.mark, path, wal, into=unpacking.feed
+                    "copying its data",
+                    data_download.COPY,
+                    unpacking.mark,
+                    path,
+                    wal,
+                    into=unpacking.feed,
                 )
                 unpacking.end()
         except OSError as error:
@@ -301,18 +315,18 @@ class SshHost:
     async def prepare_data(self, restoration: Restoration) -> None:
         await self.shell.run(
             "restoring the snapshot",
-            restoring.PREPARE,
-            *restoring.arguments(restoration),
+            data_restore.PREPARE,
+            *data_restore.arguments(restoration),
             stdin=reported(
                 install.pieces(Path(restoration.snapshot)),
                 DownloadProgress(f"snapshot to {self.name}", 0, restoration.size),
             ),
-            patience=restoring.PREPARE_SECONDS,
+            patience=data_restore.PREPARE_SECONDS,
         )
 
     async def place_data(self, path: str, mark: str, *, user: str) -> None:
         await self.shell.run(
-            "moving the restored data to its data directory", restoring.PLACE, path, mark, user
+            "moving the restored data to its data directory", data_restore.PLACE, path, mark, user
         )
 
     async def acquire(self, lock: HostLock, *, take_over: bool = True) -> LockState:

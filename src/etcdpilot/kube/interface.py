@@ -186,4 +186,4 @@ class KubeApi(Protocol):
         `stdin` needs Kubernetes 1.30."""
 
     async def forward(self, namespace: str, pod: str, port: int) -> PodStream:
-        """Most callers want `kube.forwarding`."""
+        """Most callers want `kube.port_forward`."""

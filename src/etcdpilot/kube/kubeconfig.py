@@ -17,7 +17,7 @@ import yaml
 
 from etcdpilot.files.misplaced_secrets import require_path, require_paths_in
 from etcdpilot.files.pem_files import clean_pem, read_pem
-from etcdpilot.files.reading import read_text
+from etcdpilot.files.user_files import read_text
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError

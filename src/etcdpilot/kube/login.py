@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 
-from etcdpilot.files.reading import read_secret
+from etcdpilot.files.user_files import read_secret
 from etcdpilot.kube.errors import KubeUnauthorized
 from etcdpilot.kube.kubeconfig import KubeAccess, KubeCredentials, LoginProgram
 

@@ -19,7 +19,7 @@ from etcdpilot.etcd.tls_context import client_context
 from etcdpilot.kube import errors
 from etcdpilot.kube.kubeconfig import KubeAccess, KubeCredentials
 from etcdpilot.kube.login import KubeLogin
-from etcdpilot.libs.tracing import traced
+from etcdpilot.libs.request_log import traced
 from etcdpilot.model.errors import SpecError
 
 CONNECT_SECONDS, ANSWER_SECONDS = 10.0, 30.0

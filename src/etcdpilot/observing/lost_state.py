@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.observation import HostObservation, Marker, Observation
-from etcdpilot.rendering.running import running_options
+from etcdpilot.rendering.process_options import running_options
 from etcdpilot.state.records import Identity
 
 # In an env file, a unit or a script: ETCD_INITIAL_CLUSTER_TOKEN="…", --initial-cluster-token=…

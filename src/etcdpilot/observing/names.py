@@ -16,7 +16,7 @@ from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.reports.names import NamesObservation, Otherwise, SrvTarget
 from etcdpilot.model.spec.cluster import ClusterSpec, Dns, MemberSpec
-from etcdpilot.observing.services import look_at_service
+from etcdpilot.observing.starts.services import look_at_service
 from etcdpilot.rendering.dns_records import service_name
 
 if TYPE_CHECKING:

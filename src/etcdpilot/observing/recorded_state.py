@@ -23,10 +23,10 @@ from etcdpilot.model.member_refs import earlier, read_member
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.state.recorded_state import AuthorityKept, RecordedState
-from etcdpilot.state.declaring import PairRecords
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.passphrases import is_sealed
 from etcdpilot.state.places import LAST_COPY_FILE
+from etcdpilot.state.record_types import PairRecords
 from etcdpilot.state.records import (
     CLIENT_CA,
     FORMER,
@@ -112,7 +112,7 @@ def operator(state: StateFolder) -> CertificateFacts | None:
     pair = state.operator()
     if pair is None:
         return None
-    from etcdpilot.pki.reading import read_certificate
+    from etcdpilot.pki.certificate_parser import read_certificate
 
     try:
         return read_certificate(pair.certificate.encode())
@@ -141,7 +141,7 @@ def with_facts(state: StateFolder, name: str, place: PairRecords | None) -> Auth
         return None
     own = without_chain(pair.certificate)
     if own not in _FACTS:
-        from etcdpilot.pki.reading import read_certificate
+        from etcdpilot.pki.certificate_parser import read_certificate
 
         try:
             _FACTS[own] = AuthorityKept(name, own, read_certificate(own.encode()))

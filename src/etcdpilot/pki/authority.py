@@ -18,6 +18,7 @@ from etcdpilot.model.spec.certificates import (
     DistinguishedName,
     KeyUsage,
 )
+from etcdpilot.pki.certificate_parser import load_certificates, pem
 from etcdpilot.pki.keys import (
     PrivateKey,
     key_pem,
@@ -27,7 +28,6 @@ from etcdpilot.pki.keys import (
     signing_hash,
 )
 from etcdpilot.pki.names import alternative_names, extended_key_usage, key_usage, x509_name
-from etcdpilot.pki.reading import load_certificates, pem
 
 # A host whose clock is a little behind must accept a certificate that was just issued.
 CLOCK_TOLERANCE = timedelta(minutes=5)

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 
-from etcdpilot.files.writing import Owner
+from etcdpilot.files.atomic_writes import Owner
 from etcdpilot.model.spec.certificates import (
     DistinguishedName,
 )

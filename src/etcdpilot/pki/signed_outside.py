@@ -11,8 +11,8 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.certificates import CertificateFacts, CertificateSpec, KeyUsage
 from etcdpilot.pki.authority import Issued
+from etcdpilot.pki.certificate_parser import chain, load_certificates, pem, read_certificate
 from etcdpilot.pki.keys import load_key, public_key_digest
-from etcdpilot.pki.reading import chain, load_certificates, pem, read_certificate
 
 CLOCK_AHEAD = timedelta(seconds=30)  # of the signer; whoever uses the certificate waits so long
 SHORT_LIVED = timedelta(hours=1)  # only shown once, and never renewed

@@ -24,7 +24,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.interface import Platform
 from etcdpilot.rendering import pods
 from etcdpilot.rendering.options import Options
-from etcdpilot.rendering.running import options_in_force
+from etcdpilot.rendering.process_options import options_in_force
 
 
 class MemberPods(Platform):

@@ -15,7 +15,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.on_hosts import HostPlatform
 from etcdpilot.rendering.local_script import local_script, programs_in, script_path
 from etcdpilot.rendering.options import Options
-from etcdpilot.rendering.running import options_in_force
+from etcdpilot.rendering.process_options import options_in_force
 
 
 class LocalProcesses(HostPlatform):

@@ -11,7 +11,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import Files, FileSpec, ProvidedFile, Text
 from etcdpilot.model.state.observation import Marker, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.platforms.choosing import platform_of
+from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.certificate_files import certificate_files, files_owner, with_certificates
 from etcdpilot.rendering.marker import marker_text
 from etcdpilot.rendering.options import (
@@ -19,7 +19,7 @@ from etcdpilot.rendering.options import (
     initial_cluster,
     member_options,
 )
-from etcdpilot.rendering.running import options_in_force
+from etcdpilot.rendering.process_options import options_in_force
 
 
 def all_files(wanted: ClusterSpec, recorded: RecordedState) -> Files:

@@ -15,7 +15,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.state.observation import HostObservation, InstalledEtcd
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.platforms.belonging import belongs_to
+from etcdpilot.platforms.ownership import belongs_to
 
 
 @dataclass(frozen=True, slots=True)

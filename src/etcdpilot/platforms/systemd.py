@@ -14,15 +14,15 @@ from etcdpilot.model.spec.files import FileSpec, Text
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.platforms.belonging import belongs_to, has_adopted_data
 from etcdpilot.platforms.interface import BackupTimer
 from etcdpilot.platforms.on_hosts import HostPlatform
 from etcdpilot.platforms.other_etcds import of_other_etcds, others_in_the_way, renamed_service
+from etcdpilot.platforms.ownership import belongs_to, has_adopted_data
 from etcdpilot.platforms.units import environment_refusals, needs_restart
 from etcdpilot.rendering.env_file import env_file
 from etcdpilot.rendering.marker import controller_path
 from etcdpilot.rendering.options import Options, split
-from etcdpilot.rendering.running import environment_options, flag_options, options_in_force
+from etcdpilot.rendering.process_options import environment_options, flag_options, options_in_force
 from etcdpilot.rendering.schedule import enabled_timer, member_schedule, on_members, timer_unit
 from etcdpilot.rendering.unit import is_unit_of, unit, unit_path
 

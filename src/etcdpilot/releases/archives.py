@@ -21,15 +21,15 @@ from typing import IO, Any
 from urllib.parse import urlsplit
 from urllib.request import Request, url2pathname
 
+from etcdpilot.files.atomic_writes import write_private, writing
 from etcdpilot.files.permissions import is_trusted, make_private_directory, require_trusted
-from etcdpilot.files.writing import write_private, writing
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.reports.progress import DownloadProgress, report
 from etcdpilot.model.spec.cluster import Archive
 from etcdpilot.releases.cache import WHAT, cached_or_new, cached_programs
 from etcdpilot.releases.local_binaries import PROGRAMS, cache_root
-from etcdpilot.releases.waiting import Patience, first_answer, patient
+from etcdpilot.releases.timeouts import Patience, first_answer, patient
 
 OFFICIAL = "https://github.com/etcd-io/etcd/releases/download/v{version}/etcd-v{version}-linux-{arch}.tar.gz"
 SECONDS = 60  # without a byte

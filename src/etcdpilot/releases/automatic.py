@@ -33,7 +33,7 @@ from etcdpilot.releases.local_binaries import (
     named,
     on_path,
 )
-from etcdpilot.releases.waiting import ALL_SECONDS, Patience, run_program, size_of
+from etcdpilot.releases.timeouts import ALL_SECONDS, Patience, run_program, size_of
 
 ETCD = "ETCDPILOT_ETCD"
 ARCHIVE = "ETCDPILOT_ARCHIVE"  # as etcd.source.archive; #sha256=… may follow

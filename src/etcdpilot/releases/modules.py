@@ -11,7 +11,7 @@ from pathlib import Path
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.releases.cache import cached_or_new
-from etcdpilot.releases.waiting import Patience, patient, run_program
+from etcdpilot.releases.timeouts import Patience, patient, run_program
 
 ORIGIN = "modules"  # in the cache
 BUILD_SECONDS = 1800

@@ -26,7 +26,7 @@ from etcdpilot.releases.cache import (
     one_at_a_time,
 )
 from etcdpilot.releases.local_binaries import LocalBinary
-from etcdpilot.releases.waiting import LOOKING, Patience, run_program, size_of
+from etcdpilot.releases.timeouts import LOOKING, Patience, run_program, size_of
 
 APT = Path("/etc/apt")
 MAIN_URI = re.compile(r"/(debian|ubuntu|ubuntu-ports)/?$")

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.rendering.running import flag_options
+from etcdpilot.rendering.process_options import flag_options
 
 IMAGE = re.compile(r"""\bimage"?:\s*["']?\S*etcd\S*?:v?(3\.\d+\.\d+)""")
 

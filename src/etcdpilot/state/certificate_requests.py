@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from etcdpilot.state.declaring import Family, Record
 from etcdpilot.state.directory import LockedState
+from etcdpilot.state.record_types import Family, Record
 from etcdpilot.state.records import IMPORTED, REQUESTS
 
 

@@ -14,7 +14,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.state.operations import OpenOperation, OperationKind, operation_about
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
-from etcdpilot.state.declaring import Family, Note, PairRecords, Record, Stored, Value
+from etcdpilot.state.record_types import Family, Note, PairRecords, Record, Stored, Value
 from etcdpilot.state.records import (
     AUTHORITIES,
     CLIENT_CA,

@@ -17,15 +17,15 @@ from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.permissions import make_directory
-from etcdpilot.files.writing import write_private
 from etcdpilot.libs.archives.formats import is_age
 from etcdpilot.model.advice import mention
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.state.declaring import Family, file_record
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.paused import note_paused, paused_programs
 from etcdpilot.state.places import RecordPlaces
+from etcdpilot.state.record_types import Family, file_record
 from etcdpilot.state.records import (
     CONTROLLER,
     EXPORTED,

@@ -8,12 +8,12 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from etcdpilot.files.writing import write_private
+from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.model.state import generations
 from etcdpilot.model.state.generations import AppliedFile
 from etcdpilot.state import records
-from etcdpilot.state.declaring import Family, file_record
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.record_types import Family, file_record
 
 # Any other record is part of `OTHERS`.
 PARTS = {

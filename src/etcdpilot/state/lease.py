@@ -26,7 +26,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Protocol
 
-from etcdpilot.files.writing import write_private
+from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.kube.errors import KubeNotFound
 from etcdpilot.model.errors import Busy, HostFailed, LockLost
 from etcdpilot.model.spec.pods import GROUP

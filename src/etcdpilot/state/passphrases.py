@@ -7,7 +7,7 @@ import os
 import sys
 from pathlib import Path
 
-from etcdpilot.files.reading import UnreadableFile, read_secret
+from etcdpilot.files.user_files import UnreadableFile, read_secret
 from etcdpilot.model.errors import SpecError
 
 PASSPHRASE, FILE = "ETCDPILOT_CA_PASSPHRASE", "ETCDPILOT_CA_PASSPHRASE_FILE"

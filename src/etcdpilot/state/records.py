@@ -24,11 +24,11 @@ from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.locks import Controller
 from etcdpilot.model.state.operations import OpenOperation
 from etcdpilot.model.state.recorded_state import IssuedClient
-from etcdpilot.model.state.restoring import Former, Restore
+from etcdpilot.model.state.restore_record import Former, Restore
 from etcdpilot.model.state.rollout import Rollout
 from etcdpilot.model.state.rotation import Rotation
-from etcdpilot.state.declaring import Family, Note, PairRecords, Record, file_record
 from etcdpilot.state.places import RecordPlaces
+from etcdpilot.state.record_types import Family, Note, PairRecords, Record, file_record
 
 
 @dataclass(frozen=True, slots=True)

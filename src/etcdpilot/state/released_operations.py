@@ -7,7 +7,7 @@ from typing import Any
 
 from etcdpilot.model.state.operations import OpenOperation, OperationKind, ReplacedMember
 from etcdpilot.model.state.rotation import RotationPhase
-from etcdpilot.state.declaring import Record
+from etcdpilot.state.record_types import Record
 from etcdpilot.state.records import BEING_DESTROYED, PAUSED, REPLACED, RESTORE, ROTATION
 
 

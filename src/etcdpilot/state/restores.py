@@ -8,11 +8,11 @@ import shutil
 from dataclasses import replace
 from pathlib import Path
 
+from etcdpilot.files.atomic_writes import writing
 from etcdpilot.files.permissions import make_directory
-from etcdpilot.files.writing import writing
 from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
-from etcdpilot.model.state.restoring import Former, Restore
+from etcdpilot.model.state.restore_record import Former, Restore
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import FORMER, RESTORE, REVISION, HighestRevision, Identity
 

@@ -6,8 +6,8 @@ from datetime import datetime
 
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
-from etcdpilot.state.declaring import PairRecords
 from etcdpilot.state.directory import LockedState, StateFolder
+from etcdpilot.state.record_types import PairRecords
 from etcdpilot.state.records import AUTHORITIES, NEXT_AUTHORITIES, RETIRED_AUTHORITIES, ROTATION
 
 

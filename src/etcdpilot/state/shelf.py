@@ -15,7 +15,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
-from etcdpilot.files.writing import delete, write_private
+from etcdpilot.files.atomic_writes import delete, write_private
 from etcdpilot.libs.durable_files import make_directory, sync
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.store_errors import StoreSilent, WriteConflict

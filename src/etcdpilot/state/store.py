@@ -14,13 +14,13 @@ from datetime import datetime
 from pathlib import Path
 from typing import Protocol
 
+from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.permissions import (
     make_directory,
     make_private_directory,
     others_can_make,
     require_trusted,
 )
-from etcdpilot.files.writing import write_private
 from etcdpilot.libs.durable_files import sync
 from etcdpilot.model.errors import Busy, EtcdpilotError, SpecError
 from etcdpilot.model.state.locks import QUESTION, Holder

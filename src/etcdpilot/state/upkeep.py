@@ -15,9 +15,9 @@ from etcdpilot.model.plans.saved_plans import change_in, plan_from_document, pla
 from etcdpilot.model.reports.maintenance import UpkeepRecord
 from etcdpilot.model.spec.notices import SentNotices
 from etcdpilot.model.spec.upkeep_policy import AutomaticChange, ChangeHistory, Proposal
-from etcdpilot.state.declaring import Note
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.places import RecordPlaces
+from etcdpilot.state.record_types import Note
 from etcdpilot.state.store import RecordDirectory
 
 

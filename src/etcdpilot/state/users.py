@@ -13,11 +13,11 @@ from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.files.permissions import require_private, require_trusted
-from etcdpilot.files.reading import read_password
+from etcdpilot.files.user_files import read_password
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.users import ROOT, AuthSpec, Login, UserSpec, password_file_name
-from etcdpilot.state.declaring import Record
 from etcdpilot.state.directory import LockedState, StateFolder
+from etcdpilot.state.record_types import Record
 from etcdpilot.state.records import LOGINS, PASSWORDS, ROOT_PASSWORDS
 
 NO_PASSWORD = ""

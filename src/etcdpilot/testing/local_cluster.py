@@ -78,7 +78,7 @@ class LocalCluster:
 
     @property
     def wanted(self) -> ClusterSpec:
-        from etcdpilot.workflows import cluster_file
+        from etcdpilot.workflows.context import cluster_file
 
         return cluster_file.read_file(self.file)[0]
 
@@ -150,7 +150,7 @@ class LocalCluster:
 
     def start(self) -> None:
         """Start the cluster, and wait until it is healthy. After `stop`, it still has its data."""
-        from etcdpilot.workflows import new_local_cluster
+        from etcdpilot.workflows.context import new_local_cluster
 
         if not self.file.exists():
             new_local_cluster.begin_local(self.file, self._cluster_options, self.options)
@@ -193,11 +193,11 @@ class LocalCluster:
         self._reset_to(Content())
 
     def status(self) -> Status:
-        from etcdpilot.workflows import opening
-        from etcdpilot.workflows.status import status_of_cluster
+        from etcdpilot.workflows.change.status import status_of_cluster
+        from etcdpilot.workflows.context import cluster_context
 
         async def ask() -> Status:
-            async with opening.open_cluster(self.wanted, self.directory) as context:
+            async with cluster_context.open_cluster(self.wanted, self.directory) as context:
                 found: Status = with_advice_as_text(await status_of_cluster(context))
                 return found
 
@@ -241,11 +241,12 @@ class LocalCluster:
         self.close()
 
     async def _apply(self) -> None:
-        from etcdpilot.workflows import opening, operations
-        from etcdpilot.workflows.locking import at_work
+        from etcdpilot.workflows.change import operations
+        from etcdpilot.workflows.change.cluster_lock import at_work
+        from etcdpilot.workflows.context import cluster_context
 
         async with (
-            opening.open_cluster(self.wanted, self.directory) as opened,
+            cluster_context.open_cluster(self.wanted, self.directory) as opened,
             at_work(opened, "test") as context,
         ):
             agreed = await operations.plan(context)
@@ -301,7 +302,7 @@ class LocalCluster:
 
     async def _until_they_answer(self, names: list[str]) -> None:
         from etcdpilot.model.knowledge import Known
-        from etcdpilot.observing.members import ask
+        from etcdpilot.observing.members.member_status import ask
         from etcdpilot.observing.recorded_state import open_connection
         from etcdpilot.state.directory import StateFolder
 

@@ -1,2 +1,2 @@
-"""What etcdpilot does for its users, one use case per file. Start reading here; all changes go
-through `execute`."""
+"""What etcdpilot does for its users. `context/` opens a cluster, and `change/` carries out every
+change of it. The other folders have the use cases."""

@@ -15,8 +15,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.files.reading import parse_json, read_text
-from etcdpilot.files.writing import write_private
+from etcdpilot.files.atomic_writes import write_private
+from etcdpilot.files.user_files import parse_json, read_text
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError, StalePlanError
 from etcdpilot.model.inputs import SAVED_PLAN
@@ -30,10 +30,11 @@ from etcdpilot.model.plans.saved_plans import (
 from etcdpilot.model.spec.cluster import Archive, Directory
 from etcdpilot.releases.local_binaries import PROGRAMS
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows import cluster_file, opening, operations
-from etcdpilot.workflows.execute import Change, plan_if_allowed
-from etcdpilot.workflows.outdated import if_current
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.change import operations
+from etcdpilot.workflows.change.execute import Change, plan_if_allowed
+from etcdpilot.workflows.change.outdated_copies import if_current
+from etcdpilot.workflows.context import cluster_context, cluster_file
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec
@@ -94,12 +95,12 @@ async def make_plan(
         raise problem
     # Opening the folder again would ask the store again, and fall back to the last copy.
     state: StateFolder | Path = records if chosen.wanted.state else chosen.state
-    async with opening.open_cluster(chosen.wanted, state, chosen.warnings) as context:
+    async with cluster_context.open_cluster(chosen.wanted, state, chosen.warnings) as context:
         context.waived = waived
         change = Change("apply", plan=operations.plan)
         found = await if_current(context, plan_if_allowed(context, change))
         if is_saved and not context.identity.formed:
-            opening.keep_assumed(context, "plan --out")
+            cluster_context.keep_assumed(context, "plan --out")
         return found
 
 
@@ -141,7 +142,7 @@ class SavedPlan:
 
 def applying(chosen: SelectedCluster, saved: SavedPlan | None, waived: frozenset[str]) -> Change:
     """The change of `apply`. With a saved plan, exactly that one is carried out."""
-    from etcdpilot.workflows.execute import Change, Origin
+    from etcdpilot.workflows.change.execute import Change, Origin
 
     if saved is None:
         return Change("apply", waived=waived)

@@ -20,8 +20,8 @@ import sys
 from datetime import UTC, datetime
 from pathlib import Path
 from etcdpilot.state.lock import locked
-from etcdpilot.workflows.cluster_file import read_file
-from etcdpilot.workflows.state_places import state_of
+from etcdpilot.workflows.context.cluster_file import read_file
+from etcdpilot.workflows.context.state_places import state_of
 state = state_of(read_file(Path("cluster.yaml"))[0], Path(".etcdpilot/prod"))
 with locked(state, "upgrade 3.7", datetime.now(UTC)):
     print("held", flush=True)

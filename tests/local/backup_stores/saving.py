@@ -11,7 +11,7 @@ import pytest
 
 from etcdpilot.backups.catalogue import keep_backup
 from etcdpilot.backups.interface import SnapshotStore
-from etcdpilot.backups.opening import open_store
+from etcdpilot.backups.store_urls import open_store
 from etcdpilot.libs.snapshot.values import Manifest
 from tests.local.cloud_mocks import CloudMock
 from tests.local.s3_server import weed

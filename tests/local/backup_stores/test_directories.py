@@ -19,11 +19,11 @@ from etcdpilot.backups.catalogue import (
     list_backups,
     manifest_bytes,
 )
-from etcdpilot.backups.checking import snapshot_named
 from etcdpilot.backups.directory import DirectoryStore
-from etcdpilot.backups.encrypting import drafts_in
 from etcdpilot.backups.interface import AlreadyThere, StoreFailed, read_all
 from etcdpilot.backups.keyring import Sealing
+from etcdpilot.backups.staged_backup import drafts_in
+from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.files.write_behind import WriteBehind
 from etcdpilot.hosts.snapshots import Receiver
 from etcdpilot.model.errors import EtcdpilotError

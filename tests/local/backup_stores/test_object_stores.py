@@ -131,7 +131,7 @@ def test_an_upload_of_any_size_takes_little_memory(s3: S3Server, tmp_path: Path)
         file.truncate(300 << 20)
     program = (
         "import asyncio, os, sys; from pathlib import Path; "
-        "from etcdpilot.backups.opening import open_store; "
+        "from etcdpilot.backups.store_urls import open_store; "
         "store = open_store(sys.argv[1]); asyncio.run(store.put_file('prod/x.db', Path(sys.argv[2]))); "
         "print(next(line.split()[1] for line in open('/proc/self/status') if line.startswith('VmHWM')), flush=True); "
         # `etcdpilot` also ends without the clean-up of the interpreter. During that, threads of

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.backups.object_store import ObjectStore
-from etcdpilot.backups.opening import open_store
+from etcdpilot.backups.store_urls import open_store
 from etcdpilot.model.errors import SpecError
 
 

@@ -16,15 +16,15 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from etcdpilot.backups import object_store
 from etcdpilot.backups.catalogue import list_backups
 from etcdpilot.backups.interface import AlreadyThere, NoBucket, StoreFailed, read_all
-from etcdpilot.backups.opening import open_store
+from etcdpilot.backups.store_urls import open_store
 from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.load import load_file
 from etcdpilot.console.backups import pruned_text
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.rendering.schedule import Job
-from etcdpilot.workflows.backups import prune
-from etcdpilot.workflows.timers import scheduling
+from etcdpilot.workflows.backup.backups import prune
+from etcdpilot.workflows.timers import systemd_timer
 from tests.local.backup_stores.saving import manifest_of, needs_s3, save, store_on
 from tests.local.cloud_mocks import ROLE_TOKEN, CloudMock, cloud_mock, error
 from tests.local.s3_server import S3Server
@@ -251,14 +251,14 @@ def schedule_with_cron(folder: Path) -> Result:
 def test_timers_get_role_endpoint_and_region_and_cron_gets_no_keys(
     cloud: CloudMock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(scheduling, "own_command", lambda: "/bin/etcdpilot")
+    monkeypatch.setattr(systemd_timer, "own_command", lambda: "/bin/etcdpilot")
     settings = {"AWS_ENDPOINT_URL": cloud.endpoint, "AWS_REGION": "eu-7"}
     export(monkeypatch, settings)
     line = schedule_with_cron(tmp_path).stdout
     assert f" env AWS_ENDPOINT_URL={cloud.endpoint} AWS_REGION=eu-7 " in line
     assert f"AWS_EC2_METADATA_SERVICE_ENDPOINT={cloud.endpoint} " in line
     wanted = load_file(tmp_path / "cluster.yaml").spec
-    job, given = scheduling.with_environment(
+    job, given = systemd_timer.with_environment(
         Job("backup", "theirs", (), "daily"), settings | KEYS | {"OTHER": "x"}, wanted
     )
     assert given == settings | KEYS and job.environment_file

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.features.confd.running import settings_of
+from etcdpilot.features.confd.program import settings_of
 from etcdpilot.features.confd.settings import read_flags
-from etcdpilot.features.confd.staging import Staged
+from etcdpilot.features.confd.staged_file import Staged
 from etcdpilot.model.errors import Refused, SpecError
 from lab import probes
 from tests.local.confd.folders import Folder, Memory

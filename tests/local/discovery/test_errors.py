@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 import trustme
 
-from etcdpilot.observing.causes import cause_in
+from etcdpilot.observing.starts.causes import cause_in
 from lab.probes import until
 from tests.etcd_versions import Etcd, every_line
 from tests.extent import LONG

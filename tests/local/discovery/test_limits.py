@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.features.discovery import answering, registry, service
-from etcdpilot.features.discovery.answering import DiscoveryHandler, DiscoveryRequest
+from etcdpilot.features.discovery import registry, request_handler, service
 from etcdpilot.features.discovery.registry import Registry
+from etcdpilot.features.discovery.request_handler import DiscoveryHandler, DiscoveryRequest
 from etcdpilot.model.errors import Refused
 
 BASE = "http://10.0.0.9:2381"
@@ -75,7 +75,7 @@ async def test_old_tokens_are_deleted_even_if_the_disk_was_full_before(
 async def test_too_many_who_wait_are_sent_away_and_asked_to_come_again(
     kept: Registry, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(answering, "MOST_POLLS", 2)
+    monkeypatch.setattr(request_handler, "MOST_POLLS", 2)
     desk = DiscoveryHandler(kept, BASE, poll_seconds=30)
     token = (await desk.answer(asked("/new"))).body.decode().removeprefix(BASE)
     waiting = asked(token, wait="true", recursive="true", waitIndex="99")

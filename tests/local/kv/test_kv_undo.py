@@ -17,7 +17,7 @@ from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Failure, UnknownOutcome
 from etcdpilot.etcd.txn import Put
 from etcdpilot.testing.local_cluster import LocalCluster
-from etcdpilot.workflows.keys.undoing import KeyUndo, plan_undo
+from etcdpilot.workflows.keys.undo import KeyUndo, plan_undo
 from tests.local.kv.helping import kv, run
 
 pytestmark = pytest.mark.local
@@ -148,7 +148,7 @@ async def test_after_ctrl_c_it_names_the_command_that_continues(
     before = await write(client, gone="1")
     await client.kv.delete("/u/gone")
     script = (
-        "import asyncio, signal; from etcdpilot.workflows.keys.undoing import KeyUndo\n"
+        "import asyncio, signal; from etcdpilot.workflows.keys.undo import KeyUndo\n"
         "KeyUndo._write = lambda *_: signal.raise_signal(signal.SIGINT) or asyncio.sleep(60)\n"
         "signal.signal(signal.SIGINT, signal.default_int_handler)\n"
         "import runpy; runpy.run_module('etcdpilot', run_name='__main__')"
@@ -168,8 +168,8 @@ async def test_after_its_time_limit_it_ends_with_124_and_the_command_that_contin
     before = await write(client, gone="1")
     await client.kv.delete("/u/gone")
     script = (  # the limit expires during the first write
-        "import asyncio; from etcdpilot.workflows.keys.undoing import KeyUndo\n"
-        "from etcdpilot.workflows.time_limit import TIME_LIMIT\n"
+        "import asyncio; from etcdpilot.workflows.keys.undo import KeyUndo\n"
+        "from etcdpilot.workflows.context.time_limit import TIME_LIMIT\n"
         "async def hang(*_):\n"
         "    with TIME_LIMIT._changed:\n"
         "        TIME_LIMIT._interrupts = 0.0; TIME_LIMIT._changed.notify_all()\n"

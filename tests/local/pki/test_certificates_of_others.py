@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.pki.authority import CLOCK_TOLERANCE
-from etcdpilot.pki.reading import chain, key_matches, request_facts
+from etcdpilot.pki.certificate_parser import chain, key_matches, request_facts
 from lab.probes import until
 from tests.etcd_versions import Etcd, usual_lines
 from tests.extent import LONG

@@ -14,14 +14,14 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.features.cfssl.bundling import bundle
+from etcdpilot.features.cfssl.bundles import bundle
+from etcdpilot.features.cfssl.certinfo import certificate_info
 from etcdpilot.features.cfssl.defaults import print_defaults
 from etcdpilot.features.cfssl.errors import CfsslError
-from etcdpilot.features.cfssl.issuing import generate, init_authority, load_signer, sign
-from etcdpilot.features.cfssl.looking import certificate_info
+from etcdpilot.features.cfssl.issuance import generate, init_authority, load_signer, sign
 from etcdpilot.features.cfssl.output import Output
 from etcdpilot.model.spec.certificates import CertificateFacts
-from etcdpilot.pki.reading import key_matches, read_certificate
+from etcdpilot.pki.certificate_parser import key_matches, read_certificate
 from tests.extent import LONG
 from tests.local.pki.real_cfssl import Cfssl, cfssl_or_skip
 from tests.local.raw_etcd import Binaries, RawCluster, usual_binaries

@@ -19,7 +19,7 @@ from etcdpilot.applying.client_files import clients_to_follow
 from etcdpilot.applying.clients import issue_client, renew_clients
 from etcdpilot.applying.rotation import noted
 from etcdpilot.cli.pki.rotate_ca import trust_line
-from etcdpilot.files.writing import Owner, find_owner
+from etcdpilot.files.atomic_writes import Owner, find_owner
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.rotation import RotationPhase
@@ -27,12 +27,12 @@ from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation
 from etcdpilot.model.steps.consumer_steps import RenewClients
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.recorded_state import remember
+from etcdpilot.pki.certificate_parser import read_certificate
 from etcdpilot.pki.client_options import ClientOptions
-from etcdpilot.pki.reading import read_certificate
 from etcdpilot.state.clients import issued_clients
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import Identity
-from etcdpilot.workflows.ca_rotation import trust_of_clients
+from etcdpilot.workflows.pki.ca_rotation import trust_of_clients
 from tests.accepted_certificates import CLIENT, PEER, old_authorities
 from tests.states import writing
 from tests.unit.clusters import cluster

@@ -18,8 +18,8 @@ from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, HostObservation, Observation, Process
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.observing.given_certificates import with_given
-from etcdpilot.observing.trust import with_trust
+from etcdpilot.observing.certificates.given_certificates import with_given
+from etcdpilot.observing.certificates.trust import with_trust
 from etcdpilot.pki.authority import make_authority
 from etcdpilot.planning.checks.given import given_refusals, given_warnings
 from tests.doubles.simulated_host import SimulatedHost
@@ -119,9 +119,9 @@ def with_its_authoritys_subject(outside: OutsideCa) -> None:
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes
 
+    from etcdpilot.pki.certificate_parser import pem
     from etcdpilot.pki.keys import key_pem, make_key
     from etcdpilot.pki.names import alternative_names
-    from etcdpilot.pki.reading import pem
 
     key, root = make_key(KeyKind.ECDSA_P256), outside.root
     leaf = (

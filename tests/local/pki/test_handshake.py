@@ -23,10 +23,10 @@ from etcdpilot.model.spec.certificates import (
     CertificateSpec,
     Purpose,
 )
-from etcdpilot.observing.handshake import ClientPair, HandshakeTarget, shake_hands
+from etcdpilot.observing.probes.handshake import ClientPair, HandshakeTarget, shake_hands
 from etcdpilot.pki.authority import Authority, issue, make_authority
+from etcdpilot.pki.certificate_parser import read_certificate
 from etcdpilot.pki.keys import key_pem, load_key
-from etcdpilot.pki.reading import read_certificate
 from tests.local.raw_etcd import Binaries, RawCluster, found_binaries, free_ports
 
 NOW = datetime.now(UTC)

@@ -15,7 +15,7 @@ from etcdpilot.hosts.processes import is_running
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.certificates import CertificateSpec
 from etcdpilot.model.spec.given import SigningCommand
-from etcdpilot.pki.reading import chain, key_matches, read_certificate
+from etcdpilot.pki.certificate_parser import chain, key_matches, read_certificate
 from lab.probes import until
 from tests.local.pki.test_certificates_of_others import LINES, Corporate, long_run
 from tests.outside_ca import OutsideCa

@@ -15,8 +15,8 @@ import pytest
 
 from etcdpilot.features.cfssl.errors import CfsslError
 from etcdpilot.model.spec.certificates import CertificateSpec
+from etcdpilot.pki.certificate_parser import chain, read_certificate
 from etcdpilot.pki.keys import key_pem, load_key
-from etcdpilot.pki.reading import chain, read_certificate
 from lab import forking
 from tests.local.pki.real_cfssl import cfssl_or_skip
 from tests.local.pki.test_handshake import LOOPBACK, new_files, tls_server

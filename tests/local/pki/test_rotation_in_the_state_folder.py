@@ -11,16 +11,16 @@ from typing import Any
 import pytest
 
 from etcdpilot.applying.rotation import make_next, noted, ready_for
-from etcdpilot.files.writing import write_private
+from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
 from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation
 from etcdpilot.observing.recorded_state import authority, trusted
-from etcdpilot.pki.reading import key_matches
-from etcdpilot.state.declaring import PairRecords
+from etcdpilot.pki.certificate_parser import key_matches
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.export import export_state, import_state, opened_export
+from etcdpilot.state.record_types import PairRecords
 from etcdpilot.state.records import (
     AUTHORITIES,
     IDENTITY,

@@ -9,8 +9,8 @@ import trustme
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
-from etcdpilot.observing.handshake import HandshakeTarget, shake_hands
-from etcdpilot.observing.same_subject import MemberSession
+from etcdpilot.observing.probes.handshake import HandshakeTarget, shake_hands
+from etcdpilot.observing.probes.same_subject import MemberSession
 from tests.local.raw_etcd import RawCluster, usual_binaries
 from tests.redating import redated
 

@@ -21,9 +21,9 @@ from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec
-from etcdpilot.observing.handshake import ClientPair, HandshakeTarget, shake_hands
+from etcdpilot.observing.probes.handshake import ClientPair, HandshakeTarget, shake_hands
 from etcdpilot.pki.authority import Authority, issue, make_authority
-from etcdpilot.pki.reading import read_certificate
+from etcdpilot.pki.certificate_parser import read_certificate
 from lab.probes import async_until
 from tests.local.raw_etcd import RawCluster, free_ports, usual_binaries
 

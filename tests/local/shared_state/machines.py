@@ -13,13 +13,13 @@ from unittest import mock
 import yaml
 
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
-from etcdpilot.state.declaring import file_record
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.lock import locked
+from etcdpilot.state.record_types import file_record
 from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.state.shared_store import RecordVault
-from etcdpilot.workflows.cluster_file import read_file
-from etcdpilot.workflows.shared_places import records_of
+from etcdpilot.workflows.context.cluster_file import read_file
+from etcdpilot.workflows.context.shared_places import records_of
 from tests.local.commands import Ended, Folder
 
 CA_KEY = b"-----BEGIN PRIVATE KEY-----\nthe key of the CA\n-----END PRIVATE KEY-----\n"

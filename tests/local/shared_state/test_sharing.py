@@ -15,9 +15,9 @@ from etcdpilot.libs.envelope.streams import WrongKey, unsealed
 from etcdpilot.model.errors import NotInCharge, Refused
 from etcdpilot.state.shared_document import KEPT
 from etcdpilot.state.vault import Vault
-from etcdpilot.workflows.cluster_file import read_file
-from etcdpilot.workflows.selected import SelectedCluster
-from etcdpilot.workflows.sharing import share
+from etcdpilot.workflows.context.cluster_file import read_file
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.state.share import share
 from tests.local.shared_state.machines import CA_KEY, RECORDS, Machine, team_in
 
 pytestmark = pytest.mark.local

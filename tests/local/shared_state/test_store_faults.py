@@ -17,7 +17,7 @@ from etcdpilot.libs.envelope.streams import sealed, unsealed
 from etcdpilot.model.errors import Busy, LockLost
 from etcdpilot.model.store_errors import StateUnavailable, StoreSilent
 from etcdpilot.state import lease
-from etcdpilot.state.declaring import file_record
+from etcdpilot.state.record_types import file_record
 from etcdpilot.state.records import JOURNAL, SIZES
 from etcdpilot.state.shared_document import SharedDocument, seal_document
 from etcdpilot.state.shelf import DirectoryShelf

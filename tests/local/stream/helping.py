@@ -15,7 +15,7 @@ from etcdpilot.backups.interface import SnapshotStore, StoredFile, StoreFailed
 from etcdpilot.backups.stream.chains import Chains
 from etcdpilot.backups.stream.moments import locate
 from etcdpilot.backups.stream.periods import Period, periods_of
-from etcdpilot.backups.stream.rebuilding import rebuilt
+from etcdpilot.backups.stream.point_in_time import rebuilt
 from etcdpilot.backups.stream.recorder import Pace
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClientConfig
@@ -25,10 +25,10 @@ from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.reports.stream import Recording
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RECORDING
+from etcdpilot.workflows.backup.stream import record
+from etcdpilot.workflows.context.cluster_context import open_external
+from etcdpilot.workflows.context.recorded_changes import chains_in
 from etcdpilot.workflows.keys.backup_keys import sorted_keys
-from etcdpilot.workflows.opening import open_external
-from etcdpilot.workflows.recorded_changes import chains_in
-from etcdpilot.workflows.streaming import record
 from tests.local.raw_etcd import RawCluster
 
 PATIENCE = 120.0

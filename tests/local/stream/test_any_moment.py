@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.backups.stream.moments import locate
-from etcdpilot.backups.stream.rebuilding import rebuilt
+from etcdpilot.backups.stream.point_in_time import rebuilt
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.txn import Delete, If, Put, Txn
 from etcdpilot.libs.key_value import KeyValue

@@ -14,7 +14,7 @@ import pytest
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.keyring import KEY_FILES, Keyring
 from etcdpilot.backups.stream.chains import BrokenChain
-from etcdpilot.backups.stream.mirroring import ChainMirror
+from etcdpilot.backups.stream.mirror import ChainMirror
 from etcdpilot.backups.stream.protection import SegmentKeys
 from etcdpilot.backups.stream.segments import BadSegment, packed, parsed
 from etcdpilot.libs.archives.streams import zstd
@@ -23,7 +23,7 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.spec.backups import BackupKeys
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows.recorded_changes import chains_in
+from etcdpilot.workflows.context.recorded_changes import chains_in
 from tests.local.age_tools import AGE, ZSTD, needs_age
 from tests.local.raw_etcd import RawCluster, found_binaries
 from tests.local.stream.helping import Recorded, recorded_cluster

@@ -11,15 +11,15 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.backups.checking import backups
 from etcdpilot.backups.keyring import WITHOUT_SIGNATURE, Keyring
 from etcdpilot.backups.lineage import REQUESTED
-from etcdpilot.backups.stream import following, recorder
+from etcdpilot.backups.stream import change_feed, recorder
+from etcdpilot.backups.stream.chain_retention import delete_segments, expired_segments
 from etcdpilot.backups.stream.moments import NotRecorded, locate
-from etcdpilot.backups.stream.pruning import delete_segments, expired_segments
-from etcdpilot.backups.stream.rebuilding import rebuilt
+from etcdpilot.backups.stream.point_in_time import rebuilt
 from etcdpilot.backups.stream.recorder import bytes_for_base
 from etcdpilot.backups.stream.segments import packed, parsed
+from etcdpilot.backups.verification import backups
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.etcd.txn import Put
@@ -37,8 +37,8 @@ from etcdpilot.model.reports.stream import Recording
 from etcdpilot.model.spec.backups import BackupKeys, StreamSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RECORDING, SAVED_CLUSTER
-from etcdpilot.workflows.backups import prune, take_backup
-from etcdpilot.workflows.opening import open_external
+from etcdpilot.workflows.backup.backups import prune, take_backup
+from etcdpilot.workflows.context.cluster_context import open_external
 from tests.local.raw_etcd import Binaries, RawCluster, usual_binaries
 from tests.local.stream.helping import Recorded, eventually, recorded_cluster
 
@@ -228,15 +228,15 @@ async def test_a_store_that_fails_half_of_its_calls_loses_nothing(site: Recorded
 async def test_while_the_store_is_full_it_says_so_and_its_memory_is_bounded(
     site: Recorded, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(following, "MOST_WAITING", 100_000)
-    monkeypatch.setattr("etcdpilot.workflows.streaming.NOTE_SECONDS", 0)
-    sizes, take_out = [], following.Follower.take_out
+    monkeypatch.setattr(change_feed, "MOST_WAITING", 100_000)
+    monkeypatch.setattr("etcdpilot.workflows.backup.stream.NOTE_SECONDS", 0)
+    sizes, take_out = [], change_feed.Follower.take_out
 
-    def measured(self: following.Follower, *limits: int) -> list[following.Revision]:
+    def measured(self: change_feed.Follower, *limits: int) -> list[change_feed.Revision]:
         sizes.append(self.size)
         return take_out(self, *limits)
 
-    monkeypatch.setattr(following.Follower, "take_out", measured)
+    monkeypatch.setattr(change_feed.Follower, "take_out", measured)
     async with site.recording():
         site.store.share = 1
         await site.write(100, b"x" * 10_000)
@@ -261,12 +261,12 @@ async def test_it_goes_on_after_it_was_cut_off_from_all_members(site: Recorded) 
 async def test_a_watch_that_leaves_out_a_revision_is_noticed(
     site: Recorded, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    take = following.Follower._take
+    take = change_feed.Follower._take
 
-    async def lossy(self: following.Follower, events: list) -> bool:
+    async def lossy(self: change_feed.Follower, events: list) -> bool:
         return events[0].kv.key == b"lost" or await take(self, events)
 
-    monkeypatch.setattr(following.Follower, "_take", lossy)
+    monkeypatch.setattr(change_feed.Follower, "_take", lossy)
     async with site.recording():
         await site.client.kv.put("lost", "1")
         await site.write(3)
@@ -277,8 +277,8 @@ async def test_a_watch_that_leaves_out_a_revision_is_noticed(
 async def test_a_watch_that_leaves_out_one_event_is_found_by_the_hash(
     site: Recorded, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    take = following.Follower._take
-    monkeypatch.setattr(following.Follower, "_take", lambda self, events: take(self, events[:1]))
+    take = change_feed.Follower._take
+    monkeypatch.setattr(change_feed.Follower, "_take", lambda self, events: take(self, events[:1]))
     async with site.recording():
         await site.client.kv.txn((), [Put("a", "1"), Put("b", "1")])
         await site.write(2)
@@ -458,11 +458,11 @@ async def test_a_compaction_that_a_restored_cluster_reports_is_no_gap(
     async def restored(client: CoreClient) -> Header:
         return replace(await real(client), cluster_id=1)
 
-    async def compacted(self: following.Follower) -> None:
+    async def compacted(self: change_feed.Follower) -> None:
         monkeypatch.setattr(recorder, "present", restored)
-        raise following.ChainEnded("a compaction overtook the recorder")
+        raise change_feed.ChainEnded("a compaction overtook the recorder")
 
-    monkeypatch.setattr(following.Follower, "follow", compacted)
+    monkeypatch.setattr(change_feed.Follower, "follow", compacted)
     async with site.recording():
         await site.has_said("new ID")
     assert not site.note.gaps and not any("GAP" in each for each in site.said)

@@ -14,13 +14,13 @@ import pytest
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.interface import SnapshotStore, StoreFailed
 from etcdpilot.backups.keyring import Keyring
-from etcdpilot.backups.stream.mirroring import ChainMirror
+from etcdpilot.backups.stream.mirror import ChainMirror
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.spec.backups import BackupKeys, StreamSpec
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows.backups import prune
+from etcdpilot.workflows.backup.backups import prune
 from tests.extent import LONG
 from tests.local.backup_stores.saving import needs_s3, store_on
 from tests.local.cloud_mocks import cloud_mock

@@ -15,9 +15,9 @@ from etcdpilot.features.confd.templates.tree import KeyTree
 from etcdpilot.features.confd.templates.world import TemplateEnvironment
 from etcdpilot.libs.gotemplate import FunctionError, function
 from etcdpilot.libs.gotemplate import kinds as k
+from etcdpilot.libs.gotemplate.fmt import sprint
 from etcdpilot.libs.gotemplate.functions import parse_type
 from etcdpilot.libs.gotemplate.kinds import GoType, Kind, Method, function_type, struct_type
-from etcdpilot.libs.gotemplate.printing import sprint
 from etcdpilot.libs.gotemplate.texts import upper
 from etcdpilot.libs.gotemplate.values import (
     Func,

@@ -9,7 +9,7 @@ from etcdpilot.drivers.log_readers import READ_JOURNAL
 from etcdpilot.drivers.systemd import SIZE
 from etcdpilot.hosts import v2_store
 from etcdpilot.hosts.connection_errors import unreachable
-from etcdpilot.hosts.examining import EXAMINE
+from etcdpilot.hosts.failed_start_scripts import EXAMINE
 from etcdpilot.hosts.interface import HostFacts
 from etcdpilot.hosts.lock import STALE_SECONDS, lock_state
 from etcdpilot.hosts.remote_machine import SEND
@@ -23,7 +23,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import DataReport, StartEvidence
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.state import observation
-from etcdpilot.observing.found_members import ASK_RELEASE
+from etcdpilot.observing.installed.adoptable_members import ASK_RELEASE
 from tests.simulation.world import raft
 from tests.simulation.world.machine import PANIC, UNITS, Data, File, Service, StartFailed, Unit
 from tests.simulation.world.salvage import DAMAGED

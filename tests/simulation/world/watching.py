@@ -4,7 +4,7 @@ import asyncio
 
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.libs.snapshot.bbolt import BoltFile
-from etcdpilot.libs.snapshot.extending import write_extended
+from etcdpilot.libs.snapshot.continuation import write_extended
 from etcdpilot.libs.snapshot.mvcc import live_keys
 from etcdpilot.libs.snapshot.records import is_tombstone, revision_of
 from tests.simulation.world.calls import Call, refusal

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdpilot.etcd import paging
+from etcdpilot.etcd import range_pages
 from etcdpilot.etcd.keys import key_range
-from etcdpilot.etcd.paging import Pager
+from etcdpilot.etcd.range_pages import Pager
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import Header, RangeResult
 
@@ -38,7 +38,7 @@ AWKWARD = st.lists(st.sampled_from(b"\0\x01a/\xfe\xff"), max_size=5).map(bytes)
 @given(st.sets(AWKWARD.filter(bool), max_size=80), AWKWARD, st.integers(1, 5))
 def test_the_pages_contain_every_key_of_the_range_once(keys, prefix, largest):
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(paging, "CHEAP_TO_COUNT", 0)
+        patch.setattr(range_pages, "CHEAP_TO_COUNT", 0)
         read, _, _ = read_all(sorted(keys), Pager(*key_range(prefix, True, b""), largest))
     assert read == sorted(key for key in keys if key.startswith(prefix))
 
@@ -53,7 +53,7 @@ def test_the_pages_contain_every_key_of_the_range_once(keys, prefix, largest):
     ids=["numbers", "random", "long prefixes"],
 )
 def test_etcd_visits_each_key_a_few_times_however_many_pages_there_are(key_of, monkeypatch):
-    monkeypatch.setattr(paging, "CHEAP_TO_COUNT", 2000)
+    monkeypatch.setattr(range_pages, "CHEAP_TO_COUNT", 2000)
     chance = random.Random(1)
     keys = sorted(key_of(number, chance) for number in range(50_000))
     read, requests, visited = read_all(keys, Pager(*key_range("/", True, b""), 50))
@@ -64,6 +64,6 @@ def test_etcd_visits_each_key_a_few_times_however_many_pages_there_are(key_of, m
 
 def test_pages_become_smaller_if_one_takes_too_long_but_not_endlessly():
     pager = Pager(b"\0", b"\0")
-    pager.limit = paging.LARGEST_PAGE
+    pager.limit = range_pages.LARGEST_PAGE
     assert [pager.shrink() for _ in range(3)] == [True, True, False]
-    assert pager.limit == paging.FIRST_PAGE
+    assert pager.limit == range_pages.FIRST_PAGE

@@ -13,7 +13,7 @@ import pytest
 
 import etcdpilot
 from etcdpilot.etcd import other_names
-from etcdpilot.etcd.connecting import settings_of
+from etcdpilot.etcd.client_factory import settings_of
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.errors import SpecError
 from tests.saved_forms import write_client_files

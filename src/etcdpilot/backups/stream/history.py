@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 from etcdpilot.backups.stream.chains import Chain, Chains
 from etcdpilot.backups.stream.moments import Located
-from etcdpilot.backups.stream.rebuilding import verified_base
+from etcdpilot.backups.stream.point_in_time import verified_base
 from etcdpilot.backups.stream.segments import records_in, split_body
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import records

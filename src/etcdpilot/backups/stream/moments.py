@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
-from etcdpilot.backups.checking import backups
 from etcdpilot.backups.stream.chains import BrokenChain, Chain, Chains, Stretch, begins_anew
 from etcdpilot.backups.stream.periods import periods_of
 from etcdpilot.backups.stream.segments import SegmentHead, TimeMark
+from etcdpilot.backups.verification import backups
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError

@@ -14,19 +14,18 @@ from datetime import UTC, datetime, timedelta
 from time import monotonic
 from typing import TYPE_CHECKING, Any
 
-from etcdpilot.backups.checking import backups
-from etcdpilot.backups.comparing import hash_of_member
 from etcdpilot.backups.lineage import Lineage
-from etcdpilot.backups.signing import authenticity_of
+from etcdpilot.backups.member_comparison import hash_of_member
+from etcdpilot.backups.signatures import authenticity_of
 from etcdpilot.backups.source import ANSWER_SECONDS, choose_source
-from etcdpilot.backups.stream.appending import (
+from etcdpilot.backups.stream.chain_writer import (
     ChainWriter,
     OtherRecorder,
     PatientChains,
     RecorderListener,
 )
 from etcdpilot.backups.stream.chains import BrokenChain, Chain, Chains
-from etcdpilot.backups.stream.following import (
+from etcdpilot.backups.stream.change_feed import (
     A_SEGMENT,
     ChainEnded,
     Follower,
@@ -37,12 +36,13 @@ from etcdpilot.backups.stream.following import (
 from etcdpilot.backups.stream.periods import gaps_with, periods_in
 from etcdpilot.backups.stream.protection import recipients_digest
 from etcdpilot.backups.stream.segments import ChainBase, SegmentHead, TimeMark, body_of
-from etcdpilot.libs.snapshot.extending import NOT_KNOWN
+from etcdpilot.backups.verification import backups
+from etcdpilot.libs.snapshot.continuation import NOT_KNOWN
 from etcdpilot.libs.snapshot.values import KeysHash, Manifest
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.comparison import is_quick_to_hash
 from etcdpilot.model.etcd.deadlines import seconds_for
-from etcdpilot.model.state.restoring import DEFAULT_QUOTA
+from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClusterConnection

@@ -29,7 +29,7 @@ from etcdpilot.model.advice import Command, Remedy
 def collect(call: Invocation, url: str | None, pruning: bool) -> None:
     """Fetch the snapshots that members take with `backup schedule --on-members`, verify them, and
     store them. Exits with 1 if one cannot be stored."""
-    from etcdpilot.workflows.backups import prune_store
+    from etcdpilot.workflows.backup.backups import prune_store
 
     where = find_where(call.file, call.state, url, needs_hosts=True)
     kept, failed = asyncio.run(collect_all(where, quiet=call.wants_json))
@@ -53,13 +53,14 @@ def collect(call: Invocation, url: str | None, pruning: bool) -> None:
 
 
 async def collect_all(where: BackupLocation, *, quiet: bool) -> tuple[list[Any], list[Any]]:
-    from etcdpilot.backups.saving import Saved
-    from etcdpilot.workflows import backup_schedule, opening
+    from etcdpilot.backups.save import Saved
+    from etcdpilot.workflows.backup import backup_schedule
+    from etcdpilot.workflows.context import cluster_context
 
     kept: list[Any] = []
     failed: list[Any] = []
     chosen = where.chosen
-    async with opening.open_cluster(chosen.wanted, chosen.state) as context:
+    async with cluster_context.open_cluster(chosen.wanted, chosen.state) as context:
         async for each in backup_schedule.collect(context, where.store):
             if isinstance(each, Saved):
                 kept.append(each)

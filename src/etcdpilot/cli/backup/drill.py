@@ -13,6 +13,7 @@ import click
 
 from etcdpilot.console import documents
 from etcdpilot.console.backup_stores import Finder, is_path, with_keys, with_store
+from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
@@ -23,17 +24,16 @@ from etcdpilot.console.moments import (
     revision_option,
     snapshot_or_moment,
 )
-from etcdpilot.console.selecting import select_cluster
 from etcdpilot.console.text import clean, mark, marked, wrapped
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.units import plural
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
-    from etcdpilot.backups.unpacking import BackupInput
-    from etcdpilot.workflows.recovering import Drilled
+    from etcdpilot.backups.plain_snapshot import BackupInput
+    from etcdpilot.workflows.backup.restore_plans import Drilled
 
 
 @click.command()
@@ -88,7 +88,7 @@ async def run_drill(
     etcd: str | None,
     members: int,
 ) -> tuple[Drilled, datetime]:
-    from etcdpilot.workflows.backups import restore_as_test
+    from etcdpilot.workflows.backup.backups import restore_as_test
 
     chosen = find_cluster(finder)
     cluster = (chosen.wanted, chosen.state) if chosen is not None else None
@@ -116,8 +116,8 @@ async def record_success(finder: Finder, name: str, manifest: Manifest) -> None:
     store, record it for `status` too."""
     from etcdpilot.backups.catalogue import manifest_bytes, manifest_path, mark_proved
     from etcdpilot.backups.interface import StoreFailed
-    from etcdpilot.files.writing import write_private
-    from etcdpilot.workflows.backups import record_verdict
+    from etcdpilot.files.atomic_writes import write_private
+    from etcdpilot.workflows.backup.backups import record_verdict
 
     if is_path(name):
         path = Path(name)

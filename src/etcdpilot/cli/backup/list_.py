@@ -36,10 +36,10 @@ def list_(call: Invocation, url: str | None) -> None:
     snapshot there before they change the cluster. Backups that you took before you set
     `backup.store` in the cluster file are there too.
     """
-    from etcdpilot.backups.checking import backups
-    from etcdpilot.backups.opening import open_store
+    from etcdpilot.backups.store_urls import open_store
+    from etcdpilot.backups.verification import backups
     from etcdpilot.console.moments import periods_document, periods_text
-    from etcdpilot.workflows.recorded_changes import chains_in
+    from etcdpilot.workflows.context.recorded_changes import chains_in
 
     where = find_where(call.file, call.state, url)
     stored = asyncio.run(backups(where.store, where.cluster))

@@ -33,7 +33,7 @@ def prune(call: Invocation, url: str | None, **keep: int) -> None:
     The cluster file's `keep` applies to backups that a schedule has taken. The --keep options apply
     to all backups of this cluster.
     """
-    from etcdpilot.workflows.backups import prune_store
+    from etcdpilot.workflows.backup.backups import prune_store
 
     where = find_where(call.file, call.state, url)
     numbers = [keep[each] for each in RULES]

@@ -16,11 +16,11 @@ from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.backups.interface import SnapshotStore
-    from etcdpilot.backups.saving import Saved
+    from etcdpilot.backups.save import Saved
 
 
 @click.command()
@@ -46,7 +46,7 @@ def save(
     """Take a backup from the healthiest member and verify it: checksum, structure, and the member's
     own hash of keys. If the database is above 32 MiB, a sample of keys is compared instead of the
     hash, which would delay writes."""
-    from etcdpilot.workflows.backups import prune_store, take_backup
+    from etcdpilot.workflows.backup.backups import prune_store, take_backup
 
     chosen = call.choose_cluster()
     place = target or store_for(chosen, call.file, call.state, url)
@@ -77,7 +77,7 @@ def save(
 def store_for(
     chosen: SelectedCluster | ExternalCluster, file: str | None, state: str | None, url: str | None
 ) -> SnapshotStore:
-    from etcdpilot.backups.opening import open_store
+    from etcdpilot.backups.store_urls import open_store
 
     if isinstance(chosen, SelectedCluster) or chosen.name:
         return find_where(file, state, url).store

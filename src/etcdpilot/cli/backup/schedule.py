@@ -12,13 +12,13 @@ import click
 from etcdpilot.console.advice import say
 from etcdpilot.console.as_root import continue_as_root
 from etcdpilot.console.changes import maintain
+from etcdpilot.console.cluster_selection import read
 from etcdpilot.console.dialog import ask
 from etcdpilot.console.invocation import CHANGES, FILE, Invocation, shared
 from etcdpilot.console.retention import KEEP
-from etcdpilot.console.selecting import read
 from etcdpilot.console.timers import print_installed, print_removed
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.workflows.selected import SelectedCluster, require_records
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
 
 RULES = {"": "last", "h": "hourly", "d": "daily", "w": "weekly"}  # by the unit of the former --keep
 
@@ -82,7 +82,7 @@ def schedule(
 def asked_for_members(chosen: SelectedCluster) -> bool:
     """Whether the members take the backups, because this machine cannot. False without a terminal:
     then the command fails, and names all possibilities."""
-    from etcdpilot.workflows.timers.scheduling import has_systemd
+    from etcdpilot.workflows.timers.systemd_timer import has_systemd
 
     if has_systemd() or not chosen.wanted.abilities.has_timers or not sys.stdin.isatty():
         return False
@@ -97,11 +97,11 @@ def asked_for_members(chosen: SelectedCluster) -> bool:
 def install_here(
     call: Invocation, chosen: SelectedCluster, when: str, keep: dict[str, int], *, cron: bool
 ) -> None:
-    from etcdpilot.workflows.backup_schedule import schedule_edit
-    from etcdpilot.workflows.backups import store_of
-    from etcdpilot.workflows.timers.installing import install_timer
+    from etcdpilot.workflows.backup.backup_schedule import schedule_edit
+    from etcdpilot.workflows.backup.backups import store_of
     from etcdpilot.workflows.timers.jobs import backup_job
-    from etcdpilot.workflows.timers.scheduling import require_systemd
+    from etcdpilot.workflows.timers.systemd_timer import require_systemd
+    from etcdpilot.workflows.timers.timer_changes import install_timer
 
     edit = schedule_edit(chosen.wanted, when, keep, on_members=False)
     require_records(chosen, "No backups can be taken yet.")
@@ -125,7 +125,7 @@ def install_here(
 
 
 def remove_here(call: Invocation, chosen: SelectedCluster) -> None:
-    from etcdpilot.workflows.timers.installing import remove_timer
+    from etcdpilot.workflows.timers.timer_changes import remove_timer
 
     done = asyncio.run(
         remove_timer(chosen, partial(continue_as_root, yes=call.yes), of_backups=True)
@@ -139,8 +139,8 @@ def install_on_members(
     call: Invocation, chosen: SelectedCluster, when: str, keep: dict[str, int]
 ) -> None:
     from etcdpilot.rendering.schedule import on_members
-    from etcdpilot.workflows.backup_schedule import scheduling_members
-    from etcdpilot.workflows.backups import v2_left_out_of
+    from etcdpilot.workflows.backup.backup_schedule import scheduling_members
+    from etcdpilot.workflows.backup.backups import v2_left_out_of
 
     maintain(call, chosen, scheduling_members(chosen.wanted, when, keep))
     if not call.prints_text:
@@ -160,7 +160,7 @@ def install_on_members(
 
 def remove_from_members(call: Invocation, chosen: SelectedCluster) -> None:
     from etcdpilot.rendering.schedule import on_members
-    from etcdpilot.workflows.backup_schedule import unscheduling_members
+    from etcdpilot.workflows.backup.backup_schedule import unscheduling_members
 
     maintain(call, chosen, unscheduling_members(chosen, partial(note_removal, chosen)))
     if call.prints_text:

@@ -21,7 +21,7 @@ from etcdpilot.model.reports.stream import in_utc
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.workflows.selected import SelectedCluster
+    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 FILE_SECONDS = 5.0
 
@@ -51,7 +51,7 @@ async def follow_the_file(call: Invocation, url: str | None) -> None:
     """Begins again when the cluster file or the login of a store changes, so that new members,
     stores and keys apply."""
     from etcdpilot.backups.stream.recorder import first_to_end
-    from etcdpilot.workflows.streaming import record_selected
+    from etcdpilot.workflows.backup.stream import record_selected
 
     chosen, reached = call.select_cluster(needs_hosts=False), call.choose_cluster()
     log = partial(log_line, call)
@@ -92,7 +92,7 @@ def login_times(wanted: ClusterSpec) -> dict[str, int]:
 
 def has_usable_logins(chosen: SelectedCluster) -> bool:
     """One that is half written must not end the recording."""
-    from etcdpilot.workflows.backups import stores_of
+    from etcdpilot.workflows.backup.backups import stores_of
 
     try:
         return bool(stores_of(chosen.wanted, chosen.state))

@@ -61,8 +61,8 @@ async def verify_all(
 ) -> list[tuple[str, Verdict]]:
     incomplete: list[tuple[str, Verdict]] = []
     if not names:
-        from etcdpilot.backups.checking import backups
         from etcdpilot.backups.lineage import timeline_of
+        from etcdpilot.backups.verification import backups
 
         stored = await backups(finder.where.store, finder.where.cluster)
         own = {x.manifest_name for x in stored.manifests if stored.attribution.selects_backup(x)}
@@ -85,9 +85,9 @@ async def verify_all(
 
 async def verify_one(finder: Finder, name: str, expected: Expected, *, live: bool) -> Verdict:
     from etcdpilot.backups.catalogue import mark_verdict
-    from etcdpilot.backups.checking import judge, judge_against_cluster
-    from etcdpilot.backups.unpacking import NoSnapshot
-    from etcdpilot.workflows.backups import record_damage, record_verdict
+    from etcdpilot.backups.plain_snapshot import NoSnapshot
+    from etcdpilot.backups.verification import judge, judge_against_cluster
+    from etcdpilot.workflows.backup.backups import record_damage, record_verdict
 
     try:
         async with finder.snapshot(name, quiet=True) as snapshot:

@@ -36,8 +36,8 @@ def hosts(call: Invocation, load: str) -> None:
     Takes a few seconds. Exits with 1 if a member could not work there.
     """
     from etcdpilot.model.reports.hardware import Load
-    from etcdpilot.workflows.check_hosts import check_hosts
-    from etcdpilot.workflows.opening import open_cluster
+    from etcdpilot.workflows.context.cluster_context import open_cluster
+    from etcdpilot.workflows.doctor.check_hosts import check_hosts
 
     chosen = call.select_cluster()
 

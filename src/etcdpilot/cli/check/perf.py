@@ -47,7 +47,7 @@ def perf(call: Invocation, load: str, seconds: int, busy: bool) -> None:
     """
     from etcdpilot.model.reports.hardware import Load
     from etcdpilot.model.reports.performance import RATES
-    from etcdpilot.workflows.performance import measure_performance
+    from etcdpilot.workflows.doctor.performance import measure_performance
 
     chosen = call.choose_cluster()
 

@@ -18,7 +18,7 @@ from etcdpilot.console.text import clean
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.handshakes import Handshake
-    from etcdpilot.observing.certificate_files import CheckedFile
+    from etcdpilot.observing.certificates.certificate_files import CheckedFile
 
 
 @click.command()
@@ -81,7 +81,7 @@ def check(
 ) -> None:
     """Check certificates in FILES, and TLS servers. Exits with 1 if something is wrong or expires
     within 30 days."""
-    from etcdpilot.observing.certificate_files import ExpectedCertificate, check_file
+    from etcdpilot.observing.certificates.certificate_files import ExpectedCertificate, check_file
 
     expected = ExpectedCertificate(trusted, key, purpose, hosts, sources)
     checked = [check_file(path, expected) for path in files]
@@ -97,7 +97,7 @@ async def connect_to_servers(
     urls: tuple[str, ...], trusted: Path | None, cert: Path | None, cert_key: Path | None
 ) -> list[Handshake]:
     from etcdpilot.files.pem_files import read_pem
-    from etcdpilot.observing.handshake import ClientPair, HandshakeTarget, shake_hands
+    from etcdpilot.observing.probes.handshake import ClientPair, HandshakeTarget, shake_hands
 
     if trusted is None:
         raise click.UsageError(

@@ -84,9 +84,9 @@ def client(
 
     Run the command again to renew the files. Files that are replaced keep their owner and mode.
     """
-    from etcdpilot.files.writing import find_owner
+    from etcdpilot.files.atomic_writes import find_owner
     from etcdpilot.pki.client_options import ClientOptions
-    from etcdpilot.workflows import certificates
+    from etcdpilot.workflows.pki import certificates
 
     if not NAME.fullmatch(name):
         raise SpecError(

@@ -19,13 +19,13 @@ from etcdpilot.console.invocation import (
 from etcdpilot.console.text import clean
 from etcdpilot.files.pem_files import read_pem
 from etcdpilot.files.permissions import require_trusted
-from etcdpilot.files.reading import is_stream
+from etcdpilot.files.user_files import is_stream
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import listed
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.certificate_requests import ImportedCertificates
+    from etcdpilot.workflows.pki.certificate_requests import ImportedCertificates
 
 PATH = click.Path(path_type=Path)
 
@@ -52,7 +52,7 @@ def import_(
     FILE contains one or more certificates, and intermediates if there are any. Each certificate is
     assigned to the member that has its key.
     """
-    from etcdpilot.workflows.certificate_requests import import_signed
+    from etcdpilot.workflows.pki.certificate_requests import import_signed
 
     if not files and ca is None and peer_ca is None:
         raise click.UsageError("Missing argument: signed certificate files, or --ca FILE.")

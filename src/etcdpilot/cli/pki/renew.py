@@ -20,7 +20,7 @@ from etcdpilot.console.invocation import (
 from etcdpilot.console.text import wrapped
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.certificates import Renewed
+    from etcdpilot.workflows.pki.certificates import Renewed
 
 
 @click.command()
@@ -33,7 +33,7 @@ def renew(call: Invocation) -> None:
     renew` also renews the certificates of consumers in the cluster file, and those that
     `pki client` wrote to this machine.
     """
-    from etcdpilot.workflows.certificates import renewal
+    from etcdpilot.workflows.pki.certificates import renewal
 
     def show(renewed: Renewed) -> None:
         if call.prints_text:
@@ -46,7 +46,7 @@ def renew(call: Invocation) -> None:
 def renewed_text(renewed: Renewed) -> str:
     """How long the new certificates are valid, which programs must load theirs again, and which
     were not renewed because their files are not here."""
-    from etcdpilot.workflows.certificates import RESTART, with_new_certificates
+    from etcdpilot.workflows.pki.certificates import RESTART, with_new_certificates
 
     lines = []
     if renewed.valid_until is not None:

@@ -18,13 +18,13 @@ from etcdpilot.console.invocation import (
     shared,
 )
 from etcdpilot.console.text import clean
-from etcdpilot.files.writing import write_private
+from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.libs.durable_files import make_directory
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import SpecError
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.certificate_requests import SigningRequest
+    from etcdpilot.workflows.pki.certificate_requests import SigningRequest
 
 
 @click.command()
@@ -54,7 +54,7 @@ def request(
     `operator` for etcdpilot's own client certificate. Without NAME, it requests the certificates
     that are missing or expire soon.
     """
-    from etcdpilot.workflows.certificate_requests import request_certificates
+    from etcdpilot.workflows.pki.certificate_requests import request_certificates
 
     by_member = read_addresses(addresses)
     made = asyncio.run(request_certificates(call.select_cluster(), names, by_member))

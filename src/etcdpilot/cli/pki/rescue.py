@@ -13,11 +13,11 @@ from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, YES, Invoca
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.steps.consumer_steps import UpdateConsumer
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.workflows.opening import ClusterContext
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 
 @click.command()
@@ -43,8 +43,8 @@ def rescue(call: Invocation, new_ca: bool, meant: str | None) -> None:
     the cluster file lists under `consumers` get new certificates.
 
     On the nodes of kubeadm, it lets kubeadm renew them, and waits for the API servers."""
-    from etcdpilot.workflows import certificates
-    from etcdpilot.workflows.execute import execute
+    from etcdpilot.workflows.change.execute import execute
+    from etcdpilot.workflows.pki import certificates
 
     chosen = call.select_cluster()
 

@@ -23,7 +23,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.state.rotation import PHASES, RotationPhase
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.ca_rotation import ClientTrust, RotationProgress
+    from etcdpilot.workflows.pki.ca_rotation import ClientTrust, RotationProgress
 
 
 @click.command("rotate-ca")
@@ -66,8 +66,8 @@ def rotate_ca(call: Invocation, until: str | None, again: bool, allow_client_loc
     their new certificates. The last phase is refused if a certificate from `pki client` could not
     be issued again.
     """
-    from etcdpilot.workflows.ca_rotation import CaRotation, phase_of
-    from etcdpilot.workflows.execute import execute
+    from etcdpilot.workflows.change.execute import execute
+    from etcdpilot.workflows.pki.ca_rotation import CaRotation, phase_of
 
     def show(progress: RotationProgress, asks: bool) -> None:
         say(rotated_text(progress, asks=asks))
@@ -109,7 +109,7 @@ def next_phase(ready: str, *, asks: bool) -> Remedy:
 
 def rotated_text(progress: RotationProgress, *, asks: bool) -> str:
     """What the phase that was reached means for clients, and what to do next."""
-    from etcdpilot.workflows.certificates import RESTART, with_new_certificates
+    from etcdpilot.workflows.pki.certificates import RESTART, with_new_certificates
 
     behind = progress.behind
     match progress.phase:

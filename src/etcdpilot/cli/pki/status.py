@@ -16,7 +16,7 @@ from etcdpilot.console.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.certificate_rows import CertificateReport
@@ -42,8 +42,8 @@ async def make_report(
     chosen: SelectedCluster | ExternalCluster, external: ExternalCluster
 ) -> CertificateReport:
     from etcdpilot.etcd.errors import Unavailable
-    from etcdpilot.workflows import certificates
-    from etcdpilot.workflows.expiry import report_without_members
+    from etcdpilot.workflows.context.expiry import report_without_members
+    from etcdpilot.workflows.pki import certificates
 
     try:
         async with opened(chosen, external) as context:

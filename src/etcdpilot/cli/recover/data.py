@@ -23,7 +23,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.survivors import RECOVER_DATA
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.salvaging import SalvagedFile, SalvageOrder
+    from etcdpilot.workflows.backup.salvage import SalvagedFile, SalvageOrder
 
 NEW_FILE = click.Path(dir_okay=False, path_type=Path)
 
@@ -97,14 +97,14 @@ def data(
     }
     of_cluster = {"--lost": lost, "--member": member, "--keep-revisions": keep_revisions}
     if path is None:
-        from etcdpilot.workflows.recovering import RestoreOptions
+        from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 
         refuse_options(of_file, "needs PATH, the data to read")
         options = RestoreOptions(RECOVER_DATA, lost, keep_revisions, accept_data_loss)
         recover_cluster(call, options, member, meant, base)
         return
     from etcdpilot.console.salvage import salvaged_file_document, salvaged_file_text
-    from etcdpilot.workflows.salvaging import SalvageOrder
+    from etcdpilot.workflows.backup.salvage import SalvageOrder
 
     refuse_options(of_cluster, "is for the members of a cluster, and cannot be used with PATH")
     if out is None:
@@ -128,7 +128,7 @@ def refuse_options(given: Mapping[str, object], why: str) -> None:
 
 
 async def to_file(call: Invocation, order: SalvageOrder, base: str | None) -> SalvagedFile:
-    from etcdpilot.workflows.salvaging import salvage_unpacked
+    from etcdpilot.workflows.backup.salvage import salvage_unpacked
 
     finder = Finder(call.file, call.state, None)
     async with finder.snapshot(base) if base else nullcontext() as backup:

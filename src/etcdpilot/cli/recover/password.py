@@ -28,7 +28,7 @@ def password(call: Invocation, allow_interruption: bool) -> None:
     root gets the password in the file passwords/root of the state directory, which is created if it
     is missing. If etcdpilot does not manage the hosts, it prints the commands to run there.
     """
-    from etcdpilot.workflows import root_password
+    from etcdpilot.workflows.doctor import root_password
 
     chosen = call.choose_cluster()
     if isinstance(chosen, ExternalCluster):

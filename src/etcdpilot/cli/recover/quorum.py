@@ -35,7 +35,7 @@ def quorum(
     instead.
     """
     from etcdpilot.model.reports.survivors import RECOVER_QUORUM
-    from etcdpilot.workflows.recovering import RestoreOptions
+    from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 
     options = RestoreOptions(RECOVER_QUORUM, lost, keep_revisions, accept_data_loss)
     recover_cluster(call, options, member, meant)

@@ -19,7 +19,7 @@ from etcdpilot.console.invocation import (
 from etcdpilot.console.timers import print_installed, print_removed
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.rendering.schedule import Job
@@ -47,8 +47,8 @@ def install(
     no SSH agent and no terminal. Replaces the timer of `backup schedule`. If the cluster file has
     `backup.stream`, this also installs a service that runs `backup stream`.
     """
-    from etcdpilot.workflows.timers.installing import install_timer, remove_timer
     from etcdpilot.workflows.timers.jobs import upkeep_job
+    from etcdpilot.workflows.timers.timer_changes import install_timer, remove_timer
 
     chosen = call.select_cluster(needs_hosts=False)
     if removing:
@@ -61,8 +61,8 @@ def install(
 
 
 def check_as_root(chosen: SelectedCluster, job: Job, *, force: bool) -> None:
-    from etcdpilot.workflows.timers.installing import try_out
-    from etcdpilot.workflows.timers.scheduling import require_systemd
+    from etcdpilot.workflows.timers.systemd_timer import require_systemd
+    from etcdpilot.workflows.timers.timer_changes import try_out
 
     require_systemd(Command("upkeep install"))
     continue_as_root(

@@ -11,6 +11,7 @@ import click
 from etcdpilot.console import documents
 from etcdpilot.console import maintenance as texts
 from etcdpilot.console.advice import say
+from etcdpilot.console.cluster_queries import find_diagnosis, once
 from etcdpilot.console.endpoints import (
     ExternalCluster,
     execute_on,
@@ -19,14 +20,13 @@ from etcdpilot.console.endpoints import (
     opened,
 )
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.looking import find_diagnosis, once
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.reports.maintenance import Task, TaskResult
 from etcdpilot.model.reports.progress import report
-from etcdpilot.workflows.selected import SelectedCluster, require_records
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.execute import Change, ChangeOutcome, Dialog
+    from etcdpilot.workflows.change.execute import Change, ChangeOutcome, Dialog
     from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
 
 NO_AGENT = (

@@ -25,8 +25,8 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import CFSSL_JSON, PEM_FILE, InputKind
 
 if TYPE_CHECKING:
-    from etcdpilot.features.cfssl.building import CfsslSigner
     from etcdpilot.features.cfssl.output import Output
+    from etcdpilot.features.cfssl.x509_layout import CfsslSigner
 
 Command = Callable[..., Any]
 
@@ -133,21 +133,21 @@ def gencert(
     etcdpilot pki gencert -ca=ca.pem -ca-key=ca-key.pem -config=ca-config.json \\
         -profile=server server.json --bare server
     """
-    from etcdpilot.features.cfssl import issuing
+    from etcdpilot.features.cfssl import issuance
 
     now, passphrase = datetime.now(UTC), read_passphrase(passphrase_file)
     if renewca:
-        made = issuing.renew_authority(*read_pair(ca, ca_key), now, passphrase)
+        made = issuance.renew_authority(*read_pair(ca, ca_key), now, passphrase)
     elif initca:
         key = read(ca_key) if ca_key else None
         text, policy = read_argument(request, CFSSL_JSON), read_json(config)
-        made = issuing.init_authority(
+        made = issuance.init_authority(
             text, now, key_pem=key, passphrase=passphrase, configuration=policy
         )
     else:
         text = read_argument(request, CFSSL_JSON)
         signer = load_signer(ca, ca_key, passphrase_file, config, profile)
-        made = issuing.generate(text, signer, now, hostname=hostname)
+        made = issuance.generate(text, signer, now, hostname=hostname)
     hand_out(made, bare)
 
 
@@ -171,11 +171,11 @@ def sign(
 ) -> None:
     """Sign a certificate request in PEM. SUBJECT is a JSON file with names to use instead of those
     in the request."""
-    from etcdpilot.features.cfssl import issuing
+    from etcdpilot.features.cfssl import issuance
 
     text = read_argument(csr or request)
     signer = load_signer(ca, ca_key, passphrase_file, config, profile)
-    made = issuing.sign(
+    made = issuance.sign(
         text, signer, datetime.now(UTC), hostname=hostname, subject_text=read_json(subject)
     )
     hand_out(made, bare)
@@ -190,12 +190,12 @@ def sign(
 def info(cert: str, ca: str, config: str, profile: str, file: str) -> None:
     """Print the contents of a certificate as JSON. With -ca, print the usages and the lifetime that
     this CA gives to new certificates."""
-    from etcdpilot.features.cfssl import looking
+    from etcdpilot.features.cfssl import certinfo
 
     if ca:
-        click.echo(looking.signer_info(read(ca), read_json(config), profile), nl=False)
+        click.echo(certinfo.signer_info(read(ca), read_json(config), profile), nl=False)
     else:
-        click.echo(looking.certificate_info(read_argument(cert or file)), nl=False)
+        click.echo(certinfo.certificate_info(read_argument(cert or file)), nl=False)
 
 
 @click.command()
@@ -212,7 +212,7 @@ def info(cert: str, ca: str, config: str, profile: str, file: str) -> None:
 def bundle(cert: str, key: str, ca_bundle: str, int_bundle: str, bare: str) -> None:
     """Print a certificate and its chain up to a trusted root as JSON. --bare NAME writes
     NAME-bundle.pem."""
-    from etcdpilot.features.cfssl import bundling
+    from etcdpilot.features.cfssl import bundles
     from etcdpilot.features.cfssl.output import OutputFile
 
     if not cert or not ca_bundle:
@@ -220,11 +220,11 @@ def bundle(cert: str, key: str, ca_bundle: str, int_bundle: str, bare: str) -> N
             "Must specify the certificate with -cert and the trusted roots with -ca-bundle."
         )
     key_pem = read(key) if key else b""
-    made = bundling.bundle(
+    made = bundles.bundle(
         read(cert), read(ca_bundle), read(int_bundle) if int_bundle else b"", key_pem=key_pem
     )
     if bare:
-        write_files([OutputFile(f"{bare}-bundle.pem", 0o644, bundling.bundle_pem(made))])
+        write_files([OutputFile(f"{bare}-bundle.pem", 0o644, bundles.bundle_pem(made))])
     else:
         click.echo(made, nl=False)
 
@@ -244,10 +244,10 @@ def print_defaults(kind: str) -> None:
 def load_signer(
     ca: str, ca_key: str, passphrase_file: str, config: str, profile: str
 ) -> CfsslSigner:
-    from etcdpilot.features.cfssl import issuing
+    from etcdpilot.features.cfssl import issuance
 
     passphrase = read_passphrase(passphrase_file)
-    return issuing.load_signer(*read_pair(ca, ca_key), read_json(config), profile, passphrase)
+    return issuance.load_signer(*read_pair(ca, ca_key), read_json(config), profile, passphrase)
 
 
 def hand_out(made: Output, bare: str) -> None:
@@ -261,7 +261,7 @@ def hand_out(made: Output, bare: str) -> None:
 
 
 def write_files(files: Any) -> None:
-    from etcdpilot.files.writing import write_private
+    from etcdpilot.files.atomic_writes import write_private
 
     for file in files:
         try:
@@ -292,18 +292,18 @@ def read_json(name: str) -> bytes | None:
 
 
 def read(name: str, kind: InputKind = PEM_FILE) -> bytes:
-    from etcdpilot.files import reading
+    from etcdpilot.files import user_files
 
     with like_cfssl(name):
         if kind is CFSSL_JSON:
-            return reading.read_text(name, kind).encode()
-        return reading.read_bytes(name, kind)
+            return user_files.read_text(name, kind).encode()
+        return user_files.read_bytes(name, kind)
 
 
 @contextmanager
 def like_cfssl(name: str) -> Iterator[None]:
     """With cfssl's exit code, and its words for a file that cannot be opened."""
-    from etcdpilot.files.reading import UnreadableFile
+    from etcdpilot.files.user_files import UnreadableFile
 
     try:
         yield
@@ -316,7 +316,7 @@ def like_cfssl(name: str) -> Iterator[None]:
 def read_passphrase(name: str) -> bytes | None:
     """From a file, $ETCDPILOT_CA_PASSPHRASE or $ETCDPILOT_PASSPHRASE, never from the command line,
     which every user of the machine can read."""
-    from etcdpilot.files.reading import read_secret
+    from etcdpilot.files.user_files import read_secret
 
     if name:
         with like_cfssl("the file of --passphrase-file"):

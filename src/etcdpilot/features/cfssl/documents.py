@@ -11,7 +11,7 @@ from datetime import timedelta
 from typing import Any, TypeVar
 
 from etcdpilot.features.cfssl.errors import CfsslError
-from etcdpilot.files.reading import parse_json
+from etcdpilot.files.user_files import parse_json
 from etcdpilot.libs.saved_text import text_of
 from etcdpilot.model.inputs import CFSSL_JSON
 

@@ -8,11 +8,11 @@ from pathlib import Path
 import click
 from click import get_current_context
 
-from etcdpilot.console.selecting import select_cluster
+from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.features.confd.values import ConfdSettings
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows.selected import need_credentials
+from etcdpilot.workflows.context.selected_cluster import need_credentials
 
 _OTHER_FOLDERS = ("cluster.yaml", ".etcdpilot")
 
@@ -51,7 +51,7 @@ def _run(line: object) -> int:
 
     from etcdpilot.features.confd.log import ConfdLog
     from etcdpilot.features.confd.loops import one_line
-    from etcdpilot.features.confd.running import run, settings_of
+    from etcdpilot.features.confd.program import run, settings_of
     from etcdpilot.features.confd.settings import CommandLine
 
     assert isinstance(line, CommandLine)
@@ -65,7 +65,7 @@ def _run(line: object) -> int:
 
 def _of_cluster(settings: ConfdSettings) -> ConfdSettings:
     """In a cluster's folder its nodes and certificates need not be given again."""
-    from etcdpilot.features.confd.running import with_cluster
+    from etcdpilot.features.confd.program import with_cluster
 
     asked = get_current_context().obj or {}
     if settings.compat or not (

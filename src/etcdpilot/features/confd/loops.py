@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from etcdpilot.features.confd.log import ConfdLog
-from etcdpilot.features.confd.processing import Processor, ResourceOutcome
 from etcdpilot.features.confd.resource_file import read_resource
+from etcdpilot.features.confd.resource_update import Processor, ResourceOutcome
 from etcdpilot.features.confd.source import (
     HistoryLost,
     KeySource,
@@ -22,7 +22,7 @@ from etcdpilot.features.confd.source import (
 from etcdpilot.features.confd.templates.world import TemplateEnvironment
 from etcdpilot.features.confd.values import ConfdSettings, Resource
 from etcdpilot.files.permissions import require_trusted
-from etcdpilot.files.reading import read_text
+from etcdpilot.files.user_files import read_text
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.inputs import CONFD_TOML
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from etcdpilot.features.confd.values import Resource
-from etcdpilot.files.reading import parse_toml
+from etcdpilot.files.user_files import parse_toml
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.inputs import CONFD_TOML
 

@@ -13,7 +13,7 @@ from typing import Any
 from etcdpilot.features.confd.log import LEVELS
 from etcdpilot.features.confd.values import FALSE, TRUE, ConfdSettings
 from etcdpilot.files.misplaced_secrets import require_path
-from etcdpilot.files.reading import parse_toml
+from etcdpilot.files.user_files import parse_toml
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.inputs import CONFD_TOML
 

@@ -20,8 +20,8 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.permissions import make_private_directory, require_trusted
-from etcdpilot.files.writing import write_private
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.state.directory import state_home

@@ -18,7 +18,7 @@ from etcdpilot.model.steps.steps import RestartMember
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.model.plans.runs import RecordedRun
-    from etcdpilot.workflows.execute import Change
+    from etcdpilot.workflows.change.execute import Change
 
 WITHOUT_HOSTS = ("move-leader", "defrag")  # what can be done through etcd alone
 
@@ -187,20 +187,22 @@ async def change_for(action: DashboardAction, cluster: WatchedCluster) -> AsyncI
 
 
 def addition(action: DashboardAction, cluster: WatchedCluster) -> Change:
-    from etcdpilot.workflows import members
+    from etcdpilot.workflows.members import membership
 
     chosen = cluster.choose()
     assert not isinstance(chosen, ExternalCluster)
-    name, host, peer_port = members.newcomer(chosen.wanted, action.member, action.host or None)
-    return members.add(name, host, None, peer_port)
+    name, host, peer_port = membership.newcomer(chosen.wanted, action.member, action.host or None)
+    return membership.add(name, host, None, peer_port)
 
 
 def simple_change(action: DashboardAction) -> Change:
     from etcdpilot.planning.commands.space import Worth
-    from etcdpilot.workflows import certificates, members, operations, rolling, space
-    from etcdpilot.workflows.ca_rotation import CaRotation
-    from etcdpilot.workflows.execute import Change, Goal
-    from etcdpilot.workflows.upgrade import upgrade_to
+    from etcdpilot.workflows.change import operations
+    from etcdpilot.workflows.change.execute import Change, Goal
+    from etcdpilot.workflows.members import membership, restart, space
+    from etcdpilot.workflows.members.upgrade import upgrade_to
+    from etcdpilot.workflows.pki import certificates
+    from etcdpilot.workflows.pki.ca_rotation import CaRotation
 
     names = frozenset(action.names)
     match action.do:
@@ -209,17 +211,17 @@ def simple_change(action: DashboardAction) -> Change:
         case "start":
             return Change("up", plan=operations.start, goal=Goal.KEEP_HEALTHY)
         case "replace":
-            return members.replace(action.member, action.host or None, frozenset())
+            return membership.replace(action.member, action.host or None, frozenset())
         case "remove":
-            return members.remove(action.member)
+            return membership.remove(action.member)
         case "upgrade":
             return upgrade_to(action.version, action.directory or None)
         case "restart":
-            change = rolling.restart(names)
+            change = restart.restart(names)
         case "defrag":
             change = space.defragmentation(Worth(0, 0) if names else Worth(), names)
         case "move-leader":
-            change = rolling.move_leader(action.member or None)
+            change = restart.move_leader(action.member or None)
         case "renew":
             change = certificates.renewal()
         case _:
@@ -233,9 +235,9 @@ def simple_change(action: DashboardAction) -> Change:
 @asynccontextmanager
 async def restore_change(action: DashboardAction, cluster: WatchedCluster) -> AsyncIterator[Change]:
     """Of a backup in the store. Without one, an interrupted restore is continued."""
-    from etcdpilot.backups.checking import snapshot_named
-    from etcdpilot.workflows.recovering import RestoreOptions
-    from etcdpilot.workflows.restore import SnapshotFile, restoring, terms_for
+    from etcdpilot.backups.verification import snapshot_named
+    from etcdpilot.workflows.backup.restore import SnapshotFile, restoring, terms_for
+    from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 
     assert cluster.root is not None
     if not action.backup:

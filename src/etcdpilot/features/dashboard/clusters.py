@@ -14,17 +14,17 @@ from etcdpilot.console.backup_stores import find_where
 from etcdpilot.console.endpoints import ExternalCluster, opened
 from etcdpilot.console.errors import unforeseen
 from etcdpilot.features.dashboard.history import STEP
+from etcdpilot.features.dashboard.history_recorder import HistoryWriter
 from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.questions import Questions
-from etcdpilot.features.dashboard.recording import HistoryWriter
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
 from etcdpilot.model.selection import Selection
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import CLIENT_CA, OPERATOR_CERTIFICATE
 from etcdpilot.state.runs import FOLDER as RUNS
 from etcdpilot.state.runs import read_run
-from etcdpilot.workflows.selected import SelectedCluster
-from etcdpilot.workflows.status import status_of_cluster
+from etcdpilot.workflows.change.status import status_of_cluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.backups.catalogue import StoredBackups
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.certificate_rows import CertificateReport
     from etcdpilot.model.reports.diagnosis import Diagnosis
     from etcdpilot.model.reports.status import Status
-    from etcdpilot.workflows.opening import ClusterContext
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 LOOK_SECONDS, IDLE_SECONDS = 0.5, 5.0  # between two looks, with and without an open page
 LONGEST_LOOK = 10.0
@@ -312,14 +312,14 @@ class WatchedCluster:
             self.undiagnosed = self.undiagnosed or unforeseen(error)
 
     async def _diagnosis_of(self, context: ClusterContext) -> Diagnosis:
-        from etcdpilot.workflows.diagnose import diagnose_cluster, diagnose_external_cluster
+        from etcdpilot.workflows.doctor.diagnose import diagnose_cluster, diagnose_external_cluster
 
         if isinstance(self.chosen, ExternalCluster):
             return await diagnose_external_cluster(self.chosen.config(), self.name, self.diagnosis)
         return await diagnose_cluster(context, self.diagnosis)
 
     async def _report(self) -> None:
-        from etcdpilot.workflows import certificates
+        from etcdpilot.workflows.pki import certificates
 
         context = self.context
         if context is None:
@@ -336,7 +336,7 @@ class WatchedCluster:
         await self.look_at_backups()
 
     async def look_at_backups(self) -> None:
-        from etcdpilot.backups.checking import backups
+        from etcdpilot.backups.verification import backups
 
         try:
             async with asyncio.timeout(LONGEST_LOOK * 3):
@@ -357,8 +357,8 @@ class WatchedCluster:
     def store(self) -> SnapshotStore:
         """That of the cluster file, if there is one. HostFailed while the cluster was never
         reached."""
-        from etcdpilot.backups.opening import open_store
-        from etcdpilot.workflows.backups import LOCAL_STORE, store_of
+        from etcdpilot.backups.store_urls import open_store
+        from etcdpilot.workflows.backup.backups import LOCAL_STORE, store_of
 
         if isinstance(self.chosen, SelectedCluster):
             return store_of(self.chosen.wanted, self.chosen.state)

@@ -24,7 +24,7 @@ from etcdpilot.console.invocation import (
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import MissingExtra, SpecError
 from etcdpilot.model.selection import Selection
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.access import Logins
@@ -135,7 +135,7 @@ def watched(
     read."""
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.features.dashboard.history import StoredHistory, history_file
-    from etcdpilot.features.dashboard.recording import HistoryWriter
+    from etcdpilot.features.dashboard.history_recorder import HistoryWriter
 
     slugs: set[str] = set()
     sources: list[str | None] = [*files]

@@ -19,11 +19,11 @@ from etcdpilot.model.moments import LATEST, PastMoment
 from etcdpilot.model.reports.stream import in_utc
 
 if TYPE_CHECKING:
-    from etcdpilot.backups.unpacking import BackupInput
+    from etcdpilot.backups.plain_snapshot import BackupInput
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.libs.key_value import KeyValue
-    from etcdpilot.workflows.keys.undoing import UndoPlan
+    from etcdpilot.workflows.keys.undo import UndoPlan
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +62,7 @@ class UndoOffer:
 
 
 async def offer_for(wish: UndoWish, cluster: WatchedCluster, client: CoreClient) -> UndoOffer:
-    from etcdpilot.workflows.keys.undoing import plan_undo
+    from etcdpilot.workflows.keys.undo import plan_undo
 
     if wish.backup:
         earlier = await keys_of_backup(wish, cluster)
@@ -86,7 +86,7 @@ async def offer_for(wish: UndoWish, cluster: WatchedCluster, client: CoreClient)
 
 
 async def keys_of_backup(wish: UndoWish, cluster: WatchedCluster) -> EarlierKeys:
-    from etcdpilot.backups.checking import snapshot_named
+    from etcdpilot.backups.verification import snapshot_named
 
     async with snapshot_named(wish.backup, cluster.store(), cluster.name) as snapshot:
         kvs = await asyncio.to_thread(keys_in, snapshot, wish.prefix)
@@ -138,8 +138,8 @@ async def keys_at_time(wish: UndoWish, cluster: WatchedCluster, client: CoreClie
 
 async def recorded_keys(prefix: bytes, moment: PastMoment, cluster: WatchedCluster) -> EarlierKeys:
     from etcdpilot.backups.stream.moments import locate
-    from etcdpilot.backups.stream.rebuilding import rebuilt
-    from etcdpilot.workflows.recorded_changes import chains_in
+    from etcdpilot.backups.stream.point_in_time import rebuilt
+    from etcdpilot.workflows.context.recorded_changes import chains_in
 
     chains = chains_in(cluster.store(), cluster.name, cluster.root)
     located = await locate(chains, moment)

@@ -12,7 +12,7 @@ from etcdpilot.features.dashboard.changes import BECOMING, UNSEEN, quorum_word
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.restoring import DEFAULT_QUOTA
+from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.model.units import briefly, plural, size
 
 if TYPE_CHECKING:

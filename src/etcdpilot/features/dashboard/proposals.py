@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.model.plans.events import Event
     from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.workflows.opening import ClusterContext
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 MOST = 50  # proposals that are remembered
 FRESH_SECONDS = 10.0
@@ -151,7 +151,7 @@ class Planner:
         return task
 
     async def _make(self, proposal: PlanForAction) -> None:
-        from etcdpilot.workflows.execute import require_no_refusals
+        from etcdpilot.workflows.change.execute import require_no_refusals
 
         try:
             async with change_for(proposal.action, self.cluster) as change:
@@ -167,7 +167,7 @@ class Planner:
         asyncio.get_running_loop().call_soon(self.cluster.news.tell)  # once this task is done
 
     async def _carry_out(self, proposal: PlanForAction, dialog: Approving) -> None:
-        from etcdpilot.workflows.execute import Goal, require_complete
+        from etcdpilot.workflows.change.execute import Goal, require_complete
 
         proposal.error = None
         try:

@@ -11,7 +11,7 @@ from etcdpilot.workflows.live.rates import member_view, metrics_before
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.evidence import Histogram
-    from etcdpilot.workflows.live.sampling import MemberSample, TopSample
+    from etcdpilot.workflows.live.sampler import MemberSample, TopSample
 
 
 class MeasuredValues(NamedTuple):

@@ -16,9 +16,13 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.tls_context import readable
 from etcdpilot.etcd.tls_files import read_client_files
-from etcdpilot.features.discovery.answering import POLL_SECONDS, DiscoveryHandler, DiscoveryRequest
 from etcdpilot.features.discovery.protocol import DiscoveryResponse, text
 from etcdpilot.features.discovery.registry import Registry
+from etcdpilot.features.discovery.request_handler import (
+    POLL_SECONDS,
+    DiscoveryHandler,
+    DiscoveryRequest,
+)
 from etcdpilot.model.addresses import bracketed
 from etcdpilot.model.errors import MissingExtra, SpecError
 

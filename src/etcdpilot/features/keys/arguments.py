@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from etcdpilot.console.cluster_selection import Callback
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
 from etcdpilot.console.invocation import (
     ENDPOINTS,
@@ -19,7 +20,6 @@ from etcdpilot.console.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.selecting import Callback
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.etcd.permissions import KEY_PERMISSIONS
 from etcdpilot.libs.values import dataclass
@@ -53,15 +53,15 @@ class KeyCluster:
 
     @asynccontextmanager
     async def connection(self) -> AsyncIterator[ClusterConnection]:
-        from etcdpilot.observing.members import reconsider_avoided
-        from etcdpilot.workflows import external, opening
+        from etcdpilot.observing.members.member_status import reconsider_avoided
+        from etcdpilot.workflows.context import cluster_context, external
 
         chosen = choose_cluster(self.file, self.state, self.external)
         if isinstance(chosen, ExternalCluster):
             async with external.open_endpoints(chosen.config()) as connection:
                 yield connection
         else:
-            async with opening.open_cluster(chosen.wanted, chosen.state) as context:
+            async with cluster_context.open_cluster(chosen.wanted, chosen.state) as context:
                 self.external.log_in(context.connection)
                 await reconsider_avoided(context.connection)
                 yield context.connection

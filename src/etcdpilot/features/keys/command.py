@@ -74,7 +74,7 @@ def get(
     secrets: bool,
 ) -> None:
     """Show a key and its value. Exits with 1 if the key does not exist."""
-    from etcdpilot.features.keys.reading import KeySelection, keys_in_etcd
+    from etcdpilot.features.keys.queries import KeySelection, keys_in_etcd
 
     one_moment(at, revision)
     wanted = KeySelection(only(names, "get", optional=prefix), prefix, revision, limit, keys_only)
@@ -144,7 +144,7 @@ def put(
     if_revision: int | None,
 ) -> None:
     """Write a key. Without VALUE, the value is read from standard input."""
-    from etcdpilot.workflows.keys.changing import put as write
+    from etcdpilot.workflows.keys.writes import put as write
 
     if not words or not words[0]:
         raise SpecError("The argument KEY is missing.", remedy=Remedy(Command("kv put KEY VALUE")))
@@ -224,7 +224,7 @@ def delete(
 def ls(where: KeyCluster, output: str, names: tuple[str, ...], depth: int) -> None:
     """Show keys as a tree, with their number and size."""
     from etcdpilot.features.keys import views
-    from etcdpilot.features.keys.reading import tree
+    from etcdpilot.features.keys.queries import tree
 
     prefix = only(names, "ls", optional=True)
 
@@ -261,7 +261,7 @@ def watch(
 ) -> None:
     """Watch for changes. Continues if a member fails. Reports when changes are missing because they
     were compacted. Ends with Ctrl-C."""
-    from etcdpilot.features.keys.reading import KeySelection
+    from etcdpilot.features.keys.queries import KeySelection
 
     wanted = KeySelection(only(names, "watch", optional=prefix), prefix, revision)
     asyncio.run(follow(where, wanted, output, previous=prev, secrets=secrets))
@@ -271,7 +271,7 @@ async def follow(
     where: KeyCluster, wanted: Any, output: str, *, previous: bool, secrets: bool
 ) -> None:
     from etcdpilot.features.keys import views
-    from etcdpilot.features.keys.reading import watch as events
+    from etcdpilot.features.keys.queries import watch as events
     from etcdpilot.model.etcd.answers import WatchEvent
 
     last = 0
@@ -313,7 +313,7 @@ def history(
     has recorded them. Exits with 1 if there are none."""
     from etcdpilot.features.keys import views
     from etcdpilot.features.keys.past import with_recorded
-    from etcdpilot.observing.key_history import history as ask
+    from etcdpilot.observing.keys.key_history import history as ask
 
     key = only(names, "history")
 
@@ -359,7 +359,7 @@ def history(
 def flannel(where: KeyCluster, output: str, source: Path, prefix: str) -> None:
     """Check flannel's network configuration in a file, and write it to the key PREFIX/config."""
     from etcdpilot.features.keys.flannel import read_network
-    from etcdpilot.files.reading import read_text
+    from etcdpilot.files.user_files import read_text
 
     raw = read_text(source, FLANNEL_NETWORK).encode()
     network = read_network(raw, str(source))
@@ -382,7 +382,7 @@ def flannel(where: KeyCluster, output: str, source: Path, prefix: str) -> None:
 
 async def put_network(where: KeyCluster, key: str, raw: bytes) -> tuple[int, bool]:
     from etcdpilot.etcd.v2_api import put_v2
-    from etcdpilot.workflows.keys.changing import put as write
+    from etcdpilot.workflows.keys.writes import put as write
 
     async with where.connection() as connection:
         header = await write(connection.client(), key.encode(), raw)
@@ -390,7 +390,7 @@ async def put_network(where: KeyCluster, key: str, raw: bytes) -> tuple[int, boo
 
 
 def standard_input() -> bytes:
-    from etcdpilot.files.reading import STANDARD_INPUT, read_bytes
+    from etcdpilot.files.user_files import STANDARD_INPUT, read_bytes
 
     if sys.stdin.isatty():
         click.echo("Type the value, then press Ctrl-D.", err=True)

@@ -12,9 +12,9 @@ import click
 
 from etcdpilot.console import documents as document
 from etcdpilot.console.backup_stores import with_keys
+from etcdpilot.console.cluster_selection import Callback
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
-from etcdpilot.console.selecting import Callback
 from etcdpilot.console.text import clean
 from etcdpilot.features.keys.arguments import KeyCluster, of_cluster, only
 from etcdpilot.model.advice import Command, Remedy
@@ -77,7 +77,7 @@ def export(
 
 
 async def export_cluster(where: KeyCluster, prefix: bytes, revision: int) -> None:
-    from etcdpilot.features.keys.reading import export as lines
+    from etcdpilot.features.keys.queries import export as lines
 
     async with where.client() as client:
         await print_export(lines(client, prefix, revision))
@@ -180,7 +180,7 @@ async def write_import(
 ) -> Any:
     from etcdpilot.features.keys.export_files import Exports, lines_of
     from etcdpilot.features.keys.views import Counter
-    from etcdpilot.workflows.keys.changing import KeyImport
+    from etcdpilot.workflows.keys.writes import KeyImport
 
     counter, exports = Counter(quiet), Exports()
     async with where.client() as client:
@@ -226,7 +226,7 @@ def diff(where: KeyCluster, output: str, names: tuple[str, ...], exit_code: bool
 async def show_diff(where: KeyCluster, before: str, after: str, output: str) -> bool:
     from etcdpilot.features.keys import views
     from etcdpilot.features.keys.export_files import is_export, pairs_of
-    from etcdpilot.features.keys.reading import pairs_below
+    from etcdpilot.features.keys.queries import pairs_below
     from etcdpilot.workflows.keys.differences import DifferenceKind, differences
 
     counts = dict.fromkeys(DifferenceKind, 0)

@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import BinaryIO
 
 from etcdpilot.backups.export_lines import End, Head, Line, Pair, read_line
-from etcdpilot.files.reading import opened, read_lines
-from etcdpilot.files.writing import writing
+from etcdpilot.files.atomic_writes import writing
+from etcdpilot.files.user_files import opened, read_lines
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import EXPORT_LINE
 

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from etcdpilot.files.reading import parse_json
+from etcdpilot.files.user_files import parse_json
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.inputs import FLANNEL_NETWORK
 

@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.backup_stores import Finder, opened_snapshot
+from etcdpilot.console.cluster_selection import NoClusterFile, find_file
 from etcdpilot.console.moments import chains_of, snapshot_or_moment
-from etcdpilot.console.selecting import NoClusterFile, find_file
 from etcdpilot.console.text import clean
 from etcdpilot.etcd.errors import Compacted, Unavailable
 from etcdpilot.features.keys.arguments import KeyCluster
-from etcdpilot.features.keys.reading import (
+from etcdpilot.features.keys.queries import (
     CompactedGap,
     KeyPage,
     KeySelection,
@@ -129,7 +129,7 @@ async def with_recorded(
     """Add the changes that etcd has compacted, and mark the gaps between the recorded periods."""
     from etcdpilot.backups.lineage import Lineage
     from etcdpilot.backups.stream.history import recorded_history
-    from etcdpilot.observing.key_history import oldest_revision
+    from etcdpilot.observing.keys.key_history import oldest_revision
 
     if not has_cluster_file(where):
         return list(live)

@@ -24,7 +24,7 @@ from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
     from etcdpilot.features.keys.past import PastState
-    from etcdpilot.workflows.keys.undoing import KeyUndo, UndoPlan
+    from etcdpilot.workflows.keys.undo import KeyUndo, UndoPlan
 
 MOST_SHOWN = 50
 EFFECTS = {"added": "to bring back", "changed": "to change back", "removed": "to delete"}
@@ -105,8 +105,8 @@ async def carry_out(
     from etcdpilot.console.dialog import confirm, wait_for_answer
     from etcdpilot.features.keys import views
     from etcdpilot.features.keys.past import keys_then
-    from etcdpilot.features.keys.reading import KeySelection
-    from etcdpilot.workflows.keys.undoing import KeyUndo, plan_undo
+    from etcdpilot.features.keys.queries import KeySelection
+    from etcdpilot.workflows.keys.undo import KeyUndo, plan_undo
 
     is_agreed = False
 

@@ -19,8 +19,13 @@ from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.etcd.v2_api import REMOVED, V2Logins
 from etcdpilot.model.etcd.v2_summary import gaps_of
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.observing.v2_store import hidden_on_hosts, read_v2_store, serving_member, v2_client
-from etcdpilot.workflows.keys.changing import Imported
+from etcdpilot.observing.keys.v2_store import (
+    hidden_on_hosts,
+    read_v2_store,
+    serving_member,
+    v2_client,
+)
+from etcdpilot.workflows.keys.writes import Imported
 
 
 async def v2_lines(where: KeyCluster, prefix: bytes, backup: str | None) -> AsyncIterator[Line]:

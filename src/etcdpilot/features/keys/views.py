@@ -20,10 +20,10 @@ from etcdpilot.model.etcd.answers import EventType, Header, WatchEvent
 from etcdpilot.model.units import plural, size
 
 if TYPE_CHECKING:
-    from etcdpilot.features.keys.reading import CompactedGap
+    from etcdpilot.features.keys.queries import CompactedGap
     from etcdpilot.features.keys.tree import Branch
-    from etcdpilot.workflows.keys.changing import Imported
     from etcdpilot.workflows.keys.differences import DifferenceKind, KeyDifference
+    from etcdpilot.workflows.keys.writes import Imported
 
 LONGEST_LINE = 160
 SIGNS = {"added": "+", "removed": "-", "changed": "~"}

@@ -23,7 +23,7 @@ from etcdpilot.features.lint.manifests import (
 from etcdpilot.features.lint.settings import EtcdStart, known
 from etcdpilot.features.lint.starts import Texts
 from etcdpilot.features.lint.texts import Edit, LintFinding, Place
-from etcdpilot.files.reading import json_mistake
+from etcdpilot.files.user_files import json_mistake
 from etcdpilot.model.advice import mention
 from etcdpilot.model.findings import Severity
 

@@ -26,7 +26,7 @@ from etcdpilot.model.units import plural
 if TYPE_CHECKING:
     from etcdpilot.features.lint.releases import Releases
     from etcdpilot.features.lint.texts import Document, LintFinding
-    from etcdpilot.features.lint.understanding import Unchecked
+    from etcdpilot.features.lint.unparsed_lines import Unchecked
 
 PATIENCE = 10.0  # seconds, and as many more for every 200,000 characters
 
@@ -52,11 +52,11 @@ def lint(call: Invocation, files: tuple[str, ...], release: str | None, fix: boo
     parts. `-` reads standard input. Exits with 1 if something was found, and otherwise with 2 if
     something could not be checked.
     """
-    from etcdpilot.features.lint.checking import correct_texts, findings_in
-    from etcdpilot.features.lint.reading import read_documents
+    from etcdpilot.features.lint.correction_check import UnsafeCorrection
+    from etcdpilot.features.lint.input_files import read_documents
+    from etcdpilot.features.lint.linter import correct_texts, findings_in
     from etcdpilot.features.lint.starts import read
-    from etcdpilot.features.lint.understanding import unchecked, without_etcd
-    from etcdpilot.features.lint.verifying import UnsafeCorrection
+    from etcdpilot.features.lint.unparsed_lines import unchecked, without_etcd
 
     releases = wanted_releases(release)
     documents = read_documents(files)
@@ -136,7 +136,7 @@ def wanted_releases(text: str | None) -> Releases:
 
 def write(changed: list[tuple[Document, Document]], *, yes: bool) -> None:
     from etcdpilot.console.dialog import confirm
-    from etcdpilot.features.lint.reading import require_unchanged, write_document
+    from etcdpilot.features.lint.input_files import require_unchanged, write_document
 
     files = [(old, new) for old, new in changed if old.name != "-"]
     if not files:

@@ -11,7 +11,7 @@ from enum import Enum, auto
 from functools import cached_property
 from typing import Generic, TypeVar
 
-from etcdpilot.features.lint import masking
+from etcdpilot.features.lint import masked_text
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.findings import Severity
 
@@ -37,11 +37,11 @@ class Document:
 
     @cached_property
     def is_template(self) -> bool:
-        return masking.is_template(self.text)
+        return masked_text.is_template(self.text)
 
     @cached_property
     def has_branches(self) -> bool:
-        return masking.has_branches(self.text)
+        return masked_text.has_branches(self.text)
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,14 +8,14 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from etcdpilot.applying.client_files import issued_certificate
-from etcdpilot.features.monitor.scraping import ClientFiles
-from etcdpilot.files.writing import Owner, find_owner
+from etcdpilot.features.monitor.scrape_config import ClientFiles
+from etcdpilot.files.atomic_writes import Owner, find_owner
 from etcdpilot.pki.client_options import ClientOptions
 from etcdpilot.planning.checks.certificates import is_running_out
 from etcdpilot.state.clients import issued_clients, issued_to
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows.certificates import issue_client
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.pki.certificates import issue_client
 
 NAME = "prometheus"  # of the certificate, and of the user that Debian's package creates
 HOME = Path("/etc/prometheus")

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from etcdpilot.console.cluster_selection import Callback
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, from_anywhere, opened
 from etcdpilot.console.groups import RenamedOption, Verbs
 from etcdpilot.console.invocation import (
@@ -18,12 +19,11 @@ from etcdpilot.console.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.selecting import Callback
 from etcdpilot.model.advice import Command
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
-    from etcdpilot.features.monitor.scraping import ClientFiles
+    from etcdpilot.features.monitor.scrape_config import ClientFiles
     from etcdpilot.features.monitor.targets import MonitoredCluster
 
     Chosen = SelectedCluster | ExternalCluster
@@ -82,7 +82,7 @@ def scrape(
     """Print the scrape configuration for Prometheus.
 
     If members require client certificates, `scrape` first issues or renews one for Prometheus."""
-    from etcdpilot.features.monitor.scraping import as_yaml, scrape_document
+    from etcdpilot.features.monitor.scrape_config import as_yaml, scrape_document
 
     chosen, cluster = monitored_cluster(call.file, call.state, call.external)
     files = files_for(chosen, cluster, certificates, owner)
@@ -112,7 +112,7 @@ def rules(call: Invocation, without_export: bool) -> None:
 
     They have the thresholds of `doctor`. Each alert names the command that helps."""
     from etcdpilot.features.monitor.rules import rules_document
-    from etcdpilot.features.monitor.scraping import as_yaml
+    from etcdpilot.features.monitor.scrape_config import as_yaml
 
     _, cluster = monitored_cluster(call.file, call.state, call.external)
     about = f"Alerts for {cluster.name}. Name this file in `rule_files` of prometheus.yml."
@@ -160,8 +160,8 @@ def export(call: Invocation, listen: str, textfile: str | None, every: float) ->
 
     They show alarms, the expiry of certificates, the age of the newest backup, differences between
     the members' data, the findings of `doctor`, and how many failures the cluster tolerates."""
-    from etcdpilot.features.monitor.exporting import serve, write_once
-    from etcdpilot.features.monitor.looking import RepeatedLook
+    from etcdpilot.features.monitor.collector import RepeatedLook
+    from etcdpilot.features.monitor.exporter import serve, write_once
 
     looks = RepeatedLook(call.file, call.state, call.external)
 
@@ -199,7 +199,7 @@ def monitored_cluster(
 def files_for(
     chosen: Chosen, cluster: MonitoredCluster, certificates: Path | None, owner: str | None
 ) -> ClientFiles:
-    from etcdpilot.features.monitor.scraping import ClientFiles
+    from etcdpilot.features.monitor.scrape_config import ClientFiles
 
     if not any(target.secure for target in cluster.targets):
         return ClientFiles()

@@ -32,7 +32,7 @@ from etcdpilot.diagnosing.thresholds import (
     SLOW_SYNC,
     UNFINISHED_UPGRADE,
 )
-from etcdpilot.features.monitor.scraping import SCRAPE_SECONDS
+from etcdpilot.features.monitor.scrape_config import SCRAPE_SECONDS
 from etcdpilot.features.monitor.targets import MonitoredCluster
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Placeholder, mention

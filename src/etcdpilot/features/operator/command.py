@@ -131,12 +131,12 @@ def run(
     from etcdpilot.features.operator.metrics import OperatorMetrics, serve_metrics
     from etcdpilot.features.operator.supervisor import OperatorSettings, supervise
     from etcdpilot.files.permissions import make_private_directory
-    from etcdpilot.kube import opening
+    from etcdpilot.kube import api_factory
     from etcdpilot.state.directory import state_home
 
     home = Path(folder).absolute() if folder else state_home() / "operator"
     make_private_directory(home, "The operator's directory")
-    api, metrics = opening.open_api(context=context), OperatorMetrics()
+    api, metrics = api_factory.open_api(context=context), OperatorMetrics()
     if metrics_port is not None:
         serve_metrics(metrics, metrics_address, metrics_port)
     settings = OperatorSettings(distinct(watched), image or "", str(home), context)
@@ -159,7 +159,7 @@ def request(call: Invocation, resource: str, words: tuple[str, ...]) -> None:
 
     from etcdpilot.features.operator.requests import read_request
     from etcdpilot.model.spec.resources import REQUEST
-    from etcdpilot.workflows.resources import ETCD_CLUSTER, find_resource
+    from etcdpilot.workflows.context.resources import ETCD_CLUSTER, find_resource
 
     asked = f"{read_request(' '.join(words)).text} # {datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"
     api, name, _ = find_resource(resource)
@@ -187,10 +187,10 @@ def approve(call: Invocation, resource: str, digest: str | None) -> None:
 
     from etcdpilot.console.dialog import confirm
     from etcdpilot.console.documents import fields_of
-    from etcdpilot.features.operator.waiting import waiting_plan
+    from etcdpilot.features.operator.pending_plan import waiting_plan
     from etcdpilot.model.errors import Refused
     from etcdpilot.model.spec.resources import APPROVE
-    from etcdpilot.workflows.resources import ETCD_CLUSTER, find_resource
+    from etcdpilot.workflows.context.resources import ETCD_CLUSTER, find_resource
 
     api, name, found = find_resource(resource)
     approval = waiting_plan(api, name, found)

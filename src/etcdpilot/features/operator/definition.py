@@ -9,7 +9,7 @@ from __future__ import annotations
 from etcdpilot.kube.interface import DEFINITION, KubeObject
 from etcdpilot.model.spec.pods import GROUP
 from etcdpilot.model.spec.resources import MOST_MEMBERS, VERSION
-from etcdpilot.workflows.resources import ETCD_CLUSTER
+from etcdpilot.workflows.context.resources import ETCD_CLUSTER
 
 ANY = {"x-kubernetes-preserve-unknown-fields": True}
 COLUMNS = (

@@ -17,16 +17,16 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.clusterfile.resource import revision_of
 from etcdpilot.console.errors import unforeseen
-from etcdpilot.features.operator import approving, conditions, maintaining
+from etcdpilot.features.operator import conditions, proposals, upkeep
 from etcdpilot.features.operator.agenda import RoundOrder, RoundResult
 from etcdpilot.features.operator.approval import Approval, ApprovalState, approval_in
 from etcdpilot.features.operator.conditions import ResourceCondition, StatusProblem
-from etcdpilot.features.operator.confining import confine
+from etcdpilot.features.operator.file_confinement import confine
 from etcdpilot.features.operator.log import log
-from etcdpilot.features.operator.reporting import ResourceReport, StatusDialog
 from etcdpilot.features.operator.requests import DESTROY
 from etcdpilot.features.operator.setback import Setback
-from etcdpilot.kube import opening as kube_opening
+from etcdpilot.features.operator.status_writer import ResourceReport, StatusDialog
+from etcdpilot.kube import api_factory
 from etcdpilot.kube.interface import STATEFUL_SET
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, Refused, SpecError, StalePlanError
@@ -37,20 +37,21 @@ from etcdpilot.model.steps.steps import StartMembers
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import begun
 from etcdpilot.state.upkeep import read_proposals
-from etcdpilot.workflows import judging, opening
-from etcdpilot.workflows.execute import (
+from etcdpilot.workflows.change.execute import (
     Change,
     execute,
     plan_if_allowed,
     require_complete,
     require_no_refusals,
 )
-from etcdpilot.workflows.resources import ETCD_CLUSTER, cluster_of, is_paused
+from etcdpilot.workflows.context import cluster_context
+from etcdpilot.workflows.context.resources import ETCD_CLUSTER, cluster_of, is_paused
+from etcdpilot.workflows.doctor import status_verdict
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.reports.status import Status
-    from etcdpilot.workflows.selected import SelectedCluster
+    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 SILENT_SECONDS = 3600  # without a step, a round is killed
 
@@ -61,7 +62,7 @@ def run_round(order: RoundOrder) -> RoundResult:
     name = ResourceName(namespace, word, order.context)
     signal.alarm(SILENT_SECONDS)
     try:
-        api = kube_opening.open_api(context=order.context)
+        api = api_factory.open_api(context=order.context)
         resource = api.blocking(api.get(ETCD_CLUSTER, namespace, word))
         if resource is None or "deletionTimestamp" in resource["metadata"]:
             return RoundResult(settled=True, is_gone=resource is None)
@@ -154,7 +155,7 @@ class Round:
             with self.noting("ProposalFailed"):
                 await self.follow_own_proposal()
         is_healthy = await self.publish()
-        due_in = maintaining.due_in(self.cluster)
+        due_in = upkeep.due_in(self.cluster)
         return RoundResult(is_healthy and not self.waits_for, self.changed, due_in=due_in)
 
     @contextmanager
@@ -174,8 +175,8 @@ class Round:
         report, asked = self.report, self.report.annotation(REQUEST)
         approval = approval_in(report.resource)
         if approval and approval.state is ApprovalState.RUNNING:
-            if approving.has_ended(approval, self.state):
-                approving.finish(report, approval)
+            if proposals.has_ended(approval, self.state):
+                proposals.finish(report, approval)
             elif asked == approval.asked or (not asked and self.cannot_go_back()):
                 await self.pursue(approval)
                 return
@@ -183,7 +184,7 @@ class Round:
             report.write({"finishedRequest": None})
         approval = approval_in(report.resource)
         if approval and approval.is_open and approval.asked not in ("", asked):
-            approving.record(report, approval := None)
+            proposals.record(report, approval := None)
         if asked and "finishedRequest" not in report.status:
             await self.plan_request(asked)
         else:
@@ -222,7 +223,7 @@ class Round:
 
     async def pursue(self, wish: Approval) -> None:
         self.changed, self.status = True, None
-        await approving.plan_or_carry_out(self.report, self.cluster, wish)
+        await proposals.plan_or_carry_out(self.report, self.cluster, wish)
 
     def why_gone(self) -> StatusProblem | None:
         """A cluster that was destroyed, or has lost its state, is never built again unasked."""
@@ -240,12 +241,12 @@ class Round:
         """Most rounds only look, and leave the lock to the command line."""
         cluster, change = self.cluster, Change("apply")
         if self.state.identity() is not None and not self.state.operations():
-            async with opening.open_cluster(cluster.wanted, cluster.state) as context:
+            async with cluster_context.open_cluster(cluster.wanted, cluster.state) as context:
                 plan = await plan_if_allowed(context, change)
                 require_no_refusals(plan)
                 if only_waits(plan) and (plan.steps or not self.is_new):
                     self.report.write({"setback": None})
-                    self.status = await judging.judged_cluster(context, lambda status: None)
+                    self.status = await status_verdict.judged_cluster(context, lambda status: None)
                     return
         await self.apply(change)
 
@@ -279,7 +280,7 @@ class Round:
 
     async def maintain(self) -> None:
         is_sick = self.status is None or not self.status.healthy or bool(self.problems)
-        work = maintaining.RoundUpkeep(self.report, self.cluster)
+        work = upkeep.RoundUpkeep(self.report, self.cluster)
         if await work.run(is_sick=is_sick, is_new=self.is_new):
             self.changed, self.status = True, None
         if work.has_repaired:  # what `apply` was refused for may be gone
@@ -295,7 +296,7 @@ class Round:
         if wish := self.own_wish():
             await self.keep_proposed(wish)
         elif known is not None and known.state is ApprovalState.WAITING:
-            approving.record(self.report, None)
+            proposals.record(self.report, None)
 
     def own_wish(self) -> Approval | None:
         """The recovery that a refusal advises, or the first proposal of the maintenance."""
@@ -312,14 +313,14 @@ class Round:
         cluster, problems = self.cluster, list(self.problems)
         try:
             if self.status is None:
-                async with opening.open_cluster(cluster.wanted, cluster.state) as context:
-                    self.status = await judging.judged_cluster(context, lambda status: None)
+                async with cluster_context.open_cluster(cluster.wanted, cluster.state) as context:
+                    self.status = await status_verdict.judged_cluster(context, lambda status: None)
         except EtcdpilotError as error:
             leave_alone(self.report, "Unknown", StatusProblem.of_error("CannotLook", error))
             return False
         status, identity = self.status, self.state.identity()
         said = {each.what for each in problems}
-        found = (*conditions.problems_of(status), *maintaining.left_to_people(cluster))
+        found = (*conditions.problems_of(status), *upkeep.left_to_people(cluster))
         problems += {each.what: each for each in found if each.what not in said}.values()
         available, progressing = conditions.available(status), self.progressing()
         phase = "Degraded" if problems else "Waiting" if self.waits_for else "Healthy"

@@ -7,19 +7,19 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontext
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.backups.checking import snapshot_named
 from etcdpilot.backups.lineage import ANOTHER_CLUSTER, REQUESTED
 from etcdpilot.backups.stream.moments import locate
-from etcdpilot.backups.stream.rebuilding import rebuilt
+from etcdpilot.backups.stream.point_in_time import rebuilt
+from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.features.operator.conditions import timestamp
-from etcdpilot.workflows.backups import store_of
-from etcdpilot.workflows.recorded_changes import chains_in
-from etcdpilot.workflows.restore import SnapshotFile, terms_for
+from etcdpilot.workflows.backup.backups import store_of
+from etcdpilot.workflows.backup.restore import SnapshotFile, terms_for
+from etcdpilot.workflows.context.recorded_changes import chains_in
 
 if TYPE_CHECKING:
     from etcdpilot.features.operator.requests import OperatorRequest
     from etcdpilot.model.moments import PastMoment
-    from etcdpilot.workflows.selected import SelectedCluster
+    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,11 +12,11 @@ from dataclasses import dataclass, field
 from typing import NoReturn
 
 from etcdpilot.features.operator.agenda import SETTLE_SECONDS, Agenda, RecorderAgenda, RoundOrder
+from etcdpilot.features.operator.backup_stream import wants_recorder
 from etcdpilot.features.operator.election import Leadership
 from etcdpilot.features.operator.log import log
 from etcdpilot.features.operator.manifests import lease_name
 from etcdpilot.features.operator.metrics import OperatorMetrics
-from etcdpilot.features.operator.recording import wants_recorder
 from etcdpilot.features.operator.workers import Nursery
 from etcdpilot.kube.errors import KubeFailed, KubeNotFound
 from etcdpilot.kube.interface import CLAIM, POD, KubeApi, KubeChange, KubeKind, KubeObject
@@ -24,7 +24,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import InternalError, SpecError
 from etcdpilot.model.spec.pods import CLUSTER_LABEL, COMPONENT_LABEL
 from etcdpilot.model.spec.resources import APPROVE, PAUSED, REQUEST
-from etcdpilot.workflows.resources import ETCD_CLUSTER
+from etcdpilot.workflows.context.resources import ETCD_CLUSTER
 
 WATCH_AGAIN_SECONDS = 5.0
 # Not the temporary pods: a round would wake itself with them.

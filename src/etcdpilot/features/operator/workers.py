@@ -101,13 +101,13 @@ def preload() -> None:
         for each in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):
             import_module(each.name)
     import_module("etcdpilot.features.operator.round")
-    import_module("etcdpilot.features.operator.recording")
+    import_module("etcdpilot.features.operator.backup_stream")
     gc.freeze()  # otherwise each child copies all pages when it collects garbage
 
 
 def fork(order: RoundOrder) -> tuple[int, int]:
     """The pipe for its result, and its process ID."""
-    from etcdpilot.features.operator.recording import run_recorder
+    from etcdpilot.features.operator.backup_stream import run_recorder
     from etcdpilot.features.operator.round import run_round
 
     work = run_recorder if order.records else run_round

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, opened
 from etcdpilot.console.invocation import (
     ENDPOINTS,
@@ -24,18 +25,17 @@ from etcdpilot.console.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.selecting import select_cluster
 from etcdpilot.console.text import printable
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.state.records import SIZES
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from rich.live import Live
 
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
     from etcdpilot.workflows.live.rates import View
-    from etcdpilot.workflows.live.sampling import TopSample
-    from etcdpilot.workflows.opening import ClusterContext
+    from etcdpilot.workflows.live.sampler import TopSample
 
 Chosen = SelectedCluster | ExternalCluster
 SECONDS = 2.0  # between two samples
@@ -74,7 +74,7 @@ class Watching:
     """The samples of one cluster, and the view that they give."""
 
     def __init__(self, context: ClusterContext, *, no_writes: bool) -> None:
-        from etcdpilot.workflows.live.sampling import WriteCounter
+        from etcdpilot.workflows.live.sampler import WriteCounter
 
         self._context = context
         self._samples: deque[TopSample] = deque(maxlen=SAMPLES)
@@ -90,7 +90,7 @@ class Watching:
     async def view(self) -> View:
         from etcdpilot.features.top.activity import activity
         from etcdpilot.workflows.live.rates import used_by, view_of
-        from etcdpilot.workflows.live.sampling import take_sample, with_status
+        from etcdpilot.workflows.live.sampler import take_sample, with_status
 
         now = await with_status(await take_sample(self._context.connection), self._context)
         self._samples.append(now)

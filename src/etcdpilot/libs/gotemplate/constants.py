@@ -6,7 +6,7 @@ import math
 import re
 
 from etcdpilot.libs.gotemplate.nodes import NumberNode
-from etcdpilot.libs.gotemplate.quoting import BadLiteral, quote, unquote_character
+from etcdpilot.libs.gotemplate.string_literals import BadLiteral, quote, unquote_character
 
 _FLOAT = re.compile(r"[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?")
 _HEX_FLOAT = re.compile(r"[+-]?0[xX]([0-9a-fA-F]+\.?[0-9a-fA-F]*|\.[0-9a-fA-F]+)[pP][+-]?\d+")

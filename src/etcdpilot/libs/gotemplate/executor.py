@@ -11,8 +11,9 @@ from dataclasses import dataclass, field
 from typing import NoReturn
 
 from etcdpilot.libs.gotemplate.errors import ExecutionError
-from etcdpilot.libs.gotemplate.escaping import printable
-from etcdpilot.libs.gotemplate.evaluating import Evaluation, Scope
+from etcdpilot.libs.gotemplate.escapers import printable
+from etcdpilot.libs.gotemplate.expressions import Evaluation, Scope
+from etcdpilot.libs.gotemplate.fmt import sprint, verb_of
 from etcdpilot.libs.gotemplate.kinds import INTEGERS
 from etcdpilot.libs.gotemplate.nodes import (
     ActionNode,
@@ -26,8 +27,7 @@ from etcdpilot.libs.gotemplate.nodes import (
     WithNode,
 )
 from etcdpilot.libs.gotemplate.parser import Parsed
-from etcdpilot.libs.gotemplate.printing import sprint, verb_of
-from etcdpilot.libs.gotemplate.quoting import quote
+from etcdpilot.libs.gotemplate.string_literals import quote
 from etcdpilot.libs.gotemplate.values import (
     NO_VALUE,
     Func,

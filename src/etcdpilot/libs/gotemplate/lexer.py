@@ -5,7 +5,7 @@ from __future__ import annotations
 import unicodedata
 from collections.abc import Callable, Iterator
 
-from etcdpilot.libs.gotemplate.quoting import REPLACEMENT, is_escaped_byte, is_print, quote
+from etcdpilot.libs.gotemplate.string_literals import REPLACEMENT, is_escaped_byte, is_print, quote
 from etcdpilot.libs.gotemplate.tokens import KEYWORDS, Token, TokenKind
 
 _SPACES = " \t\r\n"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from etcdpilot.libs.gotemplate.quoting import quote
+from etcdpilot.libs.gotemplate.string_literals import quote
 
 
 @dataclass(frozen=True, slots=True, eq=False)

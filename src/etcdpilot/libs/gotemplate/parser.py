@@ -46,7 +46,7 @@ from etcdpilot.libs.gotemplate.nodes import (
     WithNode,
     is_empty,
 )
-from etcdpilot.libs.gotemplate.quoting import BadLiteral, quote, unquote
+from etcdpilot.libs.gotemplate.string_literals import BadLiteral, quote, unquote
 from etcdpilot.libs.gotemplate.tokens import KEYWORDS, Token, TokenKind
 
 _STRINGS = (TokenKind.STRING, TokenKind.RAW_STRING)

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from etcdpilot.libs.gotemplate import kinds
-from etcdpilot.libs.gotemplate.printing import Flags, Printer
-from etcdpilot.libs.gotemplate.quoting import REPLACEMENT, is_escaped_byte
+from etcdpilot.libs.gotemplate.fmt import Flags, Printer
+from etcdpilot.libs.gotemplate.string_literals import REPLACEMENT, is_escaped_byte
 from etcdpilot.libs.gotemplate.values import Value, kind_of, plain, type_of
 
 _FLAGS = {"#": "sharp", "0": "zero", "+": "plus", "-": "minus", " ": "space"}

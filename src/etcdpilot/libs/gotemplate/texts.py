@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from etcdpilot.libs.gotemplate.quoting import REPLACEMENT, is_escaped_byte
+from etcdpilot.libs.gotemplate.string_literals import REPLACEMENT, is_escaped_byte
 
 
 def upper(text: str) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from etcdpilot.libs.gotemplate.quoting import quote
+from etcdpilot.libs.gotemplate.string_literals import quote
 
 
 class TokenKind(Enum):

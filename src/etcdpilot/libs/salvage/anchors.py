@@ -29,7 +29,7 @@ from etcdpilot.libs.replay.machine import (
     parts_of,
     request_in,
 )
-from etcdpilot.libs.salvage.checking import CheckedReplay, Mismatch
+from etcdpilot.libs.salvage.checked_replay import CheckedReplay, Mismatch
 from etcdpilot.libs.salvage.database import SalvagedState, joined
 from etcdpilot.libs.salvage.gaps import Gap
 from etcdpilot.libs.salvage.history import END, RecordHistory

@@ -24,7 +24,7 @@ from etcdpilot.libs.salvage.roots import (
 )
 from etcdpilot.libs.snapshot.bbolt import NO_FREELIST
 from etcdpilot.libs.snapshot.mvcc import FINISHED, KEYS
-from etcdpilot.libs.snapshot.writing import FREELIST
+from etcdpilot.libs.snapshot.writer import FREELIST
 
 TABLE_NAMES = {USERS: "users", ROLES: "roles", LEASES: "leases", ALARMS: "alarms"}
 NAMED_PAGES = 5

@@ -25,7 +25,7 @@ from etcdpilot.libs.snapshot.bbolt import (
     inline_leaf,
     meta_in,
 )
-from etcdpilot.libs.snapshot.writing import FREELIST, LEAF_ELEMENT
+from etcdpilot.libs.snapshot.writer import FREELIST, LEAF_ELEMENT
 
 LARGEST_PAGE = 256 << 20  # with its overflow; a request has 1.5 MiB by default
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from etcdpilot.libs.snapshot.arrival import Arrival
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt, TooShort
-from etcdpilot.libs.snapshot.belonging import is_of_cluster
+from etcdpilot.libs.snapshot.cluster_identity import is_of_cluster
 from etcdpilot.libs.snapshot.hashes import hash_of_keys, read_snapshot, read_with_keys
 from etcdpilot.libs.snapshot.mvcc import OutOfRange, key_bucket, read_revisions
 from etcdpilot.libs.snapshot.tables import read_tables

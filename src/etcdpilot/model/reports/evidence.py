@@ -15,7 +15,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.client_paths import Addresses, ClientAdmission, ClientApi
 from etcdpilot.model.state.generations import Outdatedness
 from etcdpilot.model.state.installed import InstalledMember, manager_of
-from etcdpilot.model.state.standing import Port, Signs
+from etcdpilot.model.state.member_state import Port, Signs
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from collections.abc import Collection, Sequence

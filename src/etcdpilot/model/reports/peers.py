@@ -8,7 +8,7 @@ from etcdpilot.libs.values import dataclass
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.certificates import DistinguishedName
-    from etcdpilot.model.state.standing import Port
+    from etcdpilot.model.state.member_state import Port
 
 RESERVED_FILES = 150  # etcd keeps them for itself (reservedInternalFDNum in server/embed/etcd.go)
 

@@ -18,9 +18,9 @@ from etcdpilot.model.unreachable import NoAnswer
 
 if TYPE_CHECKING:
     from etcdpilot.model.state.entrances import Entrance
+    from etcdpilot.model.state.member_state import Inquiry
     from etcdpilot.model.state.observation import EtcdObservation
     from etcdpilot.model.state.returned import ReturnedMember
-    from etcdpilot.model.state.standing import Inquiry
 
 ROLES = {"voting": "follower", "learning": "learner"}
 

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.state.old_logs import LogEnd
-from etcdpilot.model.state.restoring import RestoreSource
+from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.model.units import plural
 
 RECOVERIES = RECOVER_QUORUM, RECOVER_DATA = "recover quorum", "recover data"

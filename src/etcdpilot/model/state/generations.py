@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.state.restoring import Former
+from etcdpilot.model.state.restore_record import Former
 
 # The parts of a state, as messages name them.
 CLUSTER_ID, CAS, LOGINS, MEMBERS, OTHERS = (

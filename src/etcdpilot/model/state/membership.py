@@ -7,7 +7,7 @@ from dataclasses import field, replace
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.state.standing import Standing
+from etcdpilot.model.state.member_state import Standing
 
 LAGGING = 1000  # log entries behind the most recent member
 

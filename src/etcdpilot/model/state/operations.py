@@ -7,7 +7,7 @@ from enum import Enum
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command
-from etcdpilot.model.state.restoring import Restore
+from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
 
 

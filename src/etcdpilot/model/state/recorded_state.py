@@ -13,7 +13,7 @@ from etcdpilot.model.state.rotation import Rotation
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.certificates import CertificateFacts
-    from etcdpilot.model.state.restoring import Former
+    from etcdpilot.model.state.restore_record import Former
     from etcdpilot.model.state.rollout import Rollout
 
 

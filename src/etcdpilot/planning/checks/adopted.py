@@ -19,8 +19,8 @@ from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step, WriteFiles
-from etcdpilot.platforms.belonging import has_adopted_data
-from etcdpilot.platforms.choosing import platform_of
+from etcdpilot.platforms.ownership import has_adopted_data
+from etcdpilot.platforms.registry import platform_of
 
 # What etcdpilot writes differently than others, and what needs no restart of its own.
 # `data-dir` may be a relative path there. Its data was found in the directory of the cluster file.

@@ -13,7 +13,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.certificate_steps import CreateAuthorities, IssueOperatorCertificate
 from etcdpilot.planning.checks.signers import signers_to_take
 from etcdpilot.rendering.certificate_files import client_authority, leaf_name, peer_authority
-from etcdpilot.rendering.running import options_in_force
+from etcdpilot.rendering.process_options import options_in_force
 from etcdpilot.rendering.security import accepts_clients_as_peers
 
 

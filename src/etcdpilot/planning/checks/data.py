@@ -17,7 +17,7 @@ from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.model.steps.steps import MoveDataAside
 from etcdpilot.planning.checks.last_runs import last_run_of, releases
 from etcdpilot.planning.checks.learners import upgrade_first
-from etcdpilot.platforms.choosing import platform_of
+from etcdpilot.platforms.registry import platform_of
 
 
 def data_refusals(

@@ -21,7 +21,7 @@ from etcdpilot.model.spec.files import (
 )
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.planning.checks.certificates import bundle_hash, due
-from etcdpilot.platforms.choosing import platform_of
+from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.first_release import GUARD_SHA256
 from etcdpilot.rendering.guard import GUARD
 from etcdpilot.rendering.marker import is_marker, without_last_run

@@ -21,8 +21,8 @@ from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation, Observation
 from etcdpilot.planning.checks.adopted import is_as_found
-from etcdpilot.platforms.choosing import platform_of
 from etcdpilot.platforms.member_files import wanted_files
+from etcdpilot.platforms.registry import platform_of
 
 
 def last_run_of(inputs: PlanningInput, name: str) -> LastRun | None:

@@ -26,7 +26,7 @@ from etcdpilot.planning.checks.adopted import expired_peer_refusals, is_untouche
 from etcdpilot.planning.checks.certificates import authority_names, ends, is_running_out
 from etcdpilot.planning.checks.files import with_files, without
 from etcdpilot.planning.checks.last_runs import running_releases
-from etcdpilot.rendering.running import options_in_force
+from etcdpilot.rendering.process_options import options_in_force
 
 ABOUT_TO_EXPIRE = "their certificates are about to expire"
 SOON = timedelta(days=1)

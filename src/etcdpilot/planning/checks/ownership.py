@@ -17,8 +17,8 @@ from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.data import began_otherwise
 from etcdpilot.planning.checks.outdated import THIS_COPY
-from etcdpilot.platforms.belonging import is_a_strangers
-from etcdpilot.platforms.choosing import platform_of
+from etcdpilot.platforms.ownership import is_a_strangers
+from etcdpilot.platforms.registry import platform_of
 
 
 def unreachable_refusals(

@@ -14,9 +14,9 @@ from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.certificates import Purpose
+from etcdpilot.model.state.member_state import described
 from etcdpilot.model.state.membership import Membership, MemberState, Quorum
-from etcdpilot.model.state.restoring import MiB
-from etcdpilot.model.state.standing import described
+from etcdpilot.model.state.restore_record import MiB
 from etcdpilot.model.steps.member_steps import PromoteLearner, RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step

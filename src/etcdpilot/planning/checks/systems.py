@@ -10,7 +10,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.observation import Machine
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import InstallBinaries, Step
-from etcdpilot.platforms.choosing import platform_of
+from etcdpilot.platforms.registry import platform_of
 
 OLDEST_SYSTEMD = 230  # has `systemctl show --value`
 # Older ones skip `SystemCallFilter=@system-service`, and then allow etcd almost no system call.

@@ -11,7 +11,7 @@ from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import Directory
 from etcdpilot.planning.checks.last_runs import releases
-from etcdpilot.rendering.running import options_in_force
+from etcdpilot.rendering.process_options import options_in_force
 
 
 def serving_v2(inputs: PlanningInput) -> tuple[str, ...]:

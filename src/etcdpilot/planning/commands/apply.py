@@ -37,7 +37,7 @@ from etcdpilot.planning.checks.ownership import (
 )
 from etcdpilot.planning.checks.sources import source_refusals, source_warnings
 from etcdpilot.planning.checks.versions import version_refusals
-from etcdpilot.planning.commands.starting import (
+from etcdpilot.planning.commands.up import (
     STARTS_FIRST,
     at_old_addresses,
     before_member_list,
@@ -45,8 +45,6 @@ from etcdpilot.planning.commands.starting import (
     start_plan,
     would_not_meet,
 )
-from etcdpilot.planning.converge.building import build, hardware_warnings, room_refusals
-from etcdpilot.planning.converge.changing import change
 from etcdpilot.planning.converge.consumers import (
     consumer_changes,
     consumer_refusals,
@@ -55,6 +53,7 @@ from etcdpilot.planning.converge.consumers import (
 )
 from etcdpilot.planning.converge.differences import file_changes
 from etcdpilot.planning.converge.encryption import tls_migration_refusals, tls_migration_warnings
+from etcdpilot.planning.converge.existing_cluster import change
 from etcdpilot.planning.converge.kubeadm_config import kubeadm_updates, kubeadm_warnings
 from etcdpilot.planning.converge.last_certificates import first_renewal
 from etcdpilot.planning.converge.membership import (
@@ -65,6 +64,7 @@ from etcdpilot.planning.converge.membership import (
     removal_warnings,
     unreachable_joiner_refusals,
 )
+from etcdpilot.planning.converge.new_cluster import build, hardware_warnings, room_refusals
 from etcdpilot.planning.converge.repair_first import WHOLE, before_other_removals, repair_first
 from etcdpilot.planning.converge.returned import (
     once_set_aside,

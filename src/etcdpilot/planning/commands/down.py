@@ -12,8 +12,8 @@ from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
 from etcdpilot.planning.checks.ownership import (
     runs_for_another,
 )
-from etcdpilot.planning.converge.destroying import is_started, not_reached
-from etcdpilot.platforms.choosing import platform_of
+from etcdpilot.planning.converge.destroy import is_started, not_reached
+from etcdpilot.platforms.registry import platform_of
 
 
 def stop_plan(inputs: PlanningInput, because: str) -> Plan:

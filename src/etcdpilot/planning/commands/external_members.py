@@ -16,8 +16,8 @@ from etcdpilot.model.plans.plans import Plan, PlannedStep, PlanningInput, Refusa
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec, RosterEntry
 from etcdpilot.model.spec.external import external_member
+from etcdpilot.model.state.member_state import described
 from etcdpilot.model.state.membership import MemberState
-from etcdpilot.model.state.standing import described
 from etcdpilot.model.steps.member_steps import (
     AddLearner,
     PromoteLearner,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
-from etcdpilot.model.state.standing import Standing
+from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.steps.member_steps import MoveLeader
 from etcdpilot.planning.checks.general_checks import NO_HOST_CHANGES, plan_of
 from etcdpilot.planning.checks.proof import out_of_reach

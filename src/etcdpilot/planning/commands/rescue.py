@@ -27,7 +27,7 @@ from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
 from etcdpilot.planning.checks.ownership import unseen_warnings
 from etcdpilot.planning.checks.signers import no_other_signer
-from etcdpilot.planning.commands.restoring import answers
+from etcdpilot.planning.commands.restore import answers
 from etcdpilot.planning.commands.rotation import LEAF, files_of_kind, just_rotated, none_of_ours
 from etcdpilot.planning.converge.consumers import consumer_warnings, updates_due
 from etcdpilot.planning.converge.last_certificates import has_last_certificates, last_renewal_plan

@@ -16,7 +16,7 @@ from etcdpilot.planning.checks.last_runs import missing_release_refusals, runnin
 from etcdpilot.planning.checks.ownership import (
     unreachable_refusals,
 )
-from etcdpilot.planning.commands.starting import (
+from etcdpilot.planning.commands.up import (
     starting_steps,
 )
 from etcdpilot.planning.converge.members import voting

@@ -43,7 +43,6 @@ from etcdpilot.planning.checks.lifetimes import (
 from etcdpilot.planning.checks.ownership import unreachable_refusals
 from etcdpilot.planning.checks.signers import no_other_signer
 from etcdpilot.planning.commands.apply import plan as apply_plan
-from etcdpilot.planning.converge.changing import last_successor
 from etcdpilot.planning.converge.consumers import (
     stranded_consumers,
     unreachable_consumers,
@@ -51,6 +50,7 @@ from etcdpilot.planning.converge.consumers import (
     updates_of_phase,
     without_settings,
 )
+from etcdpilot.planning.converge.existing_cluster import last_successor
 from etcdpilot.planning.converge.last_certificates import has_last_certificates, last_renewal_plan
 from etcdpilot.planning.converge.services import rolling_steps
 from etcdpilot.rendering.certificate_files import (

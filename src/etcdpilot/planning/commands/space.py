@@ -22,9 +22,9 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.state.member_state import Standing, described
 from etcdpilot.model.state.membership import LAGGING, Quorum
 from etcdpilot.model.state.observation import Observation
-from etcdpilot.model.state.standing import Standing, described
 from etcdpilot.model.steps.space_steps import (
     CompactHistory,
     DefragmentMember,

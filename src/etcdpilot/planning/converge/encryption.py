@@ -25,7 +25,7 @@ from etcdpilot.planning.converge.members import out_of_reach
 from etcdpilot.planning.converge.services import rolling_steps
 from etcdpilot.platforms.member_files import wanted_files
 from etcdpilot.rendering.certificate_files import with_certificates
-from etcdpilot.rendering.running import options_in_force
+from etcdpilot.rendering.process_options import options_in_force
 
 
 class PeerScheme(Enum):

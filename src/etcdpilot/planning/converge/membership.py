@@ -12,8 +12,8 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.state.member_state import described
 from etcdpilot.model.state.membership import MemberState
-from etcdpilot.model.state.standing import described
 from etcdpilot.model.steps.member_steps import RemoveMember, StartLearner
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.data import lost_data, once_others_run
@@ -24,7 +24,7 @@ from etcdpilot.planning.converge.members import (
     replaces_on_same_host,
 )
 from etcdpilot.planning.converge.services import leaving_but_needed
-from etcdpilot.platforms.choosing import platform_of
+from etcdpilot.platforms.registry import platform_of
 
 # a healthy member may be removed before its replacement has joined
 REDUCED_REDUNDANCY = "reduced-redundancy"

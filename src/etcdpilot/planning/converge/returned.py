@@ -19,9 +19,9 @@ from etcdpilot.model.state.observation import DataObservation, HostObservation
 from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.model.steps.steps import DisableService, Step
 from etcdpilot.planning.checks.data import set_aside
-from etcdpilot.planning.converge.destroying import is_started
+from etcdpilot.planning.converge.destroy import is_started
 from etcdpilot.planning.converge.members import is_used_again
-from etcdpilot.platforms.choosing import platform_of
+from etcdpilot.platforms.registry import platform_of
 
 
 def returned_names(inputs: PlanningInput) -> tuple[str, ...]:

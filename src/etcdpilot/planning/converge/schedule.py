@@ -13,8 +13,8 @@ from etcdpilot.planning.checks.adopted import is_as_found, is_untouched, not_tak
 from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.converge.members import needs_binary
-from etcdpilot.platforms.choosing import platform_of
 from etcdpilot.platforms.interface import BackupTimer
+from etcdpilot.platforms.registry import platform_of
 
 WHY = "members take backups on a schedule"
 

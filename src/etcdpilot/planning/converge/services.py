@@ -33,9 +33,9 @@ from etcdpilot.planning.checks.data import (
     once_others_run,
 )
 from etcdpilot.planning.converge.members import hand_over, leader_last, needs_binary
-from etcdpilot.platforms.choosing import platform_of
+from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.options import initial_cluster, member_options
-from etcdpilot.rendering.running import options_that_differ
+from etcdpilot.rendering.process_options import options_that_differ
 
 
 def start_steps(inputs: PlanningInput) -> Iterator[StartMembers]:

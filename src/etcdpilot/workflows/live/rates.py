@@ -12,10 +12,10 @@ from etcdpilot.diagnosing.forecast import Forecast, forecast_from
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import MemberMetrics
+from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.membership import Quorum
-from etcdpilot.model.state.restoring import DEFAULT_QUOTA
-from etcdpilot.model.state.standing import Standing
-from etcdpilot.workflows.live.sampling import MemberSample, PrefixWrites, TopSample
+from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
+from etcdpilot.workflows.live.sampler import MemberSample, PrefixWrites, TopSample
 
 if TYPE_CHECKING:
     from etcdpilot.diagnosing.forecast import Sizes

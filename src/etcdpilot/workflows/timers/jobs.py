@@ -20,9 +20,9 @@ from etcdpilot.state.schedules import (
     timer_name,
     upkeep_timer,
 )
-from etcdpilot.workflows.backup_schedule import require_schedule
-from etcdpilot.workflows.selected import SelectedCluster
-from etcdpilot.workflows.timers import scheduling
+from etcdpilot.workflows.backup.backup_schedule import require_schedule
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.timers import systemd_timer
 from etcdpilot.workflows.timers.store_access import is_secret, store_variables
 
 CRON_PATH = "/usr/bin:/bin"
@@ -133,7 +133,7 @@ def writable(chosen: SelectedCluster) -> list[str]:
     """The state directory, the cluster file's, the stores, temporary files, and where certificates
     of clients are renewed."""
     from etcdpilot.state.clients import issued_clients
-    from etcdpilot.workflows.backups import stores_of
+    from etcdpilot.workflows.backup.backups import stores_of
 
     folders = [str(chosen.state.absolute()), str(chosen.file.absolute().parent), "/tmp", "/var/tmp"]
     urls = [store.url for store in stores_of(chosen.wanted, chosen.state.absolute())]
@@ -182,7 +182,7 @@ def job_for(chosen: SelectedCluster, unit: str, words: tuple[str, ...], schedule
     return Job(
         unit=unit,
         cluster=chosen.wanted.name,
-        command=(scheduling.own_command(), "-f", file, "--state", state, *words, "--scheduled"),
+        command=(systemd_timer.own_command(), "-f", file, "--state", state, *words, "--scheduled"),
         schedule=schedule,
-        user=scheduling.owner_of(chosen.state),
+        user=systemd_timer.owner_of(chosen.state),
     )

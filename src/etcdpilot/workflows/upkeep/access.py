@@ -14,7 +14,7 @@ from etcdpilot.state.directory import StateFolder
 if TYPE_CHECKING:
     from collections.abc import Awaitable
 
-    from etcdpilot.workflows.opening import ClusterContext
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
     from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
 
 
@@ -55,15 +55,15 @@ async def ask_members(context: ClusterContext) -> None:
 
 async def plan(context: ClusterContext) -> None:
     """Raises what a renewal of certificates would be refused for."""
-    from etcdpilot.workflows.certificates import renew_due
-    from etcdpilot.workflows.execute import require_no_refusals
+    from etcdpilot.workflows.change.execute import require_no_refusals
+    from etcdpilot.workflows.pki.certificates import renew_due
 
     require_no_refusals(await renew_due(context))
 
 
 async def write_to_store(cluster: MaintainedCluster) -> None:
     from etcdpilot.backups.interface import FileLocked
-    from etcdpilot.workflows.backups import stores_of
+    from etcdpilot.workflows.backup.backups import stores_of
 
     name = f"{cluster.wanted.name}/write-test-{secrets.token_hex(8)}"
     for store in stores_of(cluster.wanted, cluster.root):
@@ -75,8 +75,8 @@ async def write_to_store(cluster: MaintainedCluster) -> None:
 async def read_keys(cluster: MaintainedCluster) -> None:
     """SpecError if they are encrypted, and their passphrase is not there or wrong, or if an
     outside signer does not work."""
+    from etcdpilot.applying.ca_signer import try_outside_signers
     from etcdpilot.applying.certificates import load
-    from etcdpilot.applying.signing import try_outside_signers
 
     state = StateFolder(cluster.root)
     for name in state.authorities():

@@ -23,7 +23,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.schedules import note_scheduled_run
 from etcdpilot.state.upkeep import TASKS, only_run
 from etcdpilot.workflows.upkeep.expiry import certificates_result
-from etcdpilot.workflows.upkeep.notifying import notify
+from etcdpilot.workflows.upkeep.notifications import notify
 from etcdpilot.workflows.upkeep.repairs import repair_problems
 from etcdpilot.workflows.upkeep.unattended import (
     MaintainedCluster,
@@ -33,7 +33,7 @@ from etcdpilot.workflows.upkeep.unattended import (
 )
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.execute import ChangeOutcome
+    from etcdpilot.workflows.change.execute import ChangeOutcome
 
 
 async def run(
@@ -99,7 +99,7 @@ async def change(cluster: MaintainedCluster, action: Action) -> tuple[ChangeOutc
 
 async def renew_certificates(cluster: MaintainedCluster) -> TaskResult:
     """Then it checks all certificates, also those that others have issued."""
-    from etcdpilot.workflows.certificates import report
+    from etcdpilot.workflows.pki.certificates import report
 
     began = cluster.clock.now()
     renewed = await renew_own_certificates(cluster)
@@ -126,7 +126,7 @@ async def renew_own_certificates(cluster: MaintainedCluster) -> list[str]:
 
 
 async def back_up(cluster: MaintainedCluster) -> TaskResult:
-    from etcdpilot.workflows.backups import note_verified, prune_both, save, store_of
+    from etcdpilot.workflows.backup.backups import note_verified, prune_both, save, store_of
 
     wanted, store = cluster.wanted, store_of(cluster.wanted, cluster.root)
     async with cluster.opened() as context:
@@ -150,7 +150,7 @@ async def defragment(cluster: MaintainedCluster) -> TaskResult:
 
 async def compare_data(cluster: MaintainedCluster) -> TaskResult:
     """Members that do not answer are for `doctor` to report."""
-    from etcdpilot.workflows.status import health_of_cluster
+    from etcdpilot.workflows.change.status import health_of_cluster
 
     async with cluster.opened() as context:
         health = await health_of_cluster(context)
@@ -170,9 +170,9 @@ async def compare_data(cluster: MaintainedCluster) -> TaskResult:
 async def restore_a_backup(cluster: MaintainedCluster) -> TaskResult:
     """The newest one, into a temporary cluster on this machine."""
     from etcdpilot.backups.catalogue import mark_proved
-    from etcdpilot.backups.checking import snapshot_named
     from etcdpilot.backups.interface import FileLocked
-    from etcdpilot.workflows.backups import restore_as_test, store_of
+    from etcdpilot.backups.verification import snapshot_named
+    from etcdpilot.workflows.backup.backups import restore_as_test, store_of
 
     store = store_of(cluster.wanted, cluster.root)
     if store.keyring.settings.encrypt_to and not store.keyring.identities():

@@ -8,7 +8,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, HostFailed, NotInCharge
 from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange, ChangeHistory
-from etcdpilot.observing.evidence import others_reach
+from etcdpilot.observing.members.evidence import others_reach
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.commands.repairs import (
     changes_to_make,
@@ -16,8 +16,8 @@ from etcdpilot.planning.commands.repairs import (
     free_spares,
 )
 from etcdpilot.state.upkeep import HISTORY, drop_proposal, read_proposals
-from etcdpilot.workflows import looking
-from etcdpilot.workflows.opening import with_retired
+from etcdpilot.workflows.change import planning_input
+from etcdpilot.workflows.context.cluster_context import with_retired
 from etcdpilot.workflows.upkeep.unattended import (
     MaintainedCluster,
     Postponed,
@@ -58,7 +58,7 @@ async def repair_problems(cluster: MaintainedCluster) -> TaskResult:
 async def look_for_problems(cluster: MaintainedCluster) -> ChangeHistory:
     """Record what is wrong now, and drop proposals for what is not wrong any more."""
     async with cluster.opened() as context:
-        inputs = await looking.look(context, remember_identity(context.identity))
+        inputs = await planning_input.look(context, remember_identity(context.identity))
         found = [
             problem
             for problem in find_problems(inputs)

@@ -34,19 +34,19 @@ from etcdpilot.planning.commands.repairs import (
 )
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import HISTORY, drop_proposal, save_proposal
-from etcdpilot.workflows import looking, operations
-from etcdpilot.workflows.execute import Change, CurrentFile, Goal, Origin
-from etcdpilot.workflows.machines import note_second_replacement
-from etcdpilot.workflows.members import assume_replacement
-from etcdpilot.workflows.opening import with_retired
+from etcdpilot.workflows.change import operations, planning_input
+from etcdpilot.workflows.change.execute import Change, CurrentFile, Goal, Origin
+from etcdpilot.workflows.context.cluster_context import with_retired
+from etcdpilot.workflows.context.machines import note_second_replacement
+from etcdpilot.workflows.members.membership import assume_replacement
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.events import Event
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.reports.diagnosis import Diagnosis
     from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.workflows.execute import ChangeOutcome, Dialog
-    from etcdpilot.workflows.opening import ClusterContext
+    from etcdpilot.workflows.change.execute import ChangeOutcome, Dialog
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 COMMAND = "upkeep run"
 
@@ -171,7 +171,8 @@ def what_was_done(plan: Plan | None) -> list[str]:
 
 def change_for(change: AutomaticChange) -> Change:
     """The same for the maintenance and for a person who applies a proposal."""
-    from etcdpilot.workflows import certificates, space
+    from etcdpilot.workflows.members import space
+    from etcdpilot.workflows.pki import certificates
 
     match change.action:
         case Action.CERTIFICATES:
@@ -204,7 +205,7 @@ def remove_learner(change: AutomaticChange) -> Change:
         return edit_file.remove_member(file.text, change.member, **file.place)
 
     async def plan(context: ClusterContext) -> Plan:
-        inputs = await looking.look(context, remember_identity(context.identity))
+        inputs = await planning_input.look(context, remember_identity(context.identity))
         found = [each for each in find_problems(inputs) if each.key == change.key]
         if not found and not context.done:
             raise Postponed(f"{change.member} has started, or was removed.")
@@ -273,7 +274,7 @@ def abandoned(name: str) -> Refused:
 async def defragment_if_possible(context: ClusterContext) -> Plan:
     """Without refusals if nothing is to be done anyway."""
     from etcdpilot.planning.commands.space import Worth
-    from etcdpilot.workflows import space
+    from etcdpilot.workflows.members import space
 
     found = await space.defragment(context, Worth())
     return found if found.steps else replace(found, refusals=())

@@ -10,9 +10,9 @@ from functools import lru_cache
 
 from etcdpilot.features.confd.templates import gojson
 from etcdpilot.libs.gotemplate.errors import FunctionError
+from etcdpilot.libs.gotemplate.fmt import sprint
 from etcdpilot.libs.gotemplate.functions import functions
-from etcdpilot.libs.gotemplate.printing import sprint
-from etcdpilot.libs.gotemplate.quoting import quote
+from etcdpilot.libs.gotemplate.string_literals import quote
 from etcdpilot.libs.gotemplate.values import (
     Func,
     Mapped,

@@ -25,7 +25,7 @@ from etcdpilot.libs.gotemplate.kinds import (
     slice_of,
     struct_type,
 )
-from etcdpilot.libs.gotemplate.quoting import quote
+from etcdpilot.libs.gotemplate.string_literals import quote
 from etcdpilot.libs.gotemplate.texts import lower, upper
 from etcdpilot.libs.gotemplate.values import (
     Func,

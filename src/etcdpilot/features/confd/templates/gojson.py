@@ -8,7 +8,7 @@ import math
 from typing import Any, NoReturn
 
 from etcdpilot.libs.gotemplate.errors import FunctionError
-from etcdpilot.libs.gotemplate.quoting import REPLACEMENT, quote_rune
+from etcdpilot.libs.gotemplate.string_literals import REPLACEMENT, quote_rune
 from etcdpilot.libs.gotemplate.values import (
     Mapped,
     Pointer,

@@ -32,7 +32,7 @@ from etcdpilot.model.etcd.answers import RangeResult
 from etcdpilot.model.units import size
 
 if TYPE_CHECKING:
-    from etcdpilot.backups.unpacking import BackupInput
+    from etcdpilot.backups.plain_snapshot import BackupInput
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.libs.prefixes import PrefixSize
     from etcdpilot.libs.snapshot.values import Manifest
@@ -64,7 +64,7 @@ async def backup_page(visit: Visit) -> Page:
     cluster, name = visit.cluster, visit.text("name")
 
     async def find_out(client: CoreClient | None = None) -> BackupChanges:
-        from etcdpilot.backups.checking import snapshot_named
+        from etcdpilot.backups.verification import snapshot_named
 
         async with snapshot_named(name, cluster.store(), cluster.name) as snapshot:
             return await compare(snapshot, client)

@@ -144,9 +144,9 @@ async def recorded_periods(visit: Visit) -> list[Period] | EtcdpilotError | None
     cluster = visit.cluster
 
     async def find_out() -> list[Period]:
-        from etcdpilot.backups.checking import backups
         from etcdpilot.backups.stream.periods import periods_of
-        from etcdpilot.workflows.recorded_changes import chains_in
+        from etcdpilot.backups.verification import backups
+        from etcdpilot.workflows.context.recorded_changes import chains_in
 
         chains = await chains_in(cluster.store(), cluster.name, cluster.root).all()
         stored = cluster.backups or await backups(cluster.store(), cluster.name)
@@ -177,7 +177,7 @@ def periods_view(cluster: WatchedCluster, periods: list[Period] | EtcdpilotError
 
 async def save_backup(cluster: WatchedCluster) -> str:
     """Take a backup now. Returns the address of the list."""
-    from etcdpilot.workflows.backups import note_verified, save
+    from etcdpilot.workflows.backup.backups import note_verified, save
 
     async with cluster.connected() as context:
         saved = await save(context, cluster.store())

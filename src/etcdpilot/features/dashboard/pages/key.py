@@ -35,7 +35,7 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.etcd.answers import EventType, WatchEvent
 from etcdpilot.model.units import size
-from etcdpilot.observing.key_history import history
+from etcdpilot.observing.keys.key_history import history
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient

@@ -47,7 +47,7 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.logs import LogLine, MemberLog
 from etcdpilot.rendering.options import InitialCluster, is_bootstrap_only, member_options
-from etcdpilot.rendering.running import command_line_options
+from etcdpilot.rendering.process_options import command_line_options
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
@@ -159,7 +159,7 @@ async def log_of(visit: Visit, name: str) -> MemberLog | EtcdpilotError | None:
     lines = min(visit.number("lines") or LINES, MOST_LINES)
 
     async def find_out() -> MemberLog:
-        from etcdpilot.workflows.logs import read_log
+        from etcdpilot.workflows.doctor.logs import read_log
 
         async with visit.cluster.connected() as context:
             return await read_log(context, name, lines=lines)

@@ -26,13 +26,13 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.releases import NEWEST
 from etcdpilot.model.knowledge import Known
 from etcdpilot.releases.local_binaries import has_own_directory
-from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.model.reports.status import MemberRow
     from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.workflows.live.sampling import TopSample
+    from etcdpilot.workflows.live.sampler import TopSample
 
 
 def members_page(visit: Visit) -> Page:

@@ -33,7 +33,7 @@ from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
 from etcdpilot.model.units import size
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.keys.undoing import KeyUndo, Reversal, UndoPlan
+    from etcdpilot.workflows.keys.undo import KeyUndo, Reversal, UndoPlan
 
 TITLE = "Bring back keys"
 SHOWN, LONGEST_SHOWN = 100, 20_000  # keys, and bytes of a value
@@ -209,7 +209,7 @@ def key_cells(reversal: Reversal, show: str) -> list[Content]:
 
 async def carry_out(visit: Visit, form: Mapping[str, str]) -> Page:
     """Exactly the plan that was shown."""
-    from etcdpilot.workflows.keys.undoing import KeyUndo
+    from etcdpilot.workflows.keys.undo import KeyUndo
 
     async def agreed() -> None: ...
 

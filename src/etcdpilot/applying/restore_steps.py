@@ -1,0 +1,294 @@
+"""The steps of a restore: prepare the data, switch to the new cluster, activate the data, verify.
+
+The source and the new identity are recorded in the state directory before the first step.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Iterable, Mapping
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from etcdpilot.applying.health import prove
+from etcdpilot.applying.members import hand_over_first
+from etcdpilot.applying.old_members import (
+    Hosts,
+    look_again,
+    refuse_strays,
+    require_gone,
+    require_no_newer_writes,
+    require_no_quorum,
+    require_none_returned,
+    require_silence,
+    with_old_data,
+)
+from etcdpilot.applying.services import leaders, start, stop_leader_last
+from etcdpilot.applying.v2_data import keep_v2_keys
+from etcdpilot.applying.waits import answers
+from etcdpilot.backups.member_comparison import hash_of_member
+from etcdpilot.files.atomic_writes import writing
+from etcdpilot.hosts.concurrency import gather_all
+from etcdpilot.libs.snapshot.revision_bump import write_raised
+from etcdpilot.libs.snapshot.values import KeysHash
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import ClusterFailed, Refused
+from etcdpilot.model.etcd.comparison import is_quick_to_hash
+from etcdpilot.model.etcd.deadlines import seconds_for
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.health import Health
+from etcdpilot.model.state.restore_record import Restore, can_bump, restore_flags
+from etcdpilot.model.steps.restore_steps import (
+    ActivateRestoredData,
+    PrepareData,
+    ProveRestored,
+    SwitchToRestoredCluster,
+)
+from etcdpilot.model.steps.steps import StartMembers
+from etcdpilot.observing.members.member_status import ask
+from etcdpilot.observing.recorded_state import former_ids
+from etcdpilot.state.restores import (
+    delete_copies,
+    last_restore,
+    note_former,
+    note_restore,
+    note_revision,
+    recovery_folder,
+)
+
+if TYPE_CHECKING:
+    from etcdpilot.applying.context import StepContext
+
+PATIENCE = 60.0  # for a hash, a compaction or a defragmentation of a small database
+
+
+def record(context: StepContext) -> Restore:
+    found = last_restore(context.state)
+    if found is None:
+        raise Refused(
+            "There is no interrupted restore to continue.",
+            remedy=Remedy("To start a restore:", Command("restore FILE")),
+        )
+    return found
+
+
+async def prepare(step: PrepareData, context: StepContext) -> None:
+    """On all hosts at once. Members still run, and keep running if this fails."""
+    restore = record(context)
+    async with as_its_tool_needs_it(restore, context) as given:
+        await gather_all(*(prepare_on(name, given, restore.mark, context) for name in step.members))
+
+
+@asynccontextmanager
+async def as_its_tool_needs_it(restore: Restore, context: StepContext) -> AsyncIterator[Restore]:
+    """If the restore tool cannot raise the revision, it gets a copy in which that is done."""
+    if not restore.bump or can_bump(context.wanted.version):
+        yield restore
+        return
+    copy = (recovery_folder(context.state) / "raised.snapshot").absolute()
+    try:
+        with writing(copy):
+            await asyncio.to_thread(
+                write_raised, Path(restore.source.path), copy, restore.first_revision
+            )
+        source = replace(
+            restore.source, path=str(copy), size=copy.stat().st_size, has_checksum=True
+        )
+        yield replace(restore, source=source, bump=0)
+    finally:
+        copy.unlink(missing_ok=True)
+
+
+async def prepare_on(name: str, restore: Restore, mark: str, context: StepContext) -> None:
+    peers = tuple(
+        (each, context.wanted.member(each).advertise_peer_urls) for each in restore.members
+    )
+    flags = restore_flags(restore, name, peers)
+    await context.driver(name).restore_data(restore.source, flags, mark)
+
+
+async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: StepContext) -> None:
+    """Stop the old members for good, the leader last, then replace the recorded identity."""
+    if step.stopping and context.wanted.serves_v2 and context.recorded.formed:
+        await keep_v2_keys(record(context), context)
+    restore = record(context)
+    await require_no_quorum(restore, context)
+    left_out = set(restore.lost) - set(step.stopping)
+    if listening := left_out & await context.connection.listening():
+        hosts = await look_again(restore, context)
+        require_none_returned(with_old_data(hosts, restore, context), step.stopping)
+        refuse_strays(listening, restore, context)
+    await stop_leader_last(step.stopping, context)
+    await require_gone(step.stopping, restore, context)
+    hosts = await look_again(restore, context)
+    old = with_old_data(hosts, restore, context)
+    require_none_returned(old)
+    await disable(dict.fromkeys((*step.hosts, *old)), hosts, restore, context)
+    await require_silence(restore, context)
+    await require_no_newer_writes(hosts, restore, context)
+    identity = context.state.identity()
+    if identity is not None and identity.formed and identity.token != restore.token:
+        note_former(context.state, identity, context.clock.now().isoformat())
+    note_revision(context.state, restore)
+    context.switch_to_restored_cluster(restore)
+    context.connection.former_ids = former_ids(context.state)
+
+
+async def disable(
+    names: Iterable[str], hosts: Hosts, restore: Restore, context: StepContext
+) -> None:
+    """A reboot must neither bring back an old member, nor start a restored one too early."""
+    enabled = (
+        name
+        for name in names
+        if name in hosts
+        and hosts[name].is_enabled
+        and hosts[name].data.cluster_id != restore.cluster_id
+    )
+    if context.wanted.abilities.starts_at_boot:
+        await gather_all(*(context.driver(name).stop(stay_down=True) for name in enabled))
+
+
+async def start_restored(step: StartMembers, context: StepContext) -> AsyncIterator[str]:
+    """The last look at the old members, and the point of no return."""
+    restore = record(context)
+    hosts = await look_again(restore, context)
+    require_none_returned(with_old_data(hosts, restore, context))
+    await require_silence(restore, context)
+    await require_no_newer_writes(hosts, restore, context)
+    if restore.source.old_logs is not None:
+        note_restore(context.state, restore.with_logs(None))
+    async for on in start(step, context):
+        yield on
+
+
+async def place(step: ActivateRestoredData, context: StepContext) -> None:
+    mark = record(context).mark
+    await gather_all(*(context.driver(name).activate_data(mark) for name in step.members))
+
+
+async def prove_restored(step: ProveRestored, context: StepContext) -> AsyncIterator[str]:
+    """Check the restored cluster. Alarms from the snapshot are disarmed first, because they would
+    block all writes."""
+    restore = record(context)
+    note_restore(context.state, restore.moved_on())
+    hashes: dict[str, KeysHash | None] = {}
+    if (wanted := restore.source.keys_hash) is not None:
+        yield "comparing the hash of the keys on every member with the snapshot"
+        hashes = await hashes_on(step.members, wanted, restore, context)
+        require_keys(hashes, wanted, restore)
+    async for on in without_alarms(restore, context):
+        yield on
+    is_compared = all(hashes.get(name) for name in step.members)
+    health = await prove(context.connection, nonce=restore.cluster_id, compare=not is_compared)
+    require_healthy(health, step.members, restore.verb)
+    context.is_proven = True
+    if step.is_last:
+        complete(restore, context)
+
+
+def complete(restore: Restore, context: StepContext) -> None:
+    note_restore(context.state, restore.moved_on(done=True))
+    delete_copies(context.state)
+
+
+async def hashes_on(
+    members: tuple[str, ...], wanted: KeysHash, restore: Restore, context: StepContext
+) -> dict[str, KeysHash | None]:
+    """Clients may be back already, and a member commits nothing while it hashes. So one member at a
+    time, and the leader of a large database hands over first."""
+    observed = await ask(context.connection)
+    leading = frozenset(leaders(observed))
+    statuses = [status.value for _, status in observed.statuses if isinstance(status, Known)]
+    is_small = all(map(is_quick_to_hash, statuses))
+    hashes = {}
+    for name in sorted(members, key=lambda each: each in leading):
+        if not is_small:
+            async for _ in hand_over_first(name, context):
+                pass
+        hashes[name] = await hash_on(name, wanted, restore, context)
+        if not is_small:
+            async for _ in answers((name,), context):
+                pass
+    return hashes
+
+
+def require_keys(hashes: Mapping[str, KeysHash | None], wanted: KeysHash, restore: Restore) -> None:
+    """Compare the keys of every member with the snapshot, at its last revision. After a compaction
+    this is not possible, and only the check of health compares the members."""
+    wrong = [f"{name} has {each.hash}" for name, each in hashes.items() if each and each != wanted]
+    if wrong:
+        raise ClusterFailed(
+            f"The keys of the restored members differ from {restore.source.name}.",
+            why=f"The keys in the snapshot have the hash {wanted.hash} at revision {wanted.revision}; {', '.join(wrong)}.",
+            remedy="The old data is still on the hosts. Restore another snapshot, and report this.",
+        )
+
+
+async def hash_on(
+    name: str, wanted: KeysHash, restore: Restore, context: StepContext
+) -> KeysHash | None:
+    """None if the member has compacted that revision, or does not answer."""
+    member = context.connection.client().at(context.connection.endpoints[name])
+    began, seconds = context.clock.monotonic(), patience_for(restore)
+    while True:
+        try:
+            found = await hash_of_member(member, wanted.revision, seconds)
+        except ClusterFailed:
+            return None
+        if found.comparable_with(wanted):
+            return found
+        # A restored member compacts its data after its start. Before that, the hash differs.
+        behind = found.compact_revision < wanted.compact_revision
+        if not behind or context.clock.monotonic() - began > seconds:
+            return None
+        await context.clock.sleep(0.1)
+
+
+def patience_for(restore: Restore) -> float:
+    return PATIENCE + seconds_for(restore.source.size)
+
+
+async def without_alarms(restore: Restore, context: StepContext) -> AsyncIterator[str]:
+    """With the alarm NOSPACE, compact and defragment before disarming it."""
+    observed = await ask(context.connection)
+    if not observed.alarms:
+        return
+    client = context.connection.client()
+    answering = [name for name, status in observed.statuses if isinstance(status, Known)]
+    leading = frozenset(leaders(observed))
+    yield "compacting, because the snapshot contains alarms"
+    revision = max(
+        status.value.revision for _, status in observed.statuses if isinstance(status, Known)
+    )
+    seconds = patience_for(restore)
+    await compact(revision, seconds, context)
+    for name in sorted(answering, key=lambda each: (each in leading, each)):
+        yield f"defragmenting {name}"
+        await client.at(context.connection.endpoints[name]).maintenance.defragment(timeout=seconds)
+    await client.maintenance.disarm()
+
+
+async def compact(revision: int, seconds: float, context: StepContext) -> None:
+    from etcdpilot.etcd.errors import Compacted
+
+    try:
+        await context.connection.client().kv.compact(revision, physical=True, timeout=seconds)
+    except Compacted:
+        return  # the restore has already marked this revision as compacted
+
+
+def require_healthy(found: Health, members: tuple[str, ...], verb: str) -> None:
+    """Members that were left out, because their machines are gone, need not answer."""
+    failed = [proof for proof in found.proofs if not proof.holds and proof.where in ("", *members)]
+    if failed:
+        raise ClusterFailed(
+            "The restored cluster failed a check.",
+            remedy=Remedy(
+                *(f"{proof.title}: " + proof.why for proof in failed),
+                "Solve this, then run this again to continue:",
+                Command.recorded(verb),
+            ),
+        )

@@ -1,0 +1,171 @@
+"""Watches the members of a rolling change, because etcd may answer and end seconds later.
+
+A member has ended if the process that first answered with the change is gone. Its supervisor may
+have started another one, so an answer proves nothing.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from dataclasses import replace
+
+from etcdpilot.applying.context import StepContext
+from etcdpilot.applying.rollback import require_others_running, roll_back_all
+from etcdpilot.hosts.concurrency import gather_all
+from etcdpilot.model.errors import HostFailed, SpecError
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.watch import WATCH_VARIABLE, parse_watch
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.model.state.rollout import ChangedMember, digest_of
+from etcdpilot.model.steps.member_steps import StartLearner
+from etcdpilot.model.steps.steps import Step, changes_running_member
+from etcdpilot.observing.starts.services import why_not_running
+
+LOOK_EVERY = 1.0
+REPORT_SECONDS = 20.0  # in which the kubelet reports a container that answers already
+NO_PROCESS = "none"
+
+
+def process_mark(host: HostObservation) -> str:
+    """Tell one process of a member from the next. In a pod, each has the same PID."""
+    if host.process is None:
+        return NO_PROCESS
+    return f"{host.started} {host.service.restarts}" if host.pod else str(host.process.pid)
+
+
+def has_ended(member: ChangedMember, host: HostObservation) -> bool:
+    """A member that has lost its data is left to the plan, which replaces it."""
+    is_same = (process_mark(host), host.machine.boot) == (member.process, member.boot)
+    return host.data.has_member and not (host.runs and is_same)
+
+
+def was_ended_from_outside(member: ChangedMember, host: HostObservation) -> bool:
+    """Whether its machine has rebooted, or its pod was replaced, as by a drain."""
+    if host.pod is not None:
+        return not host.service.restarts and (host.runs or not host.service.log_tail)
+    return host.machine.boot != member.boot
+
+
+async def look_unless_lost(name: str, context: StepContext) -> HostObservation | None:
+    """Return None for a lost machine, which the proof of the quorum already counts as down."""
+    try:
+        return await context.driver(name).inspect()
+    except HostFailed:
+        if (await context.membership()).state_of(name) is MemberState.VOTING:
+            raise
+        return None
+
+
+async def confirm_none_ended(context: StepContext) -> AsyncIterator[str]:
+    """If a changed member has ended, roll all of them back, and raise ClusterFailed."""
+    if not context.rollout.failure:
+        await record_endings(context)
+    if context.rollout.failure and context.changed:
+        async for on in roll_back_all(context):
+            yield on
+
+
+async def record_endings(context: StepContext) -> None:
+    started = {name: member for name, member in context.changed.items() if member.process}
+    hosts = await gather_all(*(look_unless_lost(name, context) for name in started))
+    causes, suspects = [], {}
+    for (name, member), host in zip(started.items(), hosts, strict=True):
+        if host is None or not has_ended(member, host):
+            continue
+        causes.append(f"{name} ended after the change: {await cause_of_end(name, context)}.")
+        is_in_cluster_file = member.files or member.binaries or member.is_final
+        if is_in_cluster_file and not was_ended_from_outside(member, host):
+            suspects[name] = member.settings
+    if causes:
+        failed = replace(context.rollout, failure="\n".join(causes), suspects=suspects)
+        context.record(replace(failed, watch_seconds=context.watch_seconds))
+
+
+async def cause_of_end(name: str, context: StepContext) -> str:
+    cause = await why_not_running(context.wanted.machine(name), context.hosts)
+    return cause.sentence.rstrip(".") or "it was started again"
+
+
+async def note_process(name: str, context: StepContext) -> None:
+    host = context.just_started.pop(name, None) or await context.driver(name).inspect()
+    deadline = context.clock.monotonic() + REPORT_SECONDS
+    while host.pod and not host.runs and context.clock.monotonic() < deadline:
+        await context.clock.sleep(0.2)
+        host = await context.driver(name).inspect()
+    member = context.changed_member(name)
+    context.record_member(name, replace(member, process=process_mark(host), boot=host.machine.boot))
+
+
+def configuration_of(name: str, context: StepContext) -> str:
+    """Members with options of their own, or still with another release, need their own watch."""
+    member = context.wanted.machine(name)
+    release = context.releases.get(name, context.wanted.version)
+    return digest_of(
+        release, member.options, replace(member.service, unit="", working_directory="")
+    )
+
+
+async def watch(names: tuple[str, ...], context: StepContext) -> AsyncIterator[str]:
+    """Watch these changed members, unless one with the same configuration was watched before."""
+    unwatched = {configuration_of(name, context) for name in names} - set(context.rollout.watched)
+    if not unwatched or not context.watch_seconds:
+        return
+    yield f"watching for {context.watch_seconds:.0f} s that etcd keeps running on {listed(names)}"
+    deadline = context.clock.monotonic() + context.watch_seconds
+    while context.clock.monotonic() < deadline:
+        await context.clock.sleep(LOOK_EVERY)
+        async for on in confirm_none_ended(context):
+            yield on
+        await require_others_running(tuple(context.changed), context)
+    watched = (*context.rollout.watched, *sorted(unwatched))
+    context.record(replace(context.rollout, watched=watched))
+
+
+async def take_up(context: StepContext) -> AsyncIterator[str]:
+    """Go on where an earlier plan or command was interrupted."""
+    async for on in confirm_none_ended(context):
+        yield on
+    restarted = tuple(name for name in context.changed if name not in context.to_start)
+    for name in restarted:
+        if not context.changed[name].process:
+            with suppress(HostFailed):  # see `look_unless_lost`
+                await note_process(name, context)
+
+
+async def before_stopping(context: StepContext) -> AsyncIterator[str]:
+    """Let no running member stop until the changed ones have proved that they keep running."""
+    started = tuple(name for name, member in context.changed.items() if member.process)
+    async for on in watch(started, context):
+        yield on
+    async for on in confirm_none_ended(context):
+        yield on
+
+
+async def after_starting(step: Step, context: StepContext) -> AsyncIterator[str]:
+    """Note the new processes, and watch them. After the last start, all are confirmed."""
+    is_change = changes_running_member(step) or isinstance(step, StartLearner)
+    names = tuple(name for name in step.hosts if is_change or name in context.changed)
+    for name in step.hosts:
+        context.to_start.remove(name)
+    await gather_all(*(note_process(name, context) for name in names))
+    async for on in watch(names, context):
+        yield on
+    if not context.to_start:
+        async for on in confirm_none_ended(context):
+            yield on
+
+
+def watch_seconds(wanted: ClusterSpec) -> float:
+    """Take the time from the cluster file, the environment, or the platform."""
+    if wanted.watch_seconds is not None:
+        return wanted.watch_seconds
+    if not (text := os.environ.get(WATCH_VARIABLE)):
+        return wanted.abilities.watch_seconds
+    try:
+        return parse_watch(text)
+    except ValueError as error:
+        raise SpecError(f"${WATCH_VARIABLE} {error}.") from None

@@ -1,0 +1,191 @@
+"""Collects the snapshots that timers on the hosts have taken, verifies them, and stores them."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+from etcdpilot.backups.catalogue import keep_backup
+from etcdpilot.backups.interface import SnapshotStore
+from etcdpilot.backups.lineage import Lineage
+from etcdpilot.backups.member_comparison import compared_with
+from etcdpilot.backups.save import Saved, count_offline
+from etcdpilot.backups.source import ANSWER_SECONDS
+from etcdpilot.backups.staged_backup import drafts_in
+from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.hosts.interface import Host
+from etcdpilot.hosts.snapshots import Listed, Receiver
+from etcdpilot.libs.snapshot.values import Expected, Manifest, Verdict
+from etcdpilot.libs.snapshot.verify import verify
+from etcdpilot.model.errors import ClusterFailed, HostFailed
+from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.state.restore_record import Former
+
+STAMP = re.compile(r".*-(\d{8}T\d{6}Z)\.db")
+
+
+@dataclass(frozen=True, slots=True)
+class HostSnapshot:
+    member: str
+    directory: str
+    name: str
+    sha256: str
+    size: int
+    taken_at: datetime
+
+
+@dataclass(frozen=True, slots=True)
+class NotKept:
+    """A snapshot that was damaged or could not be read. `name`: empty if the host does not answer,
+    so that its other snapshots have to wait."""
+
+    member: str
+    name: str
+    why: str
+
+
+async def find(member: MemberSpec, host: Host, directory: str) -> tuple[HostSnapshot, ...]:
+    """From old to new, without files that etcdpilot has not written."""
+    every = (found_of(member.name, directory, listed) for listed in await host.snapshots(directory))
+    return tuple(sorted((each for each in every if each), key=lambda each: each.taken_at))
+
+
+def why_overdue(found: Sequence[HostSnapshot], every: timedelta, now: datetime) -> str:
+    """What is wrong if a member took no snapshot for twice the interval; empty if nothing is."""
+    if not found or now - found[-1].taken_at <= 2 * every:
+        return ""
+    newest = f"{found[-1].taken_at:%Y-%m-%d %H:%M} UTC"
+    return f"its newest snapshot is from {newest}, so its schedule does not work"
+
+
+def found_of(member: str, directory: str, listed: Listed) -> HostSnapshot | None:
+    sha256, size, name = listed
+    stamp = STAMP.fullmatch(name)
+    if stamp is None or name != f"{member}-{stamp[1]}.db":
+        return None
+    taken_at = datetime.strptime(stamp[1], "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
+    return HostSnapshot(member, directory, name, sha256, size, taken_at)
+
+
+def former_at(taken_at: datetime, former: Sequence[Former]) -> int | None:
+    """The ID that the cluster had at this time, if a restore has changed it since."""
+    for each in former:
+        if taken_at < datetime.fromisoformat(each.until):
+            return int(each.cluster_id, 16)
+    return None
+
+
+def not_collected(
+    found: Sequence[HostSnapshot], kept: Sequence[Manifest], now: datetime
+) -> tuple[HostSnapshot, ...]:
+    """Those that are newer than the newest collected one of their member, so that deleted backups
+    are not fetched again. One with a date in the future, from a wrong clock, does not count.
+
+    A snapshot with the same content as a stored one is fetched too, to show that nothing was
+    written meanwhile. If both are also of the same second, two members have taken the same backup,
+    and one is enough.
+    """
+    same = {(manifest.taken_at, manifest.sha256) for manifest in kept}
+    newest: dict[str, datetime] = {}
+    for manifest in kept:
+        if manifest.is_collected and manifest.taken_at <= now:
+            newest[manifest.member] = max(
+                manifest.taken_at, newest.get(manifest.member, manifest.taken_at)
+            )
+    later = (
+        each for each in found if each.member not in newest or each.taken_at > newest[each.member]
+    )
+    return tuple(each for each in later if (each.taken_at, each.sha256) not in same)
+
+
+async def collect_one(
+    found: HostSnapshot,
+    host: Host,
+    connection: ClusterConnection,
+    cluster: str,
+    cluster_id: int | None,
+    store: SnapshotStore,
+    *,
+    is_present: bool = True,
+) -> Saved | NotKept:
+    """Fetch a snapshot, check it, and store it. StoreFailed if the store does not accept it.
+
+    Its keys are compared with those of the member, unless it is from before a restore
+    (`is_present`).
+    """
+    with drafts_in(store.drafts(), store.keyring.sealing()) as drafts:
+        draft = drafts.plain
+        received = Receiver(draft.descriptor)
+        try:
+            await host.fetch(f"{found.directory}/{found.name}", received)
+        except HostFailed as error:
+            why = f"{found.name} could not be fetched: {error.why or error.what}"
+            return NotKept(found.member, "", why)
+        except FileNotFoundError:
+            return NotKept(found.member, found.name, "it was deleted before it was fetched")
+        if received.sha256 != found.sha256:
+            return NotKept(
+                found.member,
+                found.name,
+                f"its SHA-256 is {received.sha256}, but its checksum file contains {found.sha256}",
+            )
+        verdict = await asyncio.to_thread(
+            verify, draft.path, Expected(cluster_id=cluster_id), hash_keys=True
+        )
+        if is_present:
+            member = connection.client().at(connection.endpoints[found.member])
+            verdict = await compared_with(member, verdict, draft.path)
+        if not verdict.sound:
+            return NotKept(
+                found.member, found.name, "\n".join(str(fault) for fault in verdict.faults)
+            )
+        manifest = await manifest_of(found, verdict, draft.path, connection, cluster, cluster_id)
+        await asyncio.to_thread(drafts.encrypt)
+        lineage = Lineage.of(store.keyring.state).name_for(cluster_id) if cluster_id else ""
+        manifest, _ = drafts.finished(replace(manifest, lineage=lineage))
+        fresh = await keep_backup(store, manifest, drafts.stored.path)
+    where = f"{store.url}/{manifest.snapshot_name}"
+    return Saved(manifest, where, verdict.notes, fresh, keys_compared=verdict.keys_compared)
+
+
+async def manifest_of(
+    found: HostSnapshot,
+    verdict: Verdict,
+    draft: Path,
+    connection: ClusterConnection,
+    cluster: str,
+    cluster_id: int | None,
+) -> Manifest:
+    assert verdict.snapshot is not None
+    return Manifest(
+        cluster=cluster,
+        member=found.member,
+        revision=verdict.snapshot.current_revision,
+        hash=verdict.snapshot.hash,
+        keys=await asyncio.to_thread(count_offline, draft),
+        size=verdict.size,
+        sha256=verdict.sha256,
+        taken_at=found.taken_at,
+        cluster_id=cluster_id,
+        hash_of_keys=verdict.hash_of_keys,
+        etcd_version=await version_of(connection, found.member),
+        duration=timedelta(0),
+        endpoint=f"{found.directory}/{found.name}",
+        scheduled=True,
+    )
+
+
+async def version_of(connection: ClusterConnection, member: str) -> str:
+    """Its present release; empty if it does not answer."""
+    try:
+        return (
+            await connection.client()
+            .at(connection.endpoints[member])
+            .maintenance.status(timeout=ANSWER_SECONDS)
+        ).version
+    except ClusterFailed:
+        return ""

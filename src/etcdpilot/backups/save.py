@@ -1,0 +1,206 @@
+"""Takes and deletes backups. A snapshot is stored only after it was verified."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from pathlib import Path
+
+from etcdpilot.backups.catalogue import keep_backup, manifest_bytes, manifest_path, v2_path
+from etcdpilot.backups.directory import give_name
+from etcdpilot.backups.interface import AlreadyThere, SnapshotStore
+from etcdpilot.backups.keyring import Keyring
+from etcdpilot.backups.lineage import Lineage
+from etcdpilot.backups.member_comparison import compared_with
+from etcdpilot.backups.source import ANSWER_SECONDS
+from etcdpilot.backups.staged_backup import Drafts, drafts_in, not_written
+from etcdpilot.backups.v2_keys import V2Exporter, no_v2_export
+from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.files.atomic_writes import write_private
+from etcdpilot.files.write_behind import WriteBehind
+from etcdpilot.libs.snapshot.arrival import Arrival
+from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.mvcc import live_count
+from etcdpilot.libs.snapshot.trailer import Trailer
+from etcdpilot.libs.snapshot.values import Expected, KeysCompared, Manifest, Verdict
+from etcdpilot.libs.snapshot.verify import verify
+from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.reports.progress import DownloadProgress, report
+from etcdpilot.observing.clock import Clock
+
+
+@dataclass(frozen=True, slots=True)
+class Saved:
+    """A new backup. `where`: its URL or path. `fresh`: False if the same backup already existed.
+    `warnings`: what the cluster has, and the backup does not."""
+
+    manifest: Manifest
+    where: str
+    notes: tuple[str, ...] = ()
+    fresh: bool = True
+    warnings: tuple[str, ...] = ()
+    keys_compared: KeysCompared = KeysCompared.NOT
+    copy: str = ""  # its URL in the second store
+
+
+async def save_to_store(
+    connection: ClusterConnection,
+    member: str,
+    cluster: str,
+    store: SnapshotStore,
+    clock: Clock,
+    *,
+    scheduled: bool = False,
+    v2: V2Exporter = no_v2_export,
+) -> Saved:
+    """Take a snapshot from a member, verify it, and store it as the store's keyring says."""
+    await store.require_usable()
+    with drafts_in(store.drafts(), store.keyring.sealing()) as drafts:
+        manifest, verdict = await _take(connection, member, cluster, drafts, clock)
+        export = await v2(manifest)
+        lineage = Lineage.of(store.keyring.state).name_for(manifest.cluster_id)
+        manifest = replace(manifest, scheduled=scheduled, v2=export.copy, lineage=lineage)
+        manifest, v2_file = drafts.finished(manifest, export.content)
+        fresh = await keep_backup(store, manifest, drafts.stored.path, v2_file)
+    where = f"{store.url}/{manifest.snapshot_name}"
+    return Saved(manifest, where, verdict.notes, fresh, export.warnings, verdict.keys_compared)
+
+
+async def save_to_file(
+    connection: ClusterConnection,
+    member: str,
+    cluster: str,
+    file: Path,
+    clock: Clock,
+    *,
+    v2: V2Exporter = no_v2_export,
+    keyring: Keyring | None = None,
+) -> Saved:
+    """The same, to a file, with a manifest next to it. AlreadyThere if one of them exists."""
+    sealing = (keyring or Keyring()).sealing()
+    v2_place = v2_path(file, is_encrypted=bool(sealing.recipients))
+    for path in (file, manifest_path(file), v2_place):
+        if path.exists():
+            raise AlreadyThere(
+                f"{path} already exists.",
+                why="Existing backups are never overwritten.",
+                remedy="Choose another name.",
+            )
+    with drafts_in(file.absolute().parent, sealing) as drafts:
+        manifest, verdict = await _take(connection, member, cluster, drafts, clock)
+        export = await v2(manifest)
+        manifest, v2_file = drafts.finished(replace(manifest, v2=export.copy), export.content)
+        try:
+            await asyncio.to_thread(give_name, drafts.stored.path, file.absolute())
+        except OSError as error:
+            raise not_written(file, error) from None
+        try:
+            if v2_file:
+                await asyncio.to_thread(write_private, v2_place, v2_file)
+            await asyncio.to_thread(write_private, manifest_path(file), manifest_bytes(manifest))
+        except OSError as error:
+            for path in (file, v2_place):  # otherwise, this name could not be used again
+                path.unlink(missing_ok=True)
+            raise not_written(file, error) from None
+    return Saved(manifest, str(file), verdict.notes, True, export.warnings, verdict.keys_compared)
+
+
+async def _take(
+    connection: ClusterConnection,
+    member: str,
+    cluster: str,
+    drafts: Drafts,
+    clock: Clock,
+) -> tuple[Manifest, Verdict]:
+    taken_at, begun = clock.now(), clock.monotonic()
+    endpoint = connection.endpoints[member]
+    status = await connection.client().at(endpoint).maintenance.status(timeout=ANSWER_SECONDS)
+    # The status was read before, so the snapshot must have at least its revision.
+    verdict = await _fetch_and_prove(connection, member, drafts, status.revision)
+    snapshot = verdict.snapshot
+    if not verdict.sound or snapshot is None:
+        raise ClusterFailed(
+            f"The snapshot from {member} is damaged, and was not stored.",
+            why="\n".join(str(fault) for fault in verdict.faults),
+            remedy="Take it from another member, with --member NAME.",
+        )
+    manifest = Manifest(
+        cluster=cluster,
+        member=member,
+        revision=snapshot.current_revision,
+        hash=snapshot.hash,
+        keys=await _count(connection, member, drafts.plain.path, snapshot.current_revision),
+        size=verdict.size,
+        sha256=verdict.sha256,
+        taken_at=taken_at,
+        cluster_id=status.cluster_id,
+        hash_of_keys=verdict.hash_of_keys,
+        etcd_version=status.version,
+        duration=timedelta(seconds=round(clock.monotonic() - begun, 3)),
+        endpoint=str(endpoint),
+    )
+    return manifest, verdict
+
+
+async def _fetch_and_prove(
+    connection: ClusterConnection,
+    member: str,
+    drafts: Drafts,
+    at_least: int,
+) -> Verdict:
+    """Write the snapshot to its draft, and verify and encrypt it meanwhile. Then compare its
+    keys with those of the member."""
+    arrival, draft = Arrival(), drafts.plain
+    encrypting = asyncio.create_task(asyncio.to_thread(drafts.encrypt, arrival=arrival))
+    proving = asyncio.create_task(
+        asyncio.to_thread(
+            verify, draft.path, Expected(at_least=at_least), hash_keys=True, arrival=arrival
+        )
+    )
+    try:
+        await _stream(connection, member, drafts, arrival)
+    finally:
+        arrival.end()
+        await asyncio.wait((proving, encrypting))  # both use the drafts
+        verdict, _ = await asyncio.gather(proving, encrypting)
+    source = connection.client().at(connection.endpoints[member])
+    return await compared_with(source, verdict, draft.path, arrival=arrival)
+
+
+async def _stream(
+    connection: ClusterConnection,
+    member: str,
+    drafts: Drafts,
+    arrival: Arrival,
+) -> None:
+    """Write the member's snapshot to its draft. The stream checks its SHA-256."""
+    draft, is_temporary = drafts.plain, drafts.is_encrypted
+    stream = connection.client().at(connection.endpoints[member]).maintenance.snapshot()
+    try:
+        async with WriteBehind(draft.descriptor, arrival.came, is_temporary=is_temporary) as file:
+            async for chunk in stream:
+                arrival.expect(stream.total)
+                await file.write(chunk)
+                report(DownloadProgress(f"snapshot of {member}", stream.size, stream.total))
+    except OSError as error:
+        raise not_written(draft.path, error) from None
+    checked = bytes.fromhex(stream.sha256)
+    arrival.end(Trailer(stream.size, bytes.fromhex(stream.file_sha256), checked, checked))
+
+
+async def _count(connection: ClusterConnection, member: str, draft: Path, revision: int) -> int:
+    """The number of live keys, from the member, which is faster, or else from the file."""
+    try:
+        client = connection.client().at(connection.endpoints[member])
+        answer = await client.kv.range(
+            b"\0", range_end=b"\0", revision=revision, count_only=True, serializable=True
+        )
+        return answer.count
+    except ClusterFailed:
+        return await asyncio.to_thread(count_offline, draft)
+
+
+def count_offline(draft: Path) -> int:
+    with BoltFile.open(draft) as database:
+        return live_count(database)

@@ -1,0 +1,73 @@
+"""Copies backups to a second store, as they are: this needs no key."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+
+from etcdpilot.backups.catalogue import keep_backup, state_copies_of, stored_v2_size
+from etcdpilot.backups.interface import AlreadyThere, NotThere, SnapshotStore, StoreFailed, read_all
+from etcdpilot.backups.object_store import ObjectStore
+from etcdpilot.backups.verification import backups, digest_of, stored_file
+from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.inputs import STATE_EXPORT
+
+
+class DamagedOriginal(StoreFailed):
+    """It is not copied."""
+
+
+def lacking(
+    new: Manifest, first: Sequence[Manifest], second: Sequence[Manifest]
+) -> tuple[Manifest, ...]:
+    """The `new` backup, and those that the second store has missed since its newest, the oldest
+    first. Older ones may have been deleted there on purpose. Once backups are encrypted, no plain
+    one is copied."""
+    there = {each.name for each in second}
+    since = max((each.taken_at for each in second if each.taken_at <= new.taken_at), default=None)
+    missed = [
+        each
+        for each in first
+        if since is not None
+        and since < each.taken_at <= new.taken_at
+        and each.name != new.name
+        and (each.encryption is not None or new.encryption is None)
+    ]
+    return tuple(each for each in (*missed, new) if each.name not in there)
+
+
+async def catch_up(new: Manifest, first: SnapshotStore, second: SnapshotStore) -> tuple[str, ...]:
+    """Returns warnings about older backups that are damaged, which must not hold up newer ones."""
+    if _place(first) == _place(second):
+        raise SpecError(f"`backup.copy` names the first store, {first.url}.")
+    await second.require_usable()
+    stored = [(await backups(each, new.cluster)).backups for each in (first, second)]
+    warnings = []
+    for manifest in lacking(new, *stored):
+        try:
+            await copy_backup(manifest, first, second)
+        except StoreFailed as error:
+            if manifest.name == new.name or error.host != first.url:
+                raise
+            warnings.append(f"{manifest.name} was not copied. {error.what} {error.why}".strip())
+    return tuple(warnings)
+
+
+def _place(store: SnapshotStore) -> tuple[str, str]:
+    """Two providers may have buckets of the same name."""
+    return store.url, store.access.endpoint if isinstance(store, ObjectStore) else ""
+
+
+async def copy_backup(manifest: Manifest, first: SnapshotStore, second: SnapshotStore) -> None:
+    """The manifest is written last, here too."""
+    v2 = await read_all(first, manifest.v2_name, stored_v2_size(manifest)) if manifest.v2 else b""
+    async with stored_file(first, manifest) as (path, _):
+        if await asyncio.to_thread(digest_of, path) != manifest.stored_sha256:
+            what = f"{manifest.snapshot_name} in {first.url} differs from its manifest."
+            raise DamagedOriginal(first.url, what)
+        for name in await state_copies_of(first, manifest.name):
+            with suppress(NotThere, AlreadyThere):
+                await second.put(name, await read_all(first, name, STATE_EXPORT.largest))
+        await keep_backup(second, manifest, path, v2)

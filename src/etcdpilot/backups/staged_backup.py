@@ -1,0 +1,129 @@
+"""The temporary files of a new backup. An encrypted one is verified as a plain file on this
+machine, and only its encrypted form gets near the store."""
+
+from __future__ import annotations
+
+import errno
+import hashlib
+import os
+import tempfile
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, replace
+from itertools import count
+from pathlib import Path
+
+from etcdpilot.backups.keyring import Sealing
+from etcdpilot.backups.signatures import signed
+from etcdpilot.files.scratch import PREFIX, scratch_folder
+from etcdpilot.files.write_behind import FlushedFile
+from etcdpilot.libs.snapshot.arrival import Arrival
+from etcdpilot.libs.snapshot.values import ENCRYPTED_FORMAT, Encryption, Manifest
+from etcdpilot.model.errors import HostFailed
+
+PIECE = 1 << 20
+
+
+@dataclass(frozen=True, slots=True)
+class Draft:
+    """A file that is not a backup yet. It is written through the descriptor, because other users
+    who can write to the directory could replace the file at its path."""
+
+    path: Path
+    descriptor: int
+
+
+@dataclass(slots=True)
+class Drafts:
+    """`plain` gets the snapshot, and `stored` becomes the backup. They are the same file unless it
+    is encrypted."""
+
+    plain: Draft
+    stored: Draft
+    sealing: Sealing
+    encryption: Encryption | None = None
+
+    @property
+    def is_encrypted(self) -> bool:
+        return bool(self.sealing.recipients)
+
+    def encrypt(self, arrival: Arrival | None = None) -> None:
+        """Blocks. With `arrival`, it follows the snapshot while that is received."""
+        if not self.is_encrypted:
+            return
+        from etcdpilot.libs.envelope.streams import seal
+
+        digest, file = hashlib.sha256(), FlushedFile(self.stored.descriptor)
+
+        def write(piece: bytes) -> None:
+            digest.update(piece)
+            file.write([piece])
+
+        try:
+            try:
+                seal(self._pieces(arrival), write, self.sealing.recipients)
+            finally:
+                file.finish()
+        except OSError as error:
+            raise not_written(self.stored.path, error) from None
+        self.encryption = Encryption(file.size, digest.hexdigest(), self.sealing.recipients)
+
+    def _pieces(self, arrival: Arrival | None) -> Iterator[bytes]:
+        for start in count(0, PIECE):
+            if arrival is not None:
+                arrival.wait_for(start + PIECE)
+            piece = os.pread(self.plain.descriptor, PIECE, start)
+            yield piece
+            if len(piece) < PIECE:
+                return
+
+    def finished(self, manifest: Manifest, v2: bytes = b"") -> tuple[Manifest, bytes]:
+        """The manifest and the export of the v2 keys, as they are stored."""
+        if self.is_encrypted:
+            from etcdpilot.libs.envelope.streams import sealed
+
+            assert self.encryption is not None
+            manifest = replace(manifest, encryption=self.encryption, format=ENCRYPTED_FORMAT)
+            v2 = v2 and sealed(v2, self.sealing.recipients)
+        return signed(manifest, self.sealing), v2
+
+
+@contextmanager
+def drafts_in(folder: Path | None, sealing: Sealing) -> Iterator[Drafts]:
+    with ExitStack() as stack:
+        plain = stored = stack.enter_context(_draft_in(folder))
+        if sealing.recipients:
+            try:
+                private = stack.enter_context(scratch_folder())
+            except OSError as error:
+                raise not_written(Path(tempfile.gettempdir()) / "draft", error) from None
+            plain = stack.enter_context(_draft_in(private))
+        yield Drafts(plain, stored, sealing)
+
+
+@contextmanager
+def _draft_in(folder: Path | None) -> Iterator[Draft]:
+    """A new temporary file that only its owner can read."""
+    try:
+        descriptor, name = tempfile.mkstemp(prefix=".etcdpilot-", suffix=".part", dir=folder)
+    except OSError as error:
+        raise not_written((folder or Path(tempfile.gettempdir())) / "draft", error) from None
+    try:
+        yield Draft(Path(name), descriptor)
+    finally:
+        os.close(descriptor)
+        Path(name).unlink(missing_ok=True)
+
+
+def not_written(draft: Path, error: OSError) -> HostFailed:
+    full = error.errno in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
+    what_helps = "Free some space there" if full else "Check this directory"
+    folder, temporary = draft.parent, Path(tempfile.gettempdir())
+    if temporary == folder or folder.parent.name.startswith(PREFIX):
+        folder, what_helps = temporary, f"{what_helps} or set TMPDIR to another one"
+    return HostFailed(
+        "this machine",
+        f"The snapshot could not be written to {folder}.",
+        why=error.strerror or str(error),
+        remedy=f"{what_helps}, and run this again. Incomplete files are removed.",
+    )

@@ -1,0 +1,244 @@
+"""Finds and checks backups."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import os
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+
+from etcdpilot.backups.catalogue import (
+    StoredBackups,
+    fetched,
+    is_foreign,
+    list_backups,
+    manifest_path,
+    read_manifest,
+    stem_of,
+)
+from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.interface import NoBucket, NotThere, SnapshotStore, StoreFailed
+from etcdpilot.backups.keyring import Keyring
+from etcdpilot.backups.lineage import timeline_of
+from etcdpilot.backups.member_comparison import compared_with
+from etcdpilot.backups.plain_snapshot import (
+    ANOTHER,
+    BackupInput,
+    NoSnapshot,
+    head_of,
+    no_key,
+    readable,
+)
+from etcdpilot.backups.signatures import authenticity_of
+from etcdpilot.backups.source import ANSWER_SECONDS, choose_source
+from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.files.user_files import UnreadableFile, parse_json, read_text
+from etcdpilot.libs.archives.formats import is_age
+from etcdpilot.libs.snapshot.bbolt import PAGE_SIZES
+from etcdpilot.libs.snapshot.values import Expected, Fault, FaultKind, Manifest, Verdict
+from etcdpilot.libs.snapshot.verify import verify
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.inputs import BACKUP_MANIFEST
+from etcdpilot.model.sentences import quoted
+
+WITHOUT_CHECKSUM = (
+    "It has no checksum, like a copy of member/snap/db. Damage inside a value cannot be seen, and the newest writes "
+    "may be only in the WAL."
+)
+
+
+async def judge(snapshot: BackupInput, expected: Expected) -> Verdict:
+    """Check a snapshot, also against its manifest. A copy of member/snap/db never had a checksum,
+    so that is no fault if it ends with a whole page."""
+    verdict = await asyncio.to_thread(
+        verify, snapshot.path, replace(expected, manifest=snapshot.manifest)
+    )
+    faults, notes = verdict.faults, (*snapshot.notes, *verdict.notes)
+    if snapshot.manifest is None and verdict.snapshot and verdict.size % min(PAGE_SIZES) == 0:
+        faults = tuple(each for each in faults if each.kind is not FaultKind.NO_CHECKSUM)
+        notes = (*notes, WITHOUT_CHECKSUM)
+    is_denied = not os.access(snapshot.path, os.R_OK)
+    return replace(
+        verdict, faults=faults, notes=notes, was_read=snapshot.path.is_file() and not is_denied
+    )
+
+
+async def judge_against_cluster(
+    snapshot: BackupInput, connection: ClusterConnection, expected: Expected
+) -> Verdict:
+    """The same, and compare its keys with those of a member, if that still has the revision."""
+    name = await choose_source(connection)
+    member = connection.client().at(connection.endpoints[name])
+    status = await member.maintenance.status(timeout=ANSWER_SECONDS)
+    verdict = await judge(snapshot, replace(expected, cluster_id=status.cluster_id))
+    return await compared_with(member, verdict, snapshot.path, completely=True)
+
+
+def manifest_beside(path: Path) -> Manifest | None:
+    """None if it is missing; SpecError if the file is not a manifest."""
+    beside = manifest_path(path)
+    try:
+        return Manifest.from_json(parse_json(read_text(beside, BACKUP_MANIFEST), BACKUP_MANIFEST))
+    except UnreadableFile:
+        return None
+    except ValueError as error:
+        raise SpecError(f"{beside} is not a manifest.", why=str(error)) from None
+
+
+async def backups(store: SnapshotStore, cluster: str) -> StoredBackups:
+    """All backups of the cluster; none if the store does not exist yet."""
+    try:
+        return await list_backups(store, cluster)
+    except NoBucket:
+        raise
+    except NotThere:
+        return StoredBackups((), (), (), ())
+
+
+@asynccontextmanager
+async def snapshot_at(
+    path: Path, name: str, find_keyring: Callable[[], Keyring] = Keyring
+) -> AsyncIterator[BackupInput]:
+    """A file or a directory that the user has named, as a plain snapshot. The user vouches for it,
+    unless it claims a signature."""
+    manifest = None if path.is_dir() else manifest_beside(path)
+    given = BackupInput(path, name, manifest)
+    if manifest is not None and (manifest.signature or manifest.encryption):
+        keyring = find_keyring()
+        given = replace(given, keyring=keyring, notes=require_authentic(manifest, name, keyring))
+        await _require_as_signed(path, name, manifest, manifest.sha256)  # perhaps decrypted by hand
+    elif is_age(head_of(path) or b""):
+        given = replace(given, keyring=find_keyring())
+    async with readable(given) as found:
+        yield found
+
+
+@asynccontextmanager
+async def snapshot_named(
+    word: str, store: SnapshotStore, cluster: str, *, is_latest: bool = False
+) -> AsyncIterator[BackupInput]:
+    """A backup in the store, as a plain file on this machine. `word`: its name, or `latest`.
+    `is_latest`: it was chosen for its date, and not by the user."""
+    manifest, keyring = await _manifest_named(word, store, cluster), store.keyring
+    is_named = word != "latest" and not is_latest
+    notes = require_authentic(manifest, manifest.name, keyring, is_named=is_named)
+    if is_foreign(store, manifest):
+        notes += ("It is a backup of another cluster.",)
+    if manifest.encryption is not None and not keyring.identities():
+        raise no_key(manifest.name, manifest, has_keys=False)  # before a long download
+    async with stored_file(store, manifest) as (path, is_copy):
+        if manifest.signature is not None:
+            await _require_as_signed(path, manifest.name, manifest, manifest.stored_sha256)
+        stored = BackupInput(path, manifest.name, manifest, notes, is_copy, keyring)
+        async with readable(stored) as found:
+            yield found
+
+
+@asynccontextmanager
+async def stored_file(store: SnapshotStore, manifest: Manifest) -> AsyncIterator[tuple[Path, bool]]:
+    """The file of a backup on this machine, and whether that is a temporary copy.
+
+    It is read where it is if possible: its disk may be full, and a copy of gigabytes slows down the
+    members that share the disk.
+    """
+    if isinstance(store, DirectoryStore):
+        with store.in_place(manifest.snapshot_name) as path:
+            if path is not None:
+                yield path, False
+                return
+    async with fetched(store, manifest.snapshot_name, manifest.stored_size) as copy:
+        yield copy, True
+
+
+def require_authentic(
+    manifest: Manifest, name: str, keyring: Keyring, *, is_named: bool = True
+) -> tuple[str, ...]:
+    """Returns a note if it is accepted without proof."""
+    found = authenticity_of(manifest, keyring, is_named=is_named)
+    if found.is_accepted:
+        return (f"Its origin is not proven: {found.doubt}.",) if found.doubt else ()
+    remedy = "Somebody who can write to the store may have forged it. Name another backup."
+    if found.unknown_signer:
+        remedy = "If that key is yours, add it to `signed-by` in the cluster file. Otherwise name another backup."
+    raise NoSnapshot(
+        f"{name} is not trusted.",
+        Fault(FaultKind.NOT_AUTHENTIC, found.doubt),
+        f"{remedy} To use this one anyway, add --without-signature.",
+    )
+
+
+async def _require_as_signed(path: Path, name: str, manifest: Manifest, sha256: str) -> None:
+    """Not every command verifies what it reads. A file of age is compared when it is decrypted, and
+    the readers report one that cannot be read."""
+    head = head_of(path)
+    if head is None or (manifest.encryption is not None and is_age(head)):
+        return
+    if await asyncio.to_thread(digest_of, path) != sha256:
+        fault = Fault(FaultKind.CHANGED, "its SHA-256 is not the one in its signed manifest")
+        raise NoSnapshot(f"{name} is damaged.", fault, ANOTHER, name)
+
+
+async def is_as_saved(store: SnapshotStore, manifest: Manifest) -> bool | None:
+    """Compare a stored snapshot with its SHA-256, which needs no key. None if it cannot be read."""
+    try:
+        async with stored_file(store, manifest) as (path, _):
+            return await asyncio.to_thread(digest_of, path) == manifest.stored_sha256
+    except (StoreFailed, OSError):
+        return None
+
+
+def digest_of(path: Path) -> str:
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
+
+
+class NoBackup(SpecError):
+    """The store has none of this cluster."""
+
+
+async def _no_such_backup(name: str, store: SnapshotStore, cluster: str) -> SpecError:
+    from difflib import get_close_matches
+
+    files = sorted(each.name for each in await store.list(f"{cluster}/"))
+    names = [x.removesuffix(".json") for x in files if x.endswith(".json") and x.count("/") == 1]
+    near = get_close_matches(name, names, n=3, cutoff=0.8)
+    shown = ", ".join(map(quoted, near or names[-3:]))
+    return SpecError(
+        f"There is no backup {quoted(name)} in {store.url}.",
+        why=shown and f"The {'nearest names' if near else 'newest ones'}: {shown}.",
+        remedy=Remedy("To list all:", Command("backup list")),
+    )
+
+
+async def _manifest_named(word: str, store: SnapshotStore, cluster: str) -> Manifest:
+    """`latest` may be one that is not trusted. It is refused then, and not passed over: the user
+    would get older data without knowing why."""
+    if word != "latest":
+        name = stem_of(word).removesuffix(".json")
+        name = name if "/" in name else f"{cluster}/{name}"
+        try:
+            return await read_manifest(store, f"{name}.json")
+        except NoBucket:
+            raise
+        except NotThere:
+            raise await _no_such_backup(name, store, cluster) from None
+    stored = await backups(store, cluster)
+    complete = [x for x in stored.manifests if x.manifest_name not in stored.without_snapshot]
+    every = list(filter(stored.attribution.selects_backup, complete))
+    stored.attribution.require_one(
+        set(map(timeline_of, every)), map(timeline_of, complete), store.url
+    )
+    stored.attribution.require_newest_timeline(complete, store.url)
+    if not every:
+        raise NoBackup(
+            f"There is no backup of {cluster} in {store.url}.",
+            remedy=Remedy("To create one:", Command("backup save")),
+        )
+    now = datetime.now(UTC)
+    past = [each for each in every if each.taken_at <= now]
+    return past[-1] if past else every[-1]  # a wrong clock gives dates in the future

@@ -1,0 +1,112 @@
+"""Looks at the chosen cluster, whether it has a cluster file or only endpoints."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
+from etcdpilot.model.errors import ClusterFailed, HostFailed
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+
+if TYPE_CHECKING:
+    from etcdpilot.model.reports.diagnosis import Diagnosis
+    from etcdpilot.model.reports.health import Health
+    from etcdpilot.model.reports.status import Status
+
+
+# The argument is the previous diagnosis.
+Look = Callable[["Diagnosis | None"], Awaitable["Diagnosis"]]
+Seen = TypeVar("Seen")
+
+
+def run_check(looking: Coroutine[Any, Any, Seen]) -> Seen:
+    """Run a check. If no member answers, show the error and exit with 1."""
+    try:
+        return asyncio.run(looking)
+    except (ClusterFailed, HostFailed) as error:
+        from etcdpilot.console.errors import show
+
+        show(error)
+        sys.exit(1)
+
+
+async def look_at_status(
+    chosen: SelectedCluster | ExternalCluster, external: ExternalCluster
+) -> Status:
+    from etcdpilot.workflows.change.status import status_of_cluster, status_of_external_cluster
+    from etcdpilot.workflows.context import cluster_context
+
+    if isinstance(chosen, ExternalCluster):
+        return await status_of_external_cluster(chosen.config(), chosen.name)
+    async with cluster_context.open_cluster(chosen.wanted, chosen.state) as context:
+        external.log_in(context.connection)
+        return await status_of_cluster(context, with_hosts=True)
+
+
+async def judge_status(
+    chosen: SelectedCluster | ExternalCluster,
+    external: ExternalCluster,
+    meanwhile: Callable[[Status], None],
+) -> Status:
+    from etcdpilot.workflows.context import cluster_context
+    from etcdpilot.workflows.doctor import status_verdict
+
+    if isinstance(chosen, ExternalCluster):
+        return await status_verdict.judged_external_cluster(chosen.config(), chosen.name, meanwhile)
+    async with cluster_context.open_cluster(chosen.wanted, chosen.state) as context:
+        external.log_in(context.connection)
+        return await status_verdict.judged_cluster(context, meanwhile)
+
+
+async def look_at_health(
+    chosen: SelectedCluster | ExternalCluster, external: ExternalCluster
+) -> Health:
+    from etcdpilot.workflows.change.status import health_of_cluster, health_of_external_cluster
+    from etcdpilot.workflows.context import cluster_context
+
+    if isinstance(chosen, ExternalCluster):
+        return await health_of_external_cluster(chosen.config())
+    async with cluster_context.open_cluster(chosen.wanted, chosen.state) as context:
+        external.log_in(context.connection)
+        return await health_of_cluster(context)
+
+
+async def once(look: Look) -> Diagnosis:
+    return await look(None)
+
+
+def find_diagnosis(
+    file: str | None,
+    state: str | None,
+    external: ExternalCluster,
+    *,
+    compare_data: bool = False,
+    deep: bool = False,
+) -> Look:
+    """The function that examines the cluster. The password is asked for once, even with --watch."""
+    from etcdpilot.model.etcd.comparison import Effort
+
+    effort = Effort.COMPLETE if compare_data or deep else None
+    chosen = choose_cluster(file, state, external)
+    if isinstance(chosen, ExternalCluster):
+        config, name = chosen.config(), chosen.name
+
+        async def from_outside(earlier: Diagnosis | None) -> Diagnosis:
+            from etcdpilot.workflows.doctor.diagnose import diagnose_external_cluster
+
+            return await diagnose_external_cluster(config, name, earlier, effort=effort, deep=deep)
+
+        return from_outside
+
+    async def with_hosts(earlier: Diagnosis | None) -> Diagnosis:
+        from etcdpilot.workflows.context import cluster_context
+        from etcdpilot.workflows.doctor import diagnose
+
+        async with cluster_context.open_cluster(chosen.wanted, chosen.state) as context:
+            external.log_in(context.connection)
+            return await diagnose.diagnose_cluster(context, earlier, effort=effort, deep=deep)
+
+    return with_hosts

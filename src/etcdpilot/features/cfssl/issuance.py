@@ -1,0 +1,237 @@
+"""`gencert`, `gencert -initca`, `gencert -renewca` and `sign`: JSON and PEM in, an `Output` out.
+
+Certificates are issued as requested. A warning says which clients will not accept one.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from cryptography import x509
+from cryptography.hazmat.primitives import serialization
+
+from etcdpilot.features.cfssl.documents import JsonObject
+from etcdpilot.features.cfssl.errors import (
+    CA_MISMATCH,
+    PARSE_CERTIFICATE,
+    PRIVATE_KEY_ENCRYPTED,
+    PRIVATE_KEY_UNREADABLE,
+    REQUEST,
+    REQUEST_UNREADABLE,
+    CfsslError,
+)
+from etcdpilot.features.cfssl.output import Output
+from etcdpilot.features.cfssl.policies import Policy, read_policy
+from etcdpilot.features.cfssl.requests import (
+    DEFAULT_AUTHORITY_EXPIRY,
+    read_hosts,
+    read_request,
+    read_subject,
+)
+from etcdpilot.features.cfssl.x509_layout import CfsslSigner, request_pem, self_signed, signed_leaf
+from etcdpilot.libs.pem import certificate_request
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.certificates import name_text
+from etcdpilot.pki.certificate_parser import load_certificates
+from etcdpilot.pki.keys import PrivateKey, load_key, public_key_digest, traditional_key_pem
+from etcdpilot.pki.names import distinguished_name
+
+
+def load_signer(
+    certificate_pem: bytes,
+    key_pem: bytes,
+    configuration: bytes | str | None = None,
+    profile: str = "",
+    passphrase: bytes | None = None,
+) -> CfsslSigner:
+    """The CA and the profile to sign with; CfsslError with cfssl's code for each thing that can be
+    wrong."""
+    chosen = read_policy(configuration).choose(profile)
+    certificate = _load_certificate(certificate_pem)
+    key = load_private_key(key_pem, passphrase, "the CA key")
+    if public_key_digest(key.public_key()) != public_key_digest(certificate.public_key()):
+        words = "x509: provided PrivateKey doesn't match parent's PublicKey"
+        raise CfsslError(
+            CA_MISMATCH, words, why="The CA key does not belong to the CA certificate."
+        )
+    return CfsslSigner(certificate, key, chosen)
+
+
+def init_authority(
+    request_text: bytes | str,
+    now: datetime,
+    *,
+    key_pem: bytes | None = None,
+    passphrase: bytes | None = None,
+    configuration: bytes | str | None = None,
+) -> Output:
+    """`gencert -initca`: a CA certificate, its request and its key. With `key_pem` the old key
+    signs again."""
+    request = read_request(request_text)
+    if not request.has_subject:
+        raise CfsslError(
+            REQUEST, "missing subject information", why="A CA needs a CN, or one of names."
+        )
+    key = load_private_key(key_pem, passphrase, "the CA key") if key_pem else request.key.make()
+    expiry = request.expiry or DEFAULT_AUTHORITY_EXPIRY
+    certificate = self_signed(request.subject, key, now, expiry, request.path_length)
+    warnings = (
+        advise_on_authority(certificate, read_policy(configuration), now) if configuration else ()
+    )
+    asked = request_pem(request, request.hosts.general_names(), key)
+    return Output(_pem(certificate), asked, b"" if key_pem else traditional_key_pem(key), warnings)
+
+
+def renew_authority(
+    certificate_pem: bytes, key_pem: bytes, now: datetime, passphrase: bytes | None = None
+) -> Output:
+    """`gencert -renewca`: the same name and key for as long again."""
+    signer = load_signer(certificate_pem, key_pem, passphrase=passphrase)
+    old = signer.certificate
+    lifetime = old.not_valid_after_utc - old.not_valid_before_utc
+    return Output(_pem(self_signed(old.subject, signer.key, now, lifetime, _path_length(old))))
+
+
+def generate(
+    request_text: bytes | str, signer: CfsslSigner, now: datetime, *, hostname: str = ""
+) -> Output:
+    """`gencert`: a key, its request, and the certificate that the CA makes of it."""
+    request = read_request(request_text, hostname)
+    key, names = request.key.make(), request.hosts.general_names()
+    certificate = signed_leaf(signer, request.subject, names, key.public_key(), now)
+    warnings = advise_on_leaf(certificate, signer, has_names=bool(names))
+    return Output(
+        _pem(certificate), request_pem(request, names, key), traditional_key_pem(key), warnings
+    )
+
+
+def sign(
+    request_text: bytes,
+    signer: CfsslSigner,
+    now: datetime,
+    *,
+    hostname: str = "",
+    subject_text: bytes | str | None = None,
+) -> Output:
+    """`sign`: a certificate for the key of a request; `hostname` and `subject_text` take the place
+    of its own."""
+    request = load_request(request_text)
+    subject = request.subject
+    if subject_text is not None:
+        subject = read_subject(JsonObject.read(subject_text, "the subject", REQUEST))
+    names = (
+        read_hosts(hostname.split(",")).general_names() if hostname else _alternative_names(request)
+    )
+    certificate = signed_leaf(signer, subject, names, request.public_key(), now)
+    return Output(
+        _pem(certificate),
+        certificate_request(request_text),
+        warnings=advise_on_leaf(certificate, signer, has_names=bool(names)),
+    )
+
+
+def load_private_key(pem: bytes, passphrase: bytes | None, source: str) -> PrivateKey:
+    """A private key, or cfssl's two errors for those that cannot be read."""
+    try:
+        return load_key(pem, passphrase, source=source)
+    except SpecError as error:
+        if b"ENCRYPTED" in pem:
+            raise CfsslError(
+                PRIVATE_KEY_ENCRYPTED, "Private key is encrypted.", why=error.what + error.why
+            ) from None
+        raise CfsslError(
+            PRIVATE_KEY_UNREADABLE, "Failed to parse private key", why=str(error)
+        ) from None
+
+
+def _path_length(authority: x509.Certificate) -> int | None:
+    """The path length of a CA. Raises CfsslError if the certificate is not one of a CA."""
+    try:
+        constraints = authority.extensions.get_extension_for_class(x509.BasicConstraints).value
+    except x509.ExtensionNotFound:
+        constraints = x509.BasicConstraints(ca=False, path_length=None)
+    if not constraints.ca:
+        raise CfsslError(CA_MISMATCH, "the certificate to renew is not a CA's")
+    return constraints.path_length
+
+
+def _load_certificate(pem: bytes) -> x509.Certificate:
+    try:
+        return load_certificates(pem)[0]
+    except SpecError as error:
+        raise CfsslError(PARSE_CERTIFICATE, "Failed to decode certificate", why=error.why) from None
+
+
+def load_request(pem: bytes) -> x509.CertificateSigningRequest:
+    try:
+        request = x509.load_pem_x509_csr(certificate_request(pem))
+    except ValueError:
+        why = "It is not a certificate request in PEM."
+        raise CfsslError(REQUEST_UNREADABLE, "CSR Decode failed", why=why) from None
+    if not request.is_signature_valid:
+        raise CfsslError(
+            REQUEST_UNREADABLE, "CSR Decode failed", why="It is not signed by its own key."
+        )
+    return request
+
+
+def _alternative_names(request: x509.CertificateSigningRequest) -> list[x509.GeneralName]:
+    try:
+        return list(request.extensions.get_extension_for_class(x509.SubjectAlternativeName).value)
+    except x509.ExtensionNotFound:
+        return []
+
+
+def _pem(certificate: x509.Certificate) -> bytes:
+    return certificate.public_bytes(serialization.Encoding.PEM)
+
+
+# Warnings on standard error about certificates that some clients will not accept.
+
+
+def advise_on_leaf(
+    leaf: x509.Certificate, signer: CfsslSigner, *, has_names: bool
+) -> tuple[str, ...]:
+    warnings, issuer = list(signer.profile.notes), signer.certificate
+    end = issuer.not_valid_after_utc
+    if leaf.not_valid_after_utc > end:
+        warnings.append(
+            f"the certificate is valid until {leaf.not_valid_after_utc:%Y-%m-%d}, but its CA expires on "
+            f'{end:%Y-%m-%d}. Create the CA again, with "ca": {{"expiry": "87600h"}} in its request'
+        )
+    if leaf.subject == issuer.subject:
+        subject = name_text(distinguished_name(leaf.subject))
+        warnings.append(
+            f"the certificate has the same subject as its CA ({subject}), so some clients may reject it as "
+            "self-signed. Give one of them another CN"
+        )
+    if not has_names and "server auth" in signer.profile.usages:
+        warnings.append(
+            "the certificate contains no hosts, so clients reject it as a server certificate"
+        )
+    return (*warnings, *_warn_of_issuer(issuer))
+
+
+def _warn_of_issuer(issuer: x509.Certificate) -> tuple[str, ...]:
+    try:
+        is_ca = issuer.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
+    except x509.ExtensionNotFound:
+        is_ca = False
+    if is_ca:
+        return ()
+    return (
+        f"{name_text(distinguished_name(issuer.subject))} is not a CA, so its certificates are rejected",
+    )
+
+
+def advise_on_authority(
+    authority: x509.Certificate, policy: Policy, now: datetime
+) -> tuple[str, ...]:
+    end = authority.not_valid_after_utc
+    long = [p.name for p in (policy.default, *policy.profiles.values()) if p.window(now)[1] > end]
+    if not long:
+        return ()
+    return (
+        f"the CA expires on {end:%Y-%m-%d}, before the certificates of these profiles: {', '.join(long)}. "
+        'Create it again, with "ca": {"expiry": "87600h"} in its request',
+    )

@@ -1,0 +1,269 @@
+"""One resource: render, compare, check, put in place, reload. An unchanged file touches nothing."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from enum import Enum
+from pathlib import Path
+
+from etcdpilot.features.confd.commands import filled, run
+from etcdpilot.features.confd.log import ConfdLog
+from etcdpilot.features.confd.staged_file import Staged, stage
+from etcdpilot.features.confd.templates.functions import confd_functions
+from etcdpilot.features.confd.templates.tree import KeyTree, tree_of
+from etcdpilot.features.confd.templates.world import TemplateEnvironment
+from etcdpilot.features.confd.values import ConfdSettings, Resource
+from etcdpilot.files.permissions import SAFE, find_weakness
+from etcdpilot.files.user_files import read_bytes
+from etcdpilot.libs.gotemplate import Limits, Template
+from etcdpilot.libs.gotemplate.errors import FunctionError, ParseError, TemplateError
+from etcdpilot.libs.gotemplate.executor import execute
+from etcdpilot.libs.gotemplate.functions import function
+from etcdpilot.libs.gotemplate.string_literals import quote
+from etcdpilot.libs.gotemplate.values import Func, Value
+from etcdpilot.libs.saved_text import NotText, decoded
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.inputs import CONFD_TEMPLATE
+
+
+class ResourceOutcome(Enum):
+    UNCHANGED = "unchanged"
+    WRITTEN = "written"
+    NOT_WRITTEN = "not written"  # noop
+    FAILED = "failed"
+    RELOAD_OWED = (
+        "reload owed"  # the file was written, but the program that reads it was not reloaded yet
+    )
+
+
+class ResourceFailed(Exception):
+    """Why a resource could not be processed; this is logged, and tried again."""
+
+
+@dataclass(slots=True)
+class Processor:
+    """Processes one resource again and again; keeps the template that it read, for as long as its
+    file is the same."""
+
+    resource: Resource
+    settings: ConfdSettings
+    world: TemplateEnvironment
+    log: ConfdLog
+    _read: tuple[tuple[int, int, int], ConfdTemplate] | None = field(default=None)
+    _warned: set[str] = field(default_factory=set)
+    reason: str = ""  # why it last went wrong; empty when it went well
+
+    async def process(self, entries: Mapping[bytes, bytes]) -> ResourceOutcome:
+        """`entries` are the keys below the resource's paths. Everything that goes wrong is logged,
+        never raised."""
+        try:
+            outcome = await self._process(entries)
+            self.reason = self.reason if outcome is ResourceOutcome.RELOAD_OWED else ""
+        except ResourceFailed as failed:
+            return self._failed(str(failed))
+        except OSError as error:
+            return self._failed(f"{error.strerror}: {error.filename or self.resource.dest}")
+        except Exception as error:  # a mistake of ours in one file must not stop the others
+            return self._failed(
+                f"{self.resource.dest} could not be created: {error!r}. This is a bug in etcdpilot."
+            )
+        return outcome
+
+    def _failed(self, why: str) -> ResourceOutcome:
+        self._say(why)
+        return ResourceOutcome.FAILED
+
+    def _say(self, why: str) -> None:
+        """What is tried again and again is an error once."""
+        self.log.at("debug" if why == self.reason else "error", why)
+        self.reason = why
+
+    async def _process(self, entries: Mapping[bytes, bytes]) -> ResourceOutcome:
+        template = self._template()
+        text = await asyncio.to_thread(self._render, template, dict(entries))
+        if not self.settings.compat:
+            self._require_own_directory()
+        staged = stage(self.resource, text.encode("utf-8", "surrogateescape"))
+        self._warn(staged)
+        installed = False
+        try:
+            if not staged.differs():
+                self.log.debug(f"Target config {self.resource.dest} in sync")
+                return await self._settle_debt(ResourceOutcome.UNCHANGED)
+            if self.settings.noop:
+                self.log.warning(f"Noop mode enabled. {self.resource.dest} will not be modified")
+                return ResourceOutcome.NOT_WRITTEN
+            installed = await self._install(staged)
+        finally:
+            if not installed and not self.settings.keep_stage_file:
+                staged.discard()
+        return await self._settle_debt(ResourceOutcome.WRITTEN)
+
+    def _require_own_directory(self) -> None:
+        """Other users could replace the directory by a link, and the new file before it is checked
+        with `check_cmd`. In /tmp they cannot."""
+        dest = Path(self.resource.dest)
+        found = find_weakness(dest.with_name(f".{dest.name}.new"))
+        if found is not None:
+            raise ResourceFailed(
+                Remedy(
+                    f"{dest} is not written, because other users can change its directory. {found.why}",
+                    found.remedy,
+                    "To write the file nevertheless, run this before confd:",
+                    Command.shell("export {}={}", SAFE, found.place),
+                )
+            )
+
+    def _template(self) -> ConfdTemplate:
+        path = self._template_path()
+        try:
+            seen = path.stat()
+        except OSError:
+            raise ResourceFailed(f"Missing template: {path}") from None
+        stamp = (seen.st_mtime_ns, seen.st_size, seen.st_ino)
+        if self._read is None or self._read[0] != stamp:
+            self._read = (stamp, self._parsed(path))
+        return self._read[1]
+
+    def _template_path(self) -> Path:
+        return Path(self.settings.confdir) / "templates" / self.resource.src
+
+    def _parsed(self, path: Path) -> ConfdTemplate:
+        self.log.debug(f"Compiling source template {path}")
+        try:
+            return ConfdTemplate.parse(path.name, self._template_text(path))
+        except (ParseError, SpecError) as error:
+            cause = " ".join(str(error).split("\n")) if isinstance(error, SpecError) else error
+            raise ResourceFailed(f"Unable to process template {path}, {cause}") from None
+
+    def _template_text(self, path: Path) -> str:
+        """Line ends and bytes of other encodings belong to the file that is written. confd also
+        copies a byte-order mark."""
+        saved = read_bytes(path, CONFD_TEMPLATE)
+        if not self.settings.compat:
+            with suppress(NotText):
+                return decoded(saved)
+        return saved.decode("utf-8", "surrogateescape")
+
+    def _render(self, template: ConfdTemplate, entries: Mapping[bytes, bytes]) -> str:
+        try:
+            return template.render(tree_of(entries, self.resource.prefix), self.world)
+        except TemplateError as error:
+            raise ResourceFailed(str(error)) from None
+
+    def _warn(self, staged: Staged) -> None:
+        for warning in staged.warnings:
+            if warning not in self._warned:
+                self._warned.add(warning)
+                self.log.warning(warning)
+
+    async def _install(self, staged: Staged) -> bool:
+        dest = self.resource.dest
+        self.log.info(f"Target config {dest} out of sync")
+        if self.resource.check_cmd and not self.settings.sync_only:
+            await self._check(staged)
+        self._owe_reload()
+        if not staged.install():
+            self.log.warning(f"{dest} is a mount point, so it could not be replaced in one step")
+        return True
+
+    async def _check(self, staged: Staged) -> None:
+        command = filled(self.resource.check_cmd, src=str(staged.path), dest=self.resource.dest)
+        self.log.debug(f"Running {command}")
+        ended = await run(command, self.resource.check_timeout)
+        if ended.problem:
+            if ended.output:
+                self.log.error(ended.output)
+            raise ResourceFailed(f"Config check failed: {ended.problem}")
+
+    # What is owed: a mark beside the file says that a reload is still to come. It is set before the
+    # file is replaced, so that neither a failed reload nor an end of this program in between is
+    # forgotten, as confd forgets them.
+
+    @property
+    def _debt(self) -> Path:
+        dest = Path(self.resource.dest)
+        return dest.parent / f".{dest.name}.reload-owed"
+
+    @property
+    def _reloads(self) -> bool:
+        return bool(self.resource.reload_cmd) and not self.settings.sync_only
+
+    def _owe_reload(self) -> None:
+        if self._reloads and not self.settings.compat:
+            # Never through a link: the folder may belong to the program that reads the file.
+            os.close(
+                os.open(self._debt, os.O_RDONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK, 0o644)
+            )
+
+    async def _settle_debt(self, outcome: ResourceOutcome) -> ResourceOutcome:
+        owes = self._reloads and (
+            outcome is ResourceOutcome.WRITTEN or (not self.settings.compat and self._debt.exists())
+        )
+        if owes and not self.settings.noop:
+            if not await self._reload():
+                return ResourceOutcome.RELOAD_OWED
+            self._debt.unlink(missing_ok=True)
+        if outcome is ResourceOutcome.WRITTEN:
+            self.log.info(f"Target config {self.resource.dest} has been updated")
+        return outcome
+
+    async def _reload(self) -> bool:
+        command = filled(
+            self.resource.reload_cmd, src=str(self._template_path()), dest=self.resource.dest
+        )
+        self.log.debug(f"Running {command}")
+        ended = await run(command, self.resource.reload_timeout)
+        if not ended.problem:
+            return True
+        output = f"\n{ended.output}" if ended.output else ""
+        self._say(f"Reload of {self.resource.dest} failed: {ended.problem}{output}")
+        return False
+
+
+# A confd template: read once, rendered for every state of its keys.
+
+
+def _include(name: str, data: Value) -> str:
+    raise FunctionError("include is known only while rendering")
+
+
+_INCLUDE = function("string, any -> string", _include)
+
+
+@dataclass(frozen=True, slots=True)
+class ConfdTemplate:
+    template: Template
+
+    @classmethod
+    def parse(cls, name: str, text: str) -> ConfdTemplate:
+        """`name` is the file's own name, as confd's messages have it. Raises ParseError."""
+        known = {**confd_functions(KeyTree({}), TemplateEnvironment()), "include": _INCLUDE}
+        return cls(Template.parse(name, text, known))
+
+    def render(
+        self, tree: KeyTree, world: TemplateEnvironment, limits: Limits | None = None
+    ) -> str:
+        """Raises ExecutionError; a template that ends in an error has written nothing."""
+        limits = limits or Limits()
+        known = {**self.template.functions, **confd_functions(tree, world)}
+        known["include"] = self._include(known, limits)
+        return execute(self.template.parsed, None, known, limits)
+
+    def _include(self, known: dict[str, Func], limits: Limits) -> Func:
+        """The fork's `include "name" data`: a defined template as text, for a pipeline."""
+        parsed = self.template.parsed
+
+        def include(name: str, data: Value) -> str:
+            nodes = parsed.definitions.get(name)
+            if nodes is None:
+                raise FunctionError(f"template {quote(name)} not defined")
+            inner = replace(parsed, definitions={**parsed.definitions, parsed.name: nodes})
+            return execute(inner, data, known, limits)
+
+        return function("string, any -> string", include)

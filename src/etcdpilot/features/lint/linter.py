@@ -1,0 +1,174 @@
+"""Applies all rules to all texts, and corrects the texts."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+
+from etcdpilot.features.lint import (
+    cluster_rules,
+    option_rules,
+    source_rules,
+    tls_rules,
+    value_rules,
+)
+from etcdpilot.features.lint.certificate_rules import certificate_findings
+from etcdpilot.features.lint.client_rules import client_findings
+from etcdpilot.features.lint.correction_check import require_only_corrected
+from etcdpilot.features.lint.encoding_rules import saving_findings
+from etcdpilot.features.lint.masked_text import FILLED_IN, is_template
+from etcdpilot.features.lint.pod_rules import pod_findings
+from etcdpilot.features.lint.releases import Releases
+from etcdpilot.features.lint.settings import EtcdStart
+from etcdpilot.features.lint.shell_rules import shell_findings
+from etcdpilot.features.lint.starts import Texts, read
+from etcdpilot.features.lint.texts import Document, LintFinding, compatible, corrected
+from etcdpilot.features.lint.unit_rules import unit_findings
+from etcdpilot.features.lint.variable_rules import variable_findings
+from etcdpilot.model.findings import Severity
+
+Rule = Callable[[EtcdStart, Releases], Iterator[LintFinding]]
+
+# Each is about one option, so that it also holds in a template, whose lines may exclude each other.
+OPTION_RULES: tuple[Rule, ...] = (
+    source_rules.outside_their_section,
+    source_rules.version_variable,
+    source_rules.exported_lines,
+    option_rules.missing_in_some_releases,
+    value_rules.values,
+    option_rules.left_on,
+    cluster_rules.unusable_addresses,
+    cluster_rules.doubled_members,
+)
+START_RULES: tuple[Rule, ...] = (
+    source_rules.set_twice,
+    source_rules.beside_a_configuration_file,
+    *OPTION_RULES,
+    value_rules.values_together,
+    value_rules.compaction_mode,
+    option_rules.stray_words,
+    cluster_rules.own_entry,
+    cluster_rules.missing_members,
+    cluster_rules.several_ways,
+    cluster_rules.advertised_clients,
+    cluster_rules.timers,
+    cluster_rules.surplus_members,
+    cluster_rules.plain_srv_records,
+    cluster_rules.data_directory,
+    tls_rules.missing_certificates,
+    tls_rules.plain_addresses,
+    tls_rules.unused_automatic_tls,
+    tls_rules.schemes,
+)
+# Their errors are about lines that the rules read as they are meant, and etcd does not.
+MISREADINGS = ("LINT-003", "LINT-005", "LINT-008")
+
+
+def check(documents: Sequence[Document], releases: Releases) -> list[LintFinding]:
+    return findings_in(read(documents), releases)
+
+
+def findings_in(texts: Texts, releases: Releases) -> list[LintFinding]:
+    """All findings, in the order of the files and lines."""
+    order = {document.name: number for number, document in enumerate(texts.documents)}
+    unique: dict[object, LintFinding] = {}
+    for each in findings(texts, releases):
+        # A guide with ten commands gets an advice once. What fails is always shown.
+        is_advice = each.rule == "LINT-006" and each.severity is Severity.WARNING
+        key = (each.option, each.place.document.name) if is_advice else (each.place, each.what)
+        if not is_advice or (each.rule, each.option, key) not in unique:
+            unique[each.rule, each.option, key] = each
+    found = with_certain_corrections(texts, list(map(with_safe_edits, unique.values())))
+    return sorted(found, key=lambda each: (order[each.place.document.name], each.place.line))
+
+
+def with_certain_corrections(texts: Texts, found: list[LintFinding]) -> Iterator[LintFinding]:
+    """Make a guess of each correction that turns on a destructive option, or that removes an option
+    in favour of one that etcd may never get."""
+    errors = (each for each in found if each.severity is Severity.ERROR and not each.correction)
+    misread = {each.place.document for each in errors if each.rule in MISREADINGS}
+    for documents in map(documents_of, texts.starts):
+        if documents & misread:
+            misread |= documents
+    for finding in found:
+        name = finding.option.lower().replace("_", "-")
+        is_doubtful = any(edit.removes and edit.place.document in misread for edit in finding.edits)
+        is_guess = is_doubtful or name.endswith(tuple(option_rules.DESTRUCTIVE))
+        yield replace(finding, correction=None) if is_guess else finding
+
+
+def documents_of(start: EtcdStart) -> set[Document]:
+    return {start.fragment.document, *(each.place.document for each in start.settings)}
+
+
+def with_safe_edits(finding: LintFinding) -> LintFinding:
+    """In a template, only what stands for itself is replaced. What is added or removed might belong
+    to one branch."""
+    for edit in finding.edits:
+        document = edit.place.document
+        is_plain = not is_template(edit.place.text) and FILLED_IN not in edit.text
+        is_replaced = edit.text and edit.place.text
+        if (document.is_template and not is_plain) or (document.has_branches and not is_replaced):
+            return replace(finding, edits=())
+    return finding
+
+
+def findings(texts: Texts, releases: Releases) -> Iterator[LintFinding]:
+    yield from saving_findings(texts)
+    yield from unit_findings(texts)
+    yield from variable_findings(texts)
+    named: dict[Document, Releases] = {}
+    for start in texts.starts:
+        wanted = (start.release,) if start.release and len(releases) > 1 else releases
+        named[start.fragment.document] = wanted
+        yield from start_findings(start, wanted)
+    for command in texts.commands:
+        if command.program in ("etcdctl", "etcdutl"):
+            yield from client_findings(command, named.get(command.fragment.document, releases))
+    yield from shell_findings(texts, releases)
+    yield from certificate_findings(texts)
+    yield from pod_findings(texts)
+    for broken in texts.broken:
+        if not broken.is_certain:
+            continue
+        yield LintFinding(
+            "LINT-002", Severity.ERROR, broken.place, "syntax", f"is wrong: {broken.what}"
+        )
+
+
+def start_findings(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
+    """Check a start as it is meant. What follows only from a guessed name is a guess too."""
+    yield from option_rules.unknown_options(start, releases)
+    meant = option_rules.as_meant(start, releases)
+    is_proxy = start.value("proxy") in ("on", "readonly")  # and not a member
+    is_certain = not is_proxy and not any(each.has_branches for each in documents_of(start))
+    for rule in START_RULES if is_certain else OPTION_RULES:
+        found = list(rule(meant, releases))
+        as_written = rule(start, releases) if found and meant != start else found
+        edits = {each.edits for each in as_written}
+        yield from (x if x.edits in edits else replace(x, correction=None) for x in found)
+
+
+def correct(documents: Sequence[Document], releases: Releases) -> list[Document]:
+    """The texts with all corrections. A correction can show the next mistake, so it is repeated.
+    Raises UnsafeCorrection if something else would change."""
+    texts = read(documents)
+    return correct_texts(texts, findings_in(texts, releases), releases)
+
+
+def correct_texts(
+    texts: Texts, found: list[LintFinding], releases: Releases, *, with_guesses: bool = False
+) -> list[Document]:
+    """The same for texts that were read, and their findings. A result with guesses is only for
+    showing."""
+    kinds = texts.kinds
+    for _ in range(10):
+        made = compatible(each for each in found if each.correction or with_guesses)
+        changed = tuple(corrected(each, made) for each in texts.documents)
+        if changed == texts.documents:
+            break
+        after = read(changed, kinds)
+        found = findings_in(after, releases)
+        require_only_corrected(texts, after, made)
+        texts = after
+    return list(texts.documents)

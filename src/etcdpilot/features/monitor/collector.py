@@ -1,0 +1,218 @@
+"""Looks at a cluster again and again, for the metrics that etcd does not have.
+
+Members are asked each time. Hosts, certificates and the store of the backups are asked less often:
+each look at a host is a login there.
+"""
+
+from __future__ import annotations
+
+import math
+import sys
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING, Generic, TypeVar
+
+from etcdpilot.backups.verification import backups
+from etcdpilot.console.backup_stores import find_where
+from etcdpilot.console.cluster_selection import select_cluster
+from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
+from etcdpilot.console.text import clean
+from etcdpilot.diagnosing.cluster_state import statuses_of
+from etcdpilot.diagnosing.data import digests_in, quota_of
+from etcdpilot.diagnosing.forecast import forecast_from
+from etcdpilot.diagnosing.rules import diagnose
+from etcdpilot.features.monitor.metrics import ClusterLook, KnownBackups
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.etcd.comparison import Effort, comparable
+from etcdpilot.state.records import LAST_BACKUP
+from etcdpilot.state.sizes import record_size
+from etcdpilot.workflows.context import cluster_context
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.doctor.diagnose import (
+    diagnose_cluster,
+    diagnose_external_cluster,
+    diagnose_members,
+)
+from etcdpilot.workflows.pki import certificates
+
+if TYPE_CHECKING:
+    from etcdpilot.model.findings import Finding
+    from etcdpilot.model.reports.certificate_rows import CertificateRow
+    from etcdpilot.model.reports.diagnosis import Diagnosis
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+Value = TypeVar("Value")
+DIFFERENT_DATA = "DATA-002"
+HOSTS_EVERY, HOURLY = timedelta(minutes=10), timedelta(hours=1)
+
+
+class Seldom(Generic[Value]):
+    """A value that is asked for again only after some time. If that fails, the old one stays, and
+    the next look tries again."""
+
+    def __init__(self, every: timedelta) -> None:
+        self._every = every
+        self._asked: datetime | None = None
+        self.value: Value | None = None
+
+    def is_due(self, now: datetime) -> bool:
+        return self._asked is None or now - self._asked >= self._every
+
+    async def get(self, now: datetime, ask: Callable[[], Awaitable[Value]]) -> Value | None:
+        if self.is_due(now):
+            try:
+                self.value, self._asked = await ask(), now
+            except EtcdpilotError as error:
+                print(f"! {clean(f'{error.what} {error.why}')}".rstrip(), file=sys.stderr)
+        return self.value
+
+
+class RepeatedLook:
+    """Looks at the cluster that these options select, each time as its file then says."""
+
+    def __init__(self, file: str | None, state: str | None, external: ExternalCluster) -> None:
+        self._options = external.with_password()
+        self._chosen = choose_cluster(file, state, self._options)
+        self._file = file
+        self._name = "" if isinstance(self._chosen, SelectedCluster) else self._chosen.name
+        self._full: Diagnosis | None = None  # the last one, with a look at hosts if there are any
+        self._difference = DataDifference()
+        self._certificates: Seldom[tuple[CertificateRow, ...]] = Seldom(HOURLY)
+        self._backups: Seldom[KnownBackups | None] = Seldom(HOURLY)
+        self._days_until_full = math.inf
+
+    async def look(self) -> ClusterLook:
+        """Errors that concern the whole look are raised."""
+        now = datetime.now(UTC)
+        if isinstance(self._chosen, SelectedCluster):
+            found = await self._with_hosts(self._chosen, now)
+        else:
+            found = await self._from_outside(self._chosen, now)
+        self._difference = self._difference.after(found)
+        return ClusterLook(
+            self._difference.added_to(found),
+            self._certificates.value or (),
+            self._backups.value,
+            self._difference.equal,
+            self._days_until_full,
+        )
+
+    async def compare_completely(self) -> bool:
+        """Compare the data whatever its size, for the following looks. Whether it is the same."""
+        if isinstance(self._chosen, SelectedCluster):
+            chosen = select_cluster(str(self._chosen.file), str(self._chosen.state))
+            async with cluster_context.open_cluster(chosen.wanted, chosen.state) as context:
+                self._options.log_in(context.connection)
+                found = await diagnose_members(context, effort=Effort.COMPLETE)
+        else:
+            found = await diagnose_external_cluster(
+                self._chosen.config(), self._name, self._full, effort=Effort.COMPLETE
+            )
+        self._difference = self._difference.after(found)
+        return bool(self._difference.equal)
+
+    async def _with_hosts(self, chosen: SelectedCluster, now: datetime) -> Diagnosis:
+        chosen = select_cluster(str(chosen.file), str(chosen.state))  # the file may have changed
+        async with cluster_context.open_cluster(chosen.wanted, chosen.state) as context:
+            self._options.log_in(context.connection)
+            if self._is_old(now):
+                self._full = found = await diagnose_cluster(context)
+            else:
+                assert self._full is not None
+                quick = await diagnose_members(context)
+                found = with_findings_of_hosts(quick, self._full)
+            await self._look_seldom(context, found, has_file=True)
+        return found
+
+    async def _from_outside(self, chosen: ExternalCluster, now: datetime) -> Diagnosis:
+        config = chosen.config()
+        self._full = found = await diagnose_external_cluster(config, self._name, self._full)
+        if any(each.answers for each in found.evidence.members):
+            self._name = found.evidence.name  # members that are all down do not tell it
+            async with cluster_context.open_external(config, chosen.name, chosen.state) as context:
+                await self._look_seldom(context, found, has_file=bool(chosen.name))
+        return found
+
+    def _is_old(self, now: datetime) -> bool:
+        return self._full is None or now - self._full.evidence.now >= HOSTS_EVERY
+
+    async def _look_seldom(
+        self, context: ClusterContext, found: Diagnosis, *, has_file: bool
+    ) -> None:
+        now = found.evidence.now
+
+        async def rows() -> tuple[CertificateRow, ...]:
+            return (await certificates.report(context)).rows
+
+        async def kept() -> KnownBackups | None:
+            return await known_backups(context, self._file, has_file=has_file)
+
+        await self._certificates.get(now, rows)
+        await self._backups.get(now, kept)
+        self._days_until_full = forecast(context, found)
+
+
+def with_findings_of_hosts(found: Diagnosis, full: Diagnosis) -> Diagnosis:
+    """Add what only the earlier look at the hosts could find."""
+    members = replace(
+        full.evidence, hosts=(), desired=None, findings=(), consumers=(), probes=(), room=()
+    )
+    from_members = {each.rule for each in (*diagnose(members), *found.findings)}
+    more = (each for each in full.findings if each.rule not in from_members)
+    findings = sorted((*found.findings, *more), key=lambda each: each.severity.rank)
+    evidence = replace(found.evidence, desired=full.evidence.desired)
+    return replace(found, evidence=evidence, findings=tuple(findings))
+
+
+@dataclass(frozen=True, slots=True)
+class DataDifference:
+    """Whether all members hold the same data, as the last comparison found: large databases are
+    compared seldom."""
+
+    equal: bool | None = None
+    findings: tuple[Finding, ...] = ()
+
+    def after(self, found: Diagnosis) -> DataDifference:
+        if not comparable(digests_in(found.evidence)):
+            return self
+        different = tuple(each for each in found.findings if each.rule == DIFFERENT_DATA)
+        return DataDifference(not different, different)
+
+    def added_to(self, found: Diagnosis) -> Diagnosis:
+        more = tuple(each for each in self.findings if each not in found.findings)
+        return replace(found, findings=(*more, *found.findings))
+
+
+async def known_backups(
+    context: ClusterContext, file: str | None, *, has_file: bool
+) -> KnownBackups | None:
+    """From the store that belongs to the cluster file; without one, what was recorded. None if
+    this cluster has no backups from etcdpilot."""
+    if not has_file:
+        newest = context.state.read(LAST_BACKUP)
+        return KnownBackups(newest.taken_at, None) if newest else None
+    where = find_where(file, str(context.state.root), None)
+    stored = (await backups(where.store, where.cluster)).backups
+    tests = [each.proved_at for each in stored if each.proved_at is not None]
+    now = context.clock.now()
+    taken = [each.taken_at for each in stored if each.taken_at <= now]  # not from a wrong clock
+    return KnownBackups(max(taken, default=None), max(tests, default=None))
+
+
+def forecast(context: ClusterContext, found: Diagnosis) -> float:
+    """Days until the database of the fullest member reaches its quota. Infinite where the state
+    directory cannot be written: growth needs a memory."""
+    statuses = statuses_of(found.evidence)
+    if not statuses:
+        return math.inf
+    name = max(statuses, key=lambda each: statuses[each].db_size_in_use)
+    used = statuses[name].db_size_in_use
+    try:
+        sizes = record_size(context.state, found.evidence.now.timestamp(), used)
+    except (OSError, EtcdpilotError):
+        return math.inf
+    quota = quota_of(name, statuses[name], found.evidence)
+    expected = None if quota is None else forecast_from(sizes, quota)
+    return expected.days if expected else math.inf

@@ -1,0 +1,219 @@
+"""Proposes the changes that need a person, and carries out those that were approved.
+
+Proposing and carrying out are the same call of the workflow, under the lock of the cluster. Only
+its dialog differs in the answer: it agrees if the plan has the approved digest, and otherwise
+publishes the plan and declines.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable
+from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.clusterfile.resource import revision_of
+from etcdpilot.features.operator.approval import (
+    Approval,
+    ApprovalState,
+    approval_in,
+    digest_of,
+    plan_digest,
+)
+from etcdpilot.features.operator.conditions import approval_needed, for_reader
+from etcdpilot.features.operator.requests import DESTROY, RESTORE, OperatorRequest, read_request
+from etcdpilot.features.operator.sources import source_of
+from etcdpilot.features.operator.status_writer import ResourceReport, StatusDialog
+from etcdpilot.model.errors import Refused, StalePlanError
+from etcdpilot.model.reports.survivors import RECOVER_QUORUM
+from etcdpilot.model.spec.resources import APPROVE, REQUEST
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.restores import unfinished
+from etcdpilot.state.upkeep import drop_proposal
+from etcdpilot.workflows.backup.restore import (
+    QuorumRecovery,
+    SnapshotRestore,
+    recover_quorum,
+)
+from etcdpilot.workflows.backup.restore_plans import RestoreOptions
+from etcdpilot.workflows.change.execute import execute
+from etcdpilot.workflows.context.resources import ETCD_CLUSTER, is_paused
+from etcdpilot.workflows.members.destroy import destroy
+from etcdpilot.workflows.upkeep.unattended import change_for
+
+if TYPE_CHECKING:
+    from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.state.restore_record import Restore
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+
+WAITING, RUNNING = ApprovalState.WAITING, ApprovalState.RUNNING
+
+
+class AwaitsApproval(Refused):
+    """The plan is in the status now."""
+
+
+@dataclass
+class ApprovalGate(StatusDialog):
+    """`wish`: what is planned. `restore` gives what a restore or a recovery has settled on."""
+
+    wish: Approval = field(kw_only=True)
+    restore: Callable[[], Restore | None] = lambda: None
+
+    async def ask(self, context: ClusterContext, plan: Plan) -> None:
+        """Reads the resource again: only what it says under the lock counts."""
+        api, name = self.report.api, self.report.name
+        now = await api.get(ETCD_CLUSTER, name.namespace, name.name)
+        if now is None or is_paused(now) or wishes_of(now) != wishes_of(self.report.resource):
+            raise StalePlanError(f"{name.as_file} was changed while its plan was made.")
+        known, subject = approval_in(now), self.subject()
+        is_same = known is not None and known.digest == plan_digest(plan, subject, known.salt)
+        version = now["metadata"]["resourceVersion"]
+        if known is not None and known.state is RUNNING and known.subject == subject:
+            if is_same or is_under_way(known, context.state, self.restore()):
+                return
+        elif known is not None and known.state is WAITING and is_same:
+            if self.report.annotation(APPROVE) != known.digest:
+                raise AwaitsApproval("The plan still waits for a person.")
+            record(self.report, replace(known, state=RUNNING), version)
+            self.report.event("Approved", f"The plan {known.digest} begins: {known.request}")
+            return
+        self.propose(context, plan, known, version)
+
+    def subject(self) -> str:
+        """The copy of a running member differs in its bytes each time, but not in its revision."""
+        data: tuple[object, ...] = ()
+        if restore := self.restore():
+            source = restore.source
+            content = source.sha256 if restore.verb == RESTORE else source.name
+            data = (content, source.revision, source.accepted_loss)
+        wish = self.wish
+        cause = wish.change.key if wish.change else ""
+        return digest_of(revision_of(self.report.resource), wish.request, wish.asked, cause, data)
+
+    def propose(
+        self, context: ClusterContext, plan: Plan, before: Approval | None, version: str
+    ) -> None:
+        salt, subject, name = secrets.token_hex(16), self.subject(), self.report.name
+        restore = self.restore()
+        losses = (*restore.source.accepted_loss, *self.wish.warnings) if restore else ()
+        proposed = Approval(
+            self.wish.request,
+            self.wish.asked,
+            self.wish.change,
+            state=WAITING,
+            digest=plan_digest(plan, subject, salt),
+            salt=salt,
+            subject=subject,
+            revision=revision_of(self.report.resource),
+            cluster=context.identity.cluster_id,
+            steps=tuple(each.step.title for each in plan.steps),
+            warnings=tuple(for_reader(each, name) for each in (*losses, *plan.warnings)),
+        )
+        record(self.report, proposed, version)
+        if (
+            before is not None
+            and before.is_open
+            and before.digest == self.report.annotation(APPROVE)
+        ):
+            outdated = f"The approved plan {before.digest} is out of date, and was stopped."
+            self.report.event("ApprovalOutdated", outdated, is_warning=True)
+        self.report.event("ApprovalNeeded", approval_needed(proposed, name).message)
+        raise AwaitsApproval("The plan waits for a person.")
+
+
+def wishes_of(resource: dict[str, object]) -> tuple[object, ...]:
+    about = resource["metadata"]
+    assert isinstance(about, dict)
+    return revision_of(resource), *map(about.get("annotations", {}).get, (REQUEST, APPROVE))
+
+
+def is_under_way(approval: Approval, state: StateFolder, planned: Restore | None) -> bool:
+    """Whether the plan is the rest of the approved one. Once clients may have written to a restored
+    cluster, a restore with yet another identity would be a second one."""
+    if planned is None:
+        return approval.change is None and state.is_being_destroyed
+    before = unfinished(state)
+    if before is None or before.verb != planned.verb:
+        return False
+    if before.cluster_id == planned.cluster_id:
+        return True
+    identity = state.identity()
+    return identity is not None and identity.cluster_id == approval.cluster
+
+
+def has_ended(approval: Approval, state: StateFolder) -> bool:
+    """Whether a running plan needs no more steps: the operator may have been killed before it could
+    note that. The maintenance finds by itself what is left of its changes."""
+    identity = state.identity()
+    if approval.change is not None or identity is None:
+        return approval.change is not None or approval.request.startswith(DESTROY)
+    return unfinished(state) is None and identity.cluster_id != approval.cluster
+
+
+def record(report: ResourceReport, approval: Approval | None, version: str = "") -> None:
+    fields: dict[str, object] = {"approval": approval and approval.document}
+    if approval is not None and not approval.is_open and approval.asked:
+        fields["finishedRequest"] = approval.asked
+    report.write(fields, approval_needed(approval, report.name), version=version)
+
+
+def finish(report: ResourceReport, wish: Approval) -> None:
+    """It may have had nothing to do, and then has needed no approval."""
+    known = approval_in(report.resource)
+    done = known if known is not None and known.state is RUNNING else wish
+    record(report, replace(done, state=ApprovalState.DONE))
+    report.event("Completed", f"Completed: {done.request}")
+
+
+async def plan_or_carry_out(
+    report: ResourceReport, cluster: SelectedCluster, wish: Approval
+) -> None:
+    """Afterwards it is done, or its plan waits in the status."""
+    gate = ApprovalGate(report, cluster.state, wish=wish, may_stop=wish.change is not None)
+    with suppress(AwaitsApproval):
+        if wish.change is not None:
+            await execute(cluster.file, cluster.state, change_for(wish.change), gate)
+            drop_proposal(StateFolder(cluster.state), wish.change.key)
+        elif (request := read_request(wish.request)).verb == DESTROY:
+            await destroy(cluster.file, cluster.state, frozenset(request.values("--lost")), gate)
+        elif request.verb == RECOVER_QUORUM:
+            await recover(request, cluster, gate)
+        else:
+            await restore(request, cluster, gate)
+        finish(report, wish)
+
+
+def options_of(request: OperatorRequest) -> RestoreOptions:
+    flags = map(request.has, ("--keep-revisions", "--accept-data-loss"))
+    return RestoreOptions(request.verb, request.values("--lost"), *flags)
+
+
+async def recover(request: OperatorRequest, cluster: SelectedCluster, gate: ApprovalGate) -> None:
+    member = next(iter(request.values("--member")), None)
+    recovery = QuorumRecovery(
+        options_of(request), member, lambda _: progress(gate), lambda *_: progress(gate)
+    )
+    gate.restore = lambda: recovery.restore
+    warning = "Acknowledged writes that have reached no remaining member are lost."
+    gate.wish = replace(gate.wish, warnings=(warning,))
+    await recover_quorum(cluster, recovery, gate)
+
+
+def progress(gate: ApprovalGate) -> None:
+    gate.report.on_progress()
+
+
+async def restore(request: OperatorRequest, cluster: SelectedCluster, gate: ApprovalGate) -> None:
+    """The backup is fetched each time, because the operator's files end with its pod."""
+    before, snapshot = unfinished(StateFolder(cluster.state)), None
+    async with AsyncExitStack() as stack:
+        if not (gate.wish.state is RUNNING and before is not None and before.started):
+            source = await stack.enter_async_context(source_of(request, cluster))
+            snapshot = source.snapshot
+            gate.wish = replace(gate.wish, request=source.pinned.text, warnings=source.warnings)
+        restoring = SnapshotRestore(snapshot, options_of(request))
+        gate.restore = lambda: restoring.restore
+        await execute(cluster.file, cluster.state, restoring.change, gate)

@@ -1,0 +1,47 @@
+"""Writes a snapshot that continues another one with later records.
+
+The records of later revisions sort after all those in a snapshot, so the new file takes one pass.
+No etcd takes part: no lease can expire meanwhile, and no limit on requests applies.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from itertools import chain
+from pathlib import Path
+
+from etcdpilot.libs.messages import MESSAGES
+from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.mvcc import KEYS
+from etcdpilot.libs.snapshot.writer import Item, write_snapshot
+
+LEASES = b"lease"
+# In place of a TTL: the lease had ended when it was asked for, or etcd did not answer.
+ENDED, NOT_KNOWN = 0, -1
+# Keys whose lease has no record would never expire. A lease that had ended was a short one.
+ASSUMED_TTL = {ENDED: 60, NOT_KNOWN: 3600}
+
+
+def write_extended(
+    base: Path, target: Path, records: Iterable[Item], ttls: Mapping[int, int]
+) -> int:
+    """`ttls`: of the leases in `records`. Returns how many of them are assumed.
+
+    Corrupt if `base` is damaged; ValueError if the records do not follow its own in order.
+    """
+    with BoltFile.open(base) as database:
+        database.require_whole()
+        buckets: dict[bytes, Iterable[Item]] = {
+            each.name: database.items(each) for each in database.buckets()
+        }
+        leases, assumed = dict(buckets.get(LEASES, ())), 0
+        for lease, ttl in ttls.items():
+            name = lease.to_bytes(8, "big", signed=True)
+            if ttl > 0 or name not in leases:
+                record = MESSAGES["Lease"](id=lease, ttl=ASSUMED_TTL.get(ttl, ttl))
+                leases[name] = record.SerializeToString()
+                assumed += ttl == NOT_KNOWN
+        buckets[LEASES] = sorted(leases.items())
+        buckets[KEYS] = chain(buckets[KEYS], records)
+        write_snapshot(target, buckets)
+    return assumed

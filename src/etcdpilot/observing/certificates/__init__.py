@@ -1,0 +1,1 @@
+"""Collects and checks the certificates of a cluster and of its clients."""

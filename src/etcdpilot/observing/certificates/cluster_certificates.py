@@ -1,0 +1,335 @@
+"""Finds all certificates of a cluster: on this machine, on the hosts, and those that members
+show."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Iterator, Sequence
+from dataclasses import replace
+from datetime import datetime
+
+from etcdpilot.drivers.registry import driver_of
+from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.hosts.cluster_hosts import ClusterHosts
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.reports.certificate_rows import (
+    LIFETIME,
+    CertificateReport,
+    CertificateRow,
+    is_blocking,
+)
+from etcdpilot.model.reports.handshakes import Handshake
+from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.consumers import ConsumerSpec
+from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.model.state.recorded_state import AuthorityKept, IssuedClient, RecordedState
+from etcdpilot.model.state.rotation import RotationPhase
+from etcdpilot.model.state.used_certificates import UsedCertificate
+from etcdpilot.observing.certificates.certificates_here import THIS_MACHINE, of_consumers_here
+from etcdpilot.observing.certificates.consumer_certificates import (
+    found_consumer_rows,
+    of_consumers_beside,
+    of_listed_consumer,
+)
+from etcdpilot.observing.certificates.host_certificates import (
+    CertificateInput,
+    chain_of,
+    host_rows,
+)
+from etcdpilot.observing.certificates.member_hosts import Hosts, look_at_hosts
+from etcdpilot.observing.certificates.used_certificates import Seen, used_rows, with_remedy
+from etcdpilot.observing.members.member_status import ask, membership
+from etcdpilot.observing.probes.handshake import HandshakeTarget, shake_hands
+from etcdpilot.observing.probes.served_certificates import PORTS
+from etcdpilot.pki.remedies import APPLY, RENEW, RESCUE, issue_again
+from etcdpilot.rendering.certificate_files import certificate_files, client_authority
+from etcdpilot.state.clients import issued_clients
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import CLIENT_CA
+
+CONTROLLER = "controller"
+Shown = dict[tuple[str, str], CertificateFacts]  # by member and purpose
+BESIDE = "also trusted during the rotation"
+
+
+async def look_at_certificates(
+    wanted: ClusterSpec,
+    state: StateFolder,
+    hosts: ClusterHosts,
+    connection: ClusterConnection,
+    recorded: RecordedState,
+    now: datetime,
+    looking: Awaitable[Hosts] | None = None,
+) -> CertificateReport:
+    """`looking`: a look at the hosts that is under way."""
+    trusted = anchors(state, recorded)
+    files = {member.name: certificate_files(wanted, member) for member in wanted.members}
+    consumers = wanted.consumers if wanted.encrypted and recorded.formed else ()
+    looked, shown, of_consumers = await asyncio.gather(
+        looking or look_at_hosts(wanted, files, hosts),
+        look_at_listeners(wanted, connection, trusted),
+        asyncio.gather(*map(of_listed_consumer, consumers)),
+    )
+    fingerprints = {place: facts.fingerprint for place, facts in shown.items()}
+    inputs = CertificateInput(wanted, state, recorded, now, fingerprints)
+    seen: list[Seen] = [*controller_rows(inputs)]
+    for name, host in looked:
+        if isinstance(host, Known):
+            seen += host_rows(wanted.member(name), host.value, inputs)
+        else:
+            seen.append((name, host.why))
+        if isinstance(host, Unknown) or isinstance(host.value.original, Unknown):
+            seen += shown_rows(name, shown, inputs)
+    for consumer, file in zip(consumers, of_consumers, strict=True):
+        seen += listed_consumer_rows(consumer, file, inputs)
+    if wanted.encrypted and not wanted.tls.issuer.renews_on_hosts:  # theirs are among the files
+        seen += await unlisted_consumer_rows(looked, hosts, trusted, inputs)
+    report = CertificateReport.of(wanted.name, now, seen)
+    rows = await with_working_remedies(report.rows, looked, connection, inputs)
+    return replace(report, rows=with_ages(rows), rotation=recorded.rotation)
+
+
+def shown_rows(member: str, shown: Shown, inputs: CertificateInput) -> Iterator[CertificateRow]:
+    """For a member whose files cannot be read."""
+    from etcdpilot.pki.checks import CertificateContext, lifetime
+
+    for purpose, port in PORTS.items():
+        if facts := shown.get((member, purpose.value)):
+            use = CertificateContext(f"{member} {port}", inputs.issuer)
+            row = CertificateRow(member, port, purpose.value, "the listener", facts, shown=True)
+            findings = tuple(lifetime(facts, use, inputs.now))
+            yield replace(row, findings=findings, title=f"The certificate of its {port}")
+
+
+def listed_consumer_rows(
+    consumer: ConsumerSpec, file: UsedCertificate | Unknown, inputs: CertificateInput
+) -> list[Seen]:
+    if isinstance(file, Unknown):
+        return [(consumer.title, file.why)]
+    rows = list(used_rows(consumer.title, (file,), inputs.now))
+    if not inputs.wanted.issues_certificates:
+        return rows
+    return [with_remedy(row, issue_again(inputs.issuer, command=APPLY)) for row in rows]
+
+
+async def unlisted_consumer_rows(
+    looked: Hosts, hosts: ClusterHosts, trusted: bytes, inputs: CertificateInput
+) -> list[Seen]:
+    """Of programs that are found on the hosts of members, or on this machine."""
+    wanted = inputs.wanted
+
+    def listed_on(*places: str) -> list[str]:
+        return [each.file for each in wanted.consumers if each.host in places]
+
+    async def beside(member: MemberSpec, host: HostObservation) -> list[UsedCertificate]:
+        listed = listed_on(member.host, *member.addresses)
+        driver = driver_of(wanted, member.name, hosts)
+        return await of_consumers_beside(member.name, host, driver, listed)
+
+    reached = {name: host.value for name, host in looked if isinstance(host, Known)}
+    found = await asyncio.gather(*(beside(wanted.member(name), reached[name]) for name in reached))
+    places = dict(zip(reached, found, strict=True))
+    places[THIS_MACHINE] = list(of_consumers_here(listed_on("")))
+    rows = [
+        row
+        for place, files in places.items()
+        for row in found_consumer_rows(place, files, trusted, inputs.now)
+    ]
+    if not wanted.issues_certificates:
+        return rows
+    remedy = "List its client under `consumers` in the cluster file, and renew it: " + APPLY
+    return [with_remedy(row, remedy) for row in rows]
+
+
+async def with_working_remedies(
+    rows: Sequence[CertificateRow],
+    looked: Hosts,
+    connection: ClusterConnection,
+    inputs: CertificateInput,
+) -> list[CertificateRow]:
+    """`pki renew` needs a quorum, and that all members use the files of etcdpilot."""
+    wanted, instead = inputs.wanted, {}
+    if any(isinstance(each, Known) and each.value.original != Absent() for _, each in looked):
+        instead = {RENEW: APPLY}
+    vital = [row for row in rows if row.has_expired(inputs.now) and is_vital(row)]
+    if wanted.tls.issuer.renews_on_hosts and any(row.has_expired(inputs.now) for row in rows):
+        instead = {RENEW: RESCUE}
+    elif vital and wanted.issues_certificates:
+        is_of_authority = any(row.facts and row.facts.is_ca for row in vital)
+        if is_of_authority:
+            instead = dict.fromkeys((RENEW, APPLY, RESCUE), Command("pki rescue --new-ca"))
+        elif not membership(wanted.roster, await ask(connection), inputs.recorded).quorum.holds:
+            instead = dict.fromkeys((RENEW, APPLY), RESCUE)
+
+    def working(finding: Finding) -> Finding:
+        if not instead or finding.rule != LIFETIME:
+            return finding
+        remedy = Remedy(finding.remedy).replacing(lambda each: instead.get(each, each))
+        return replace(finding, remedy=remedy)
+
+    return [replace(row, findings=tuple(map(working, row.findings))) for row in rows]
+
+
+def is_vital(row: CertificateRow) -> bool:
+    """Not the old CA of a rotation, and not the certificate of a client."""
+    return row.used_by != BESIDE and any(map(is_blocking, row.findings))
+
+
+def with_ages(rows: list[CertificateRow]) -> tuple[CertificateRow, ...]:
+    """During a rotation, the hosts have an old and a new authority in the same file."""
+    ages = {row.facts.subject_key_id: row.age for row in rows if row.facts and row.age}
+    return tuple(
+        replace(row, age=ages.get(row.facts.subject_key_id, "")) if row.facts else row
+        for row in rows
+    )
+
+
+def anchors(state: StateFolder, recorded: RecordedState) -> bytes:
+    """The authorities that may have signed the certificates of the members; empty if none is
+    known."""
+    texts = [each.certificate for each in (*recorded.authorities, *recorded.beside)]
+    given = "" if texts else (state.read(CLIENT_CA) or b"").decode()
+    return "".join((*texts, given)).encode()
+
+
+def controller_rows(inputs: CertificateInput) -> Iterator[CertificateRow]:
+    rotation, signing, other = inputs.recorded.rotation, "", ""
+    if rotation is not None:
+        signing, other = ("new", "old") if rotation.phase.signs_new else ("old", "new")
+    for kept in inputs.recorded.authorities:
+        yield replace(authority_row(kept, "signs certificates", inputs), age=signing)
+    for kept in inputs.recorded.beside:
+        row = authority_row(kept, BESIDE, inputs)
+        yield replace(row, age=other)
+    if inputs.recorded.operator is not None and not inputs.wanted.tls.issuer.renews_on_hosts:
+        yield operator_row(inputs.recorded.operator, inputs)
+    for client in issued_clients(inputs.state):
+        yield client_row(client, inputs)
+
+
+def authority_row(kept: AuthorityKept, used_by: str, inputs: CertificateInput) -> CertificateRow:
+    from etcdpilot.pki.checks import check_authority
+
+    path = f"authorities/{kept.name}.crt"
+    findings = check_authority(kept.facts, f"{CONTROLLER} {kept.name}", inputs.issuer, inputs.now)
+    return CertificateRow(
+        CONTROLLER,
+        path,
+        kept.name,
+        used_by,
+        kept.facts,
+        key_matches=True,
+        trusted=True,
+        findings=findings,
+    )
+
+
+def operator_row(facts: CertificateFacts, inputs: CertificateInput) -> CertificateRow:
+    from etcdpilot.pki.checks import CertificateContext, check_certificate
+
+    pair = inputs.state.operator()
+    given = None if inputs.wanted.tls.issuer.issues_here else inputs.state.read(CLIENT_CA)
+    trusted = given or inputs.trusted(client_authority(inputs.wanted))
+    way_up = chain_of(pair.certificate, trusted) if pair else ()
+    use = CertificateContext(
+        f"{CONTROLLER} client.crt", inputs.issuer, Purpose.CLIENT, chain=way_up
+    )
+    findings = check_certificate(facts, use, inputs.now)
+    row = CertificateRow(CONTROLLER, "client.crt", "operator", "etcdpilot itself", facts)
+    return replace(
+        row, key_matches=operator_key_matches(inputs), trusted=bool(way_up), findings=findings
+    )
+
+
+def operator_key_matches(inputs: CertificateInput) -> bool:
+    from etcdpilot.pki.certificate_parser import key_matches
+
+    pair = inputs.state.operator()
+    try:
+        return pair is not None and key_matches(pair.key.encode(), pair.certificate.encode())
+    except SpecError:
+        return False
+
+
+def client_row(client: IssuedClient, inputs: CertificateInput) -> CertificateRow:
+    """A certificate that etcdpilot issued, and that was copied to a client."""
+    signers = {
+        kept.facts.subject_key_id: kept
+        for kept in inputs.recorded.trusted(client_authority(inputs.wanted))
+    }
+    signer = signers.get(client.authority_key_id)
+    findings = tuple(client_findings(client, signer, inputs))
+    path = f"{client.directory}/{client.name}.crt"
+    row = CertificateRow("issued", path, f"client {client.common_name}", "a client", None)
+    ends = datetime.fromisoformat(client.not_after)
+    return replace(row, ends=ends, trusted=bool(signer), findings=findings)
+
+
+def client_findings(
+    client: IssuedClient, signer: AuthorityKept | None, inputs: CertificateInput
+) -> Iterator[Finding]:
+    where = f"client {client.name}"
+    remedy = issue_again(inputs.issuer, command=client.renewal)
+    ends = datetime.fromisoformat(client.not_after)
+    left = (ends - inputs.now).days
+    rotation = inputs.recorded.rotation
+    if signer is None:
+        what = "was signed by a CA that members no longer trust"
+        yield Finding(
+            "TLS-010",
+            Severity.WARNING,
+            where,
+            what,
+            "Members reject it.",
+            remedy,
+        )
+    elif (
+        rotation
+        and rotation.phase is RotationPhase.ISSUING
+        and signer not in inputs.recorded.authorities
+    ):
+        what, why = (
+            "was signed by the old CA",
+            "Members will reject it after the next phase of the rotation.",
+        )
+        yield Finding("TLS-010", Severity.WARNING, where, what, why, remedy)
+    elif left < 30:
+        what = (
+            f"expired on {ends:%Y-%m-%d}"
+            if left < 0
+            else f"expires in {left} days, on {ends:%Y-%m-%d}"
+        )
+        yield Finding("TLS-001", Severity.WARNING, where, what, "", remedy)
+
+
+async def look_at_listeners(
+    wanted: ClusterSpec, connection: ClusterConnection, trusted: bytes
+) -> Shown:
+    """What each listener shows to a client without a certificate. Listeners that
+    cannot be reached are left out."""
+    from etcdpilot.pki.certificate_parser import read_certificate
+
+    if not wanted.encrypted or not trusted:
+        return {}
+    targets: dict[tuple[str, str], HandshakeTarget] = {}
+    for member in wanted.members:
+        endpoint = connection.endpoints[member.name]
+        name = endpoint.name or endpoint.host
+        targets[member.name, Purpose.SERVER.value] = HandshakeTarget(
+            f"https://{endpoint.address}", trusted, server_name=name
+        )
+        targets[member.name, Purpose.PEER.value] = HandshakeTarget(
+            member.advertise_peer_urls[0], trusted
+        )
+    met: list[Handshake] = list(
+        await asyncio.gather(*(shake_hands(each) for each in targets.values()))
+    )
+    return {
+        place: read_certificate(answer.chain[0])
+        for place, answer in zip(targets, met, strict=True)
+        if answer.chain
+    }

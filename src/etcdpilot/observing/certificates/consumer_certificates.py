@@ -1,0 +1,87 @@
+"""The client certificates of programs that use a cluster: those that the cluster file lists, and
+those that are found on the hosts of members or on this machine."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from datetime import datetime
+
+from etcdpilot.drivers.interface import Driver
+from etcdpilot.hosts.consumer_host import open_consumer
+from etcdpilot.model.errors import HostFailed, Refused
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.spec import kubeadm
+from etcdpilot.model.spec.certificates import Purpose
+from etcdpilot.model.spec.consumers import ConsumerSpec
+from etcdpilot.model.spec.files import FileObservation
+from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in
+from etcdpilot.observing.certificates.used_certificates import Seen, facts_in, used_rows
+from etcdpilot.observing.installed.consumers import consumers_in
+from etcdpilot.pki.certificate_parser import chain
+from etcdpilot.rendering.consumer_files import default_paths, named_paths
+
+# Read together with the settings, which saves a round trip if these name it.
+LIKELY = f"{kubeadm.USUAL_DIRECTORY}/{kubeadm.API_SERVER}"
+
+
+async def of_listed_consumer(consumer: ConsumerSpec) -> UsedCertificate | Unknown:
+    """The certificate that its settings name, or else the one that etcdpilot writes for it."""
+    usual = default_paths(consumer)[1]
+    paths = (*filter(None, [consumer.file]), usual)
+    if consumer.file.startswith("/etc/kubernetes/"):
+        paths += (LIKELY,)
+    try:
+        if consumer.secret is not None:
+            from etcdpilot.observing.installed.consumer_files import look_at_secret
+
+            return of_client(usual, consumer.program.value, (await look_at_secret(consumer)).files)
+        async with open_consumer(consumer) as host:
+            files = await host.look(paths, paths)
+            path = next(iter(named_paths(consumer, files)[1:]), usual)
+            if path not in paths:
+                files = await host.look((path,), (path,))
+    except (HostFailed, Refused) as error:
+        return Unknown(" ".join(part for part in (error.what, error.why) if part))
+    return of_client(path, consumer.program.value, files)
+
+
+async def of_consumers_beside(
+    name: str, host: HostObservation, driver: Driver, listed: Sequence[str]
+) -> list[UsedCertificate]:
+    """Of programs on the host of a member, except those with the `listed` files of settings."""
+    texts = {file.path: file.text for file in host.files if file.path not in listed}
+    users = {each.certificate: each.program for each in consumers_in(name, texts)}
+    users.pop("", None)
+    if not users:
+        return []
+    try:
+        files = (await driver.inspect(tuple(users))).files
+    except HostFailed as error:
+        why = Unknown(error.what)
+        return [UsedCertificate(path, Purpose.CLIENT, user, why) for path, user in users.items()]
+    return [of_client(path, user, files) for path, user in users.items()]
+
+
+def of_client(path: str, program: str, files: Iterable[FileObservation]) -> UsedCertificate:
+    text = next((file.text for file in files if file.path == path), None)
+    content = (
+        Unknown("It is missing.")
+        if text is None
+        else certificates_in(text.encode(errors="surrogateescape"))
+    )
+    return UsedCertificate(path, Purpose.CLIENT, program, content, is_vital=False)
+
+
+def found_consumer_rows(
+    place: str, files: Iterable[UsedCertificate], trusted: bytes, now: datetime
+) -> Iterator[Seen]:
+    """Without those that another CA has signed: their programs use another cluster."""
+    ours = [file for file in files if not is_of_another_cluster(file, trusted)]
+    return used_rows(place, ours, now)
+
+
+def is_of_another_cluster(file: UsedCertificate, trusted: bytes) -> bool:
+    if not isinstance(file.content, Known) or isinstance(facts_in(file), Unknown):
+        return False
+    return not (trusted and chain(file.content.value, trusted))

@@ -1,0 +1,342 @@
+"""Reads and checks certificates that etcdpilot did not issue, before anything is planned."""
+
+from __future__ import annotations
+
+import hashlib
+import ipaddress
+import stat
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import replace
+from datetime import datetime
+from pathlib import Path
+
+from etcdpilot.files.pem_files import clean_pem
+from etcdpilot.files.permissions import require_trusted
+from etcdpilot.files.user_files import UnreadableFile, read_bytes
+from etcdpilot.libs import pem
+from etcdpilot.model.addresses import host_part, is_address
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.inputs import PEM_FILE
+from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.files import FileObservation, ProvidedFile
+from etcdpilot.model.spec.given import (
+    IMPORTED,
+    OPERATOR_PAIR,
+    GivenFiles,
+    GivenObservation,
+    GivenPair,
+    Signer,
+    SignerObservation,
+    secret_of,
+    source_name,
+)
+from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.rendering.certificate_files import client_authority, peer_authority
+from etcdpilot.rendering.security import tls_options
+from etcdpilot.state.passphrases import is_sealed
+
+MISSING = "The file does not exist, or cannot be read."
+NO_FILE = "TLS-018"
+
+
+def with_given(
+    recorded: RecordedState, wanted: ClusterSpec, root: Path, now: datetime
+) -> RecordedState:
+    """`recorded`, with what is known about given certificates or a given signer. `root` is the
+    state directory."""
+    given, signer = wanted.tls.issuer.provided_files, wanted.tls.issuer.provided_authority
+    if signer is not None and wanted.encrypted:
+        return replace(recorded, given=GivenObservation(signers=look_at_signers(wanted, now)))
+    if given is None or not wanted.encrypted:
+        return recorded
+    observed = look_at_given(wanted, given, root, now)
+    has_operator = all(
+        is_copy(root / name, ProvidedFile(given.of(role), role), observed)
+        for name, role in copies(given)
+    )
+    return replace(recorded, given=observed, has_operator=has_operator)
+
+
+def copies(given: GivenFiles) -> Iterator[tuple[str, str]]:
+    """The files in the state directory that are rendered from given ones, and their roles."""
+    yield from (("client.crt", "operator_cert"), ("client.key", "operator_key"))
+    yield "ca.crt", "client_ca"
+    if given.imported:
+        yield from ((given.of(role), role) for role in ("client_ca", "peer_ca"))
+
+
+def is_copy(path: Path, file: ProvidedFile, observed: GivenObservation) -> bool:
+    data = read(path)
+    if data is None:
+        return not observed.sha256(file)
+    text = data.decode(errors="replace")
+    return observed.is_installed(
+        file, FileObservation(str(path), 0, "", len(data), digest(data), text)
+    )
+
+
+def look_at_given(
+    wanted: ClusterSpec, given: GivenFiles, root: Path, now: datetime
+) -> GivenObservation:
+    texts = {path: read(root / path) for path in dict.fromkeys(paths(wanted, given))}
+    return replace(
+        digests_of(texts),
+        pairs=tuple(look_at_pair(use, texts, root, now) for use in uses(wanted, given)),
+        authorities=tuple(authority_findings(given, texts, now)),
+    )
+
+
+def digests_of(texts: Texts) -> GivenObservation:
+    found = {path: text for path, text in texts.items() if text is not None}
+    return GivenObservation(
+        hashes=tuple(clean_digests(found, pem.certificates)),
+        key_hashes=tuple(clean_digests(found, pem.private_key)),
+        saved_keys=tuple(
+            (path, digest(text))
+            for path, text in found.items()
+            if pem.is_usable_as_saved(text, is_key=True)
+        ),
+    )
+
+
+def clean_digests(
+    texts: dict[str, bytes], render: Callable[[bytes], bytes]
+) -> Iterator[tuple[str, str]]:
+    for path, text in texts.items():
+        with suppress(pem.PemError):  # a finding says why, if the file is needed for this
+            yield path, digest(render(text))
+
+
+def paths(wanted: ClusterSpec, given: GivenFiles) -> Iterator[str]:
+    for role in ("client_ca", "peer_ca", "operator_cert", "operator_key"):
+        yield given.of(role)
+    for member in wanted.members:
+        for role in ("server_cert", "server_key", "peer_cert", "peer_key"):
+            yield given.of(role, member.name)
+
+
+class PairUse:
+    """What a certificate is used for: its files, the authority to check it with, and its names."""
+
+    def __init__(
+        self, owner: str, purpose: Purpose, files: tuple[str, str, str], wanted: ClusterSpec
+    ) -> None:
+        self.owner, self.purpose = owner, purpose
+        self.certificate, self.key, self.authority = files
+        self.addresses: tuple[str, ...] = ()
+        self.nearby: tuple[str, ...] = ()
+        self.sources: tuple[str, ...] = ()
+        self.common_name = ""
+        if purpose is not Purpose.CLIENT:
+            self.ask_for_names(wanted, wanted.member(owner))
+
+    def ask_for_names(self, wanted: ClusterSpec, member: MemberSpec) -> None:
+        peer = self.purpose is Purpose.PEER
+        advertised = member.advertise_peer_urls if peer else member.advertise_client_urls
+        listening = member.listen_peer_urls if peer else member.listen_client_urls
+        extra = (*wanted.tls.extra_names, *member.extra_names)
+        self.addresses = tuple(dict.fromkeys((*map(host_part, advertised), *extra)))
+        bound = (host_part(url) for url in listening if url.startswith("https://"))
+        self.nearby = tuple(
+            dict.fromkeys(
+                host for host in bound if host not in self.addresses and not is_wild(host)
+            )
+        )
+        if peer:
+            self.sources = tuple(host for host in self.addresses if is_address(host))
+            self.common_name = tls_options(wanted, member).get("peer-cert-allowed-cn", "")
+
+
+def uses(wanted: ClusterSpec, given: GivenFiles) -> Iterator[PairUse]:
+    """One for each use of a certificate, even if the same file has two uses."""
+    for member in wanted.members:
+        for purpose, role, authority in (
+            (Purpose.SERVER, "server", "client_ca"),
+            (Purpose.PEER, "peer", "peer_ca"),
+        ):
+            files = (
+                given.of(f"{role}_cert", member.name),
+                given.of(f"{role}_key", member.name),
+                given.of(authority),
+            )
+            yield PairUse(member.name, purpose, files, wanted)
+    operator = (given.of("operator_cert"), given.of("operator_key"), given.of("client_ca"))
+    yield PairUse(OPERATOR_PAIR, Purpose.CLIENT, operator, wanted)
+
+
+Texts = dict[str, bytes | None]
+
+
+def look_at_pair(use: PairUse, texts: Texts, root: Path, now: datetime) -> GivenPair:
+    from etcdpilot.pki.certificate_parser import chain, read_certificates
+    from etcdpilot.pki.checks import CertificateContext, check_certificate
+    from etcdpilot.pki.remedies import IssuedBy
+
+    def pair(facts: CertificateFacts | None, *findings: Finding) -> GivenPair:
+        return GivenPair(use.owner, use.purpose, use.certificate, facts, findings, use.addresses)
+
+    text, trusted = texts[use.certificate], texts[use.authority]
+    if text is None:
+        return pair(None, unreadable(use.certificate, MISSING))
+    try:
+        text = clean_pem(text, use.certificate)
+        facts = read_certificates(text)[0]
+    except SpecError as error:
+        return pair(None, unreadable(use.certificate, error.why or error.what))
+    way_up = None
+    with suppress(SpecError):  # `authority_findings` names that file
+        way_up = chain(text, trusted) if trusted is not None else None
+    public_key, key_findings = look_at_key(use.key, texts[use.key])
+    judged = check_certificate(
+        facts,
+        CertificateContext(
+            where=use.certificate,
+            issuer=IssuedBy.USER,
+            purpose=use.purpose,
+            addresses=use.addresses,
+            nearby=use.nearby,
+            common_name=use.common_name,
+            sources=use.sources,
+            chain=way_up,
+            key=public_key,
+            key_mode=mode_of(root / use.key),
+        ),
+        now,
+    )
+    return pair(facts, *key_findings, *judged)
+
+
+def look_at_key(path: str, text: bytes | None) -> tuple[str | None, tuple[Finding, ...]]:
+    """The digest of its public key, or findings."""
+    from etcdpilot.pki.keys import load_key, public_key_digest
+
+    if text is None:
+        return None, (unreadable(path, MISSING),)
+    try:
+        return public_key_digest(load_key(text, source=path).public_key()), ()
+    except SpecError as error:
+        return None, (unreadable(path, " ".join(filter(None, (error.what, error.why)))),)
+
+
+def authority_findings(given: GivenFiles, texts: Texts, now: datetime) -> Iterator[Finding]:
+    from etcdpilot.pki.certificate_parser import read_certificates
+    from etcdpilot.pki.checks import check_authority
+    from etcdpilot.pki.remedies import IssuedBy
+
+    for path in dict.fromkeys((given.of("client_ca"), given.of("peer_ca"))):
+        text = texts[path]
+        if text is None:
+            yield unreadable(path, MISSING)
+            continue
+        try:
+            authorities = read_certificates(text)
+        except SpecError as error:
+            yield unreadable(path, error.why or error.what)
+            continue
+        for authority in authorities:
+            yield from check_authority(authority, path, IssuedBy.USER, now)
+
+
+def unreadable(path: str, why: str) -> Finding:
+    what = "cannot be used"
+    if secret_of(path):
+        where = source_name(path)
+        remedy = (
+            "Create a Certificate of cert-manager with this secretName, or correct tls.secrets."
+        )
+        what, why = ("is missing", "") if why == MISSING else (what, why)
+        return Finding(NO_FILE, Severity.ERROR, where, what, why, remedy, stops=True)
+    if why == MISSING:
+        what = "has not been imported" if is_imported(path) else "is missing"
+    reason = "" if is_imported(path) else why
+    remedy = "Replace the file, or correct its path in the cluster file."
+    return Finding(NO_FILE, Severity.ERROR, path, what, reason, remedy, stops=True)
+
+
+def is_imported(path: str) -> bool:
+    return path.startswith(f"{IMPORTED}/")
+
+
+def read(path: Path) -> bytes | None:
+    """None if it cannot be read. Refused if other users can change it: it decides who may
+    connect."""
+    try:
+        require_trusted(path, "The certificate file", there=True)
+        return read_bytes(path, PEM_FILE)
+    except (OSError, UnreadableFile):
+        return None
+
+
+def digest(text: bytes) -> str:
+    return hashlib.sha256(text).hexdigest()
+
+
+def mode_of(path: Path) -> int | None:
+    try:
+        return stat.S_IMODE(path.stat().st_mode)
+    except OSError:
+        return None
+
+
+def is_wild(host: str) -> bool:
+    """0.0.0.0 and ::, which no certificate can name."""
+    return is_address(host) and ipaddress.ip_address(host.strip("[]")).is_unspecified
+
+
+def look_at_signers(
+    wanted: ClusterSpec, now: datetime
+) -> tuple[tuple[str, SignerObservation], ...]:
+    names = dict.fromkeys((client_authority(wanted), peer_authority(wanted)))
+    signers = ((name, wanted.tls.issuer.signer_of(name)) for name in names)
+    return tuple((name, look_at_signer(each, now)) for name, each in signers if each)
+
+
+def look_at_signer(signer: Signer, now: datetime) -> SignerObservation:
+    """Its certificate, and what is wrong with it or its key. An encrypted key is checked when it
+    signs."""
+    from etcdpilot.pki.certificate_parser import read_certificates
+    from etcdpilot.pki.checks import check_authority
+    from etcdpilot.pki.remedies import IssuedBy
+
+    text = read(Path(signer.certificate))
+    if text is None:
+        return SignerObservation(None, (unreadable(signer.certificate, MISSING),))
+    try:
+        certificates = read_certificates(text)
+    except SpecError as error:
+        return SignerObservation(None, (unreadable(signer.certificate, error.why or error.what),))
+    own = certificates[0]
+    found = [
+        finding
+        for each in certificates
+        for finding in check_authority(each, signer.certificate, IssuedBy.USER, now)
+    ]
+    of_key = key_findings(signer, own, read(Path(signer.key))) if signer.key else ()
+    return SignerObservation(own, (*of_key, *found))
+
+
+def key_findings(signer: Signer, own: CertificateFacts, text: bytes | None) -> tuple[Finding, ...]:
+    from etcdpilot.pki.keys import load_key, public_key_digest
+
+    if text is None:
+        return (unreadable(signer.key, MISSING),)
+    try:
+        if is_sealed(clean_pem(text, signer.key, is_key=True).decode()):
+            return ()
+        key = load_key(text, source=signer.key)
+    except SpecError as error:
+        return (unreadable(signer.key, " ".join(filter(None, (error.what, error.why)))),)
+    if public_key_digest(key.public_key()) == own.public_key:
+        return ()
+    what = f"does not belong to the key {signer.key}"
+    finding = Finding(
+        "TLS-009",
+        Severity.ERROR,
+        signer.certificate,
+        what,
+        "Certificates that it signs would be rejected.",
+    )
+    return (replace(finding, stops=True),)

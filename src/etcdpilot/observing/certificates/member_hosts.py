@@ -1,0 +1,43 @@
+"""One look at the hosts of all members, which serves both `doctor` and the checks of
+certificates."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+
+from etcdpilot.hosts.cluster_hosts import ClusterHosts
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, Text
+from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.observing.installed.consumers import FILES
+from etcdpilot.observing.members.cluster import Files, look
+
+Hosts = tuple[tuple[str, Known[HostObservation] | Unknown], ...]
+
+
+async def look_at_hosts(
+    wanted: ClusterSpec, files: Files, hosts: ClusterHosts, within: float | None = None
+) -> Hosts:
+    """Also reads the marker, the trusted CAs, and the settings of consumers. Hosts that do not
+    answer `within` so many seconds are left out, so that the others need not wait."""
+    of_consumers = FILES if wanted.abilities.has_separate_machines else ()
+
+    async def of(name: str) -> Known[HostObservation] | Unknown:
+        bundles = [file.path for file in files[name] if isinstance(file.content, AuthorityBundle)]
+        paths = (*bundles, wanted.member(name).paths.marker, *of_consumers)
+        texts = (FileSpec(path, 0o600, "root", Text("")) for path in paths)
+        try:
+            async with asyncio.timeout(within):
+                host = await look(wanted, name, (*files[name], *texts), hosts)
+        except TimeoutError:
+            return Unknown(f"it did not answer within {within:.0f} s")
+        if isinstance(host, Unknown):
+            return host
+        # Plans take these for certificates that the member shows.
+        leaves = tuple(each for each in host.value.certificates if each[0] not in bundles)
+        return Known(replace(host.value, certificates=leaves))
+
+    names = [member.name for member in wanted.members]
+    return tuple(zip(names, await asyncio.gather(*map(of, names)), strict=True))

@@ -1,0 +1,1 @@
+"""Finds the members and the clients that are installed on a machine."""

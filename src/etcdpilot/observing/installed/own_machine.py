@@ -1,0 +1,194 @@
+"""The etcd of this machine, and how clients reach a member that was found on a machine: where, and
+with which certificate."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+import socket
+from collections.abc import Iterable, Iterator, Sequence
+from datetime import UTC, datetime
+from pathlib import Path
+
+from etcdpilot.etcd import dialer
+from etcdpilot.etcd.cluster_connection import client_hello
+from etcdpilot.etcd.endpoints import DEFAULT_PORT, HTTP2_GREETING, Endpoint
+from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.model.addresses import is_own_machine
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.certificates import CLIENT_AUTH, CertificateFacts
+from etcdpilot.model.spec.cluster import ClientAccess
+from etcdpilot.model.state.installed import InstalledMember, MachineAccess
+from etcdpilot.observing.installed.installations import certificate_at, find_etcds
+
+ACCEPT_SECONDS = 0.3
+# Client certificates as kubeadm, k3s, k0s, kubespray and the usual tutorials call them, beside the
+# CA.
+CLIENT_PAIRS = (
+    ("healthcheck-client.crt", "healthcheck-client.key"),
+    ("../apiserver-etcd-client.crt", "../apiserver-etcd-client.key"),
+    ("client.crt", "client.key"),
+    ("client.pem", "client-key.pem"),
+    ("root.crt", "root.key"),
+    ("admin.crt", "admin.key"),
+)
+
+
+def find_own_etcds(root: Path = Path("/")) -> tuple[InstalledMember, ...]:
+    """The members on this machine, whether they run or not."""
+    return find_etcds(LocalMachine(str(root)))
+
+
+def one_of_each_cluster(found: Iterable[InstalledMember]) -> tuple[InstalledMember, ...]:
+    return tuple({x.options.get("initial-cluster", x.where): x for x in found}.values())
+
+
+def access_to(etcd: InstalledMember) -> ClientAccess | None:
+    """For a member on this machine. The other members are asked only if this one does not answer:
+    the list may be old."""
+    endpoints = endpoints_of(etcd)
+    if len(endpoints) > 1 and serves(Endpoint.parse(endpoints[0]), ACCEPT_SECONDS):
+        endpoints = endpoints[:1]
+    return access_at(endpoints, etcd)
+
+
+def access_at(endpoints: tuple[str, ...], etcd: InstalledMember) -> ClientAccess | None:
+    """With paths on its machine, and without files that are missing: `doctor` has to report those.
+    None if this user may not read what it needs."""
+    if etcd.is_hidden:
+        return None
+    if not endpoints[0].startswith("https:"):
+        return ClientAccess(endpoints)
+    authority = etcd.variables.get("ETCDCTL_CACERT") or etcd.path("trusted-ca-file")
+    certificate, key = client_pair(etcd, authority)
+    needed = (authority,) if certificate else (authority, etcd.path("key-file"))
+    if authority and any(isinstance(why_unread(etcd.machine, x), PermissionError) for x in needed):
+        return None
+    authority = "" if why_unread(etcd.machine, authority) else authority
+    return ClientAccess(endpoints, authority, certificate, key)
+
+
+def serves(endpoint: Endpoint, seconds: float) -> bool:
+    """A member that waits for its first leader accepts connections, and stays silent."""
+    endpoint = dialer.near(endpoint)
+    try:
+        with socket.create_connection((endpoint.host, endpoint.port), seconds) as line:
+            line.sendall(client_hello(endpoint) if endpoint.secure else HTTP2_GREETING)
+            return line.recv(1) == (b"\x16" if endpoint.secure else b"\0")
+    except OSError:
+        return False
+
+
+def members_at(
+    endpoints: Sequence[Endpoint], found: Sequence[InstalledMember]
+) -> tuple[InstalledMember, ...]:
+    """Those of the cluster at these endpoints."""
+    ours = [each for each in found if is_reached_at(each, endpoints)]
+    lists = {each.options.get("initial-cluster") for each in ours} - {None}
+    return tuple(x for x in found if x in ours or x.options.get("initial-cluster") in lists)
+
+
+def is_reached_at(etcd: InstalledMember, endpoints: Iterable[Endpoint]) -> bool:
+    """Whether one of the client or peer URLs leads to it, or to a member that it was started
+    with."""
+    names = ("advertise-client-urls", "listen-client-urls", "initial-cluster")
+    urls = re.findall(r"https?://[^,\s]+", ",".join(etcd.options.get(each, "") for each in names))
+    try:
+        places = {place_of(Endpoint.parse(url)) for url in (*urls, *endpoints_of(etcd))}
+    except SpecError:
+        return False
+    return not etcd.is_hidden and any(place_of(each) in places for each in endpoints)
+
+
+def place_of(endpoint: Endpoint) -> tuple[str, int]:
+    return "" if is_own_machine(endpoint.host) else endpoint.host, endpoint.port
+
+
+def endpoints_of(etcd: InstalledMember) -> tuple[str, ...]:
+    """Its own client URL, and those of the members that it was started with: they use the same port
+    as a rule."""
+    own = client_url(etcd)
+    endpoint = Endpoint.parse(own)
+    peers = filter(is_web_url, (x.partition("=")[2] for x in etcd.urls("initial-cluster")))
+    others = (Endpoint(Endpoint.parse(peer).host, endpoint.port, endpoint.secure) for peer in peers)
+    return tuple(dict.fromkeys((own, *map(str, others))))
+
+
+def client_url(etcd: InstalledMember) -> str:
+    """Where it answers on its own machine. After their first start, k3s and RKE2 write only where
+    it listens."""
+    listening = web_urls(etcd, "listen-client-urls")
+    outside = [x for x in listening if not is_loopback(x)]
+    if listening and not outside:
+        return listening[0]
+    advertised = web_urls(etcd, "advertise-client-urls")
+    url = next(iter(advertised or outside), f"http://localhost:{DEFAULT_PORT}")
+    return url.replace("//0.0.0.0", "//127.0.0.1").replace("//[::]", "//[::1]")
+
+
+def web_urls(etcd: InstalledMember, option: str) -> list[str]:
+    """Without sockets, and without mistakes: a member that does not start must be found too."""
+    return [*filter(is_web_url, etcd.urls(option))]
+
+
+def is_web_url(url: str) -> bool:
+    try:
+        Endpoint.parse(url)
+    except SpecError:
+        return False
+    return "://" in url
+
+
+def is_loopback(url: str) -> bool:
+    host = Endpoint.parse(url).host
+    return is_own_machine(host) and host not in ("0.0.0.0", "::")
+
+
+def client_pair(etcd: InstalledMember, authority: str) -> tuple[str, str]:
+    """The first certificate that is for clients, with its key; the member's own may be, too. If
+    all have expired, commands still get one, and report that."""
+    machine = etcd.machine
+    machine.expect((authority, f"{posixpath.dirname(authority)}/", *files_of(etcd, authority)))
+    admins = (
+        (f"{folder}/{key.removesuffix('-key.pem')}.pem", f"{folder}/{key}")
+        for folder in [posixpath.dirname(authority)]
+        for key in sorted(machine.names(folder))
+        if key.startswith("admin") and key.endswith("-key.pem")
+    )
+    *named, own = pairs_of(etcd, authority)
+    usable = []
+    for certificate, key in (*named, *admins, own):
+        facts = for_clients(machine, certificate) if certificate and key else None
+        if facts and not why_unread(machine, key):
+            if datetime.now(UTC) < facts.not_after:
+                return certificate, key
+            usable.append((certificate, key))
+    return next(iter(usable), ("", ""))
+
+
+def pairs_of(etcd: InstalledMember, authority: str) -> Iterator[tuple[str, str]]:
+    yield etcd.variables.get("ETCDCTL_CERT", ""), etcd.variables.get("ETCDCTL_KEY", "")
+    folder = posixpath.dirname(authority)
+    for certificate, key in CLIENT_PAIRS if authority else ():
+        yield posixpath.normpath(f"{folder}/{certificate}"), posixpath.normpath(f"{folder}/{key}")
+    yield etcd.path("cert-file"), etcd.path("key-file")
+
+
+def files_of(etcd: InstalledMember, authority: str) -> Iterator[str]:
+    """The certificates. Only the key that is used is fetched from a host."""
+    yield from (certificate for certificate, _ in pairs_of(etcd, authority))
+    yield from map(etcd.path, ("trusted-ca-file", "peer-cert-file", "peer-trusted-ca-file"))
+
+
+def for_clients(machine: MachineAccess, certificate: str) -> CertificateFacts | None:
+    facts = certificate_at(machine, certificate)
+    usages = set(facts.extended_usages) if facts else set()
+    return facts if not usages or usages & {CLIENT_AUTH, "any"} else None
+
+
+def why_unread(machine: MachineAccess, path: str) -> OSError | None:
+    try:
+        machine.read(path)
+    except OSError as error:
+        return error
+    return None

@@ -1,0 +1,80 @@
+"""Through which machine each address of a cluster is reached, and where it leads there."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.addresses import is_own_machine
+from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.observing.installed.own_machine import client_url, web_urls
+
+Address = tuple[str, int]
+
+
+@dataclass(frozen=True, slots=True)
+class Route:
+    """`grpc`, `http`: where to connect on that machine."""
+
+    machine: str
+    grpc: Address
+    http: Address
+
+
+def routes_to(installed: Sequence[InstalledMember]) -> dict[Address, Route]:
+    """Each member is asked from its own machine, so that a broken network does not hide it. If two
+    have one address, it leads to the first."""
+    routes: dict[Address, Route] = {}
+    for member in installed:
+        own = address_of(client_url(member))
+        apart = web_urls(member, "listen-client-http-urls") if member.manager.owns_members else []
+        route = Route(member.machine.name, own, next(map(address_of, apart), own))
+        routes.setdefault(address_of(distinct_url(member, installed)), route)
+        for url in (client_url(member), *web_urls(member, "advertise-client-urls")):
+            if address_of(url)[1] == own[1]:
+                routes.setdefault(address_of(url), route)
+        for peer in peer_addresses(member):
+            routes.setdefault(peer, Route(member.machine.name, peer, peer))
+    return routes
+
+
+def distinct_url(member: InstalledMember, installed: Sequence[InstalledMember]) -> str:
+    """Its client URL. If that names only the loopback address, the member is told from the others
+    by the address of its machine, as `entrances.way_to` does it."""
+    own = Endpoint.parse(client_url(member))
+    if not is_own_machine(own.host):
+        return str(own)
+    hosts = [host for host, _ in peer_addresses(member) if not is_own_machine(host)]
+    if member.machine is not installed[0].machine:
+        hosts.append(member.machine.name)
+    return str(Endpoint(next(iter(hosts), own.host), own.port, own.secure))
+
+
+def peer_addresses(member: InstalledMember) -> list[Address]:
+    urls = web_urls(member, "initial-advertise-peer-urls") + web_urls(member, "listen-peer-urls")
+    return [address_of(each) for each in urls]
+
+
+def address_of(url: str) -> Address:
+    endpoint = Endpoint.parse(url)
+    return endpoint.host, endpoint.port
+
+
+class DirectRoutes:
+    """The `Detour` for members on this machine."""
+
+    opening_seconds = 0.0
+
+    def __init__(self, installed: Sequence[InstalledMember]) -> None:
+        self.routes = routes_to(installed)
+
+    def leads_to(self, host: str, port: int, *, for_http: bool = False) -> Address:
+        route = self.routes.get((host, port))
+        return route.http if route and for_http else (host, port)
+
+    def socket_to(self, host: str, port: int, *, for_http: bool) -> None:
+        return None
+
+    def port_to(self, host: str, port: int) -> None:
+        return None

@@ -1,0 +1,1 @@
+"""Reads and compares the keys of a cluster."""

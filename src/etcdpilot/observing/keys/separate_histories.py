@@ -1,0 +1,152 @@
+"""Looks for writes of each member in the members that have a quorum."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.errors import Compacted
+from etcdpilot.etcd.txn import SortBy
+from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.libs.snapshot.samples import SAMPLES, digested, have_diverged
+from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.etcd.answers import RangeResult
+from etcdpilot.model.reports.histories import DataCopy
+from etcdpilot.model.reports.starts import DataReport
+from etcdpilot.observing.members.member_status import DECIDING_SECONDS, read_a_key
+
+LARGEST_SORTED = 128 << 20  # etcd loads all values to sort them
+PAGE_KEYS = 10_000
+FIRST_KEY = TO_THE_END = b"\0"
+
+
+async def compared(copy: DataCopy, data: DataReport, serving: Mapping[str, CoreClient]) -> DataCopy:
+    """Add which of the `serving` members have its writes. They are asked after `data` was read, so
+    in one history none of them can be behind it."""
+    others = [name for name in serving if name != copy.name]
+    answers = await asyncio.gather(*(has_writes(serving[name], data) for name in others))
+    verdicts = dict(zip(others, answers, strict=True))
+    if copy.name in serving and data.revision:
+        for name in others:
+            if verdicts[name] is not False and await has_forked(
+                serving[copy.name], serving[name], data.revision
+            ):
+                verdicts[name] = False
+    return replace(
+        copy,
+        keys=data.keys,
+        revision=data.revision or copy.revision,
+        missing_in=frozenset(name for name in others if verdicts[name] is False),
+        found_in=frozenset(name for name in others if verdicts[name]),
+    )
+
+
+async def data_served_by(member: CoreClient) -> DataReport:
+    """Ask for a sample of its keys, which needs no quorum."""
+    report = DataReport()
+    with suppress(ClusterFailed):
+        status = await member.maintenance.status(timeout=DECIDING_SECONDS)
+        report = DataReport(revision=status.revision)
+        is_small = status.most_in_use <= LARGEST_SORTED
+        answer = await member.kv.range(
+            "",
+            prefix=True,
+            limit=SAMPLES,
+            sort_by=SortBy.MOD_REVISION if is_small else None,
+            descending=is_small,
+            serializable=True,
+            timeout=DECIDING_SECONDS,
+        )
+        writes = tuple(map(digested, answer.kvs[:SAMPLES]))
+        report = replace(report, keys=answer.count, writes=writes)
+    return report
+
+
+async def has_writes(member: CoreClient, data: DataReport) -> bool | None:
+    """Return None if nothing shows whether it has them."""
+    try:
+        await read_a_key(member, DECIDING_SECONDS)
+        status = await member.maintenance.status(timeout=DECIDING_SECONDS)
+        if data.revision is None:
+            return False if data.committed > status.raft_index else None
+        if data.revision > status.revision:
+            return False
+        pairs = await counterparts(member, data.writes)
+    except ClusterFailed:
+        return None
+    if have_diverged(pairs):
+        return False
+    return True if pairs and pairs[0][1] == data.writes[0] else None
+
+
+async def has_forked(member: CoreClient, other: CoreClient, revision: int) -> bool:
+    """Tell whether `other` lacks older writes of `member`. Members that were restored from
+    different snapshots share one log, so their newest writes are equal."""
+    try:
+        writes = []
+        for each in await oldest_differences(member, other, revision):
+            write = await member.kv.get(each.key, revision=revision, timeout=DECIDING_SECONDS)
+            if write is not None:
+                writes.append(digested(write))
+        return have_diverged(await counterparts(other, writes))
+    except (Compacted, ClusterFailed):
+        return False
+
+
+async def oldest_differences(
+    member: CoreClient, other: CoreClient, revision: int
+) -> list[KeyValue]:
+    """Return a sample of the keys that `other` had not, or from another write, at this revision.
+
+    A large database is read to its end only if the first page or the number of keys differs.
+    """
+
+    async def page(client: CoreClient, start: bytes) -> RangeResult:
+        return await client.kv.range(
+            start,
+            range_end=TO_THE_END,
+            limit=PAGE_KEYS,
+            revision=revision,
+            keys_only=True,
+            timeout=DECIDING_SECONDS,
+        )
+
+    oldest: list[KeyValue] = []
+    start = FIRST_KEY
+    while True:
+        own = await page(member, start)
+        theirs = await page(other, start)
+        shared = {(each.key, each.mod_revision) for each in theirs.kvs}
+        last = min((each.kvs[-1].key for each in (own, theirs) if each.more), default=None)
+        in_both_pages = (each for each in own.kvs if last is None or each.key <= last)
+        oldest += (each for each in in_both_pages if (each.key, each.mod_revision) not in shared)
+        oldest = sorted(oldest, key=lambda each: each.mod_revision)[:SAMPLES]
+        if last is None or (not oldest and own.count == theirs.count):
+            return oldest
+        start = last + b"\0"
+
+
+async def counterparts(
+    member: CoreClient, writes: Sequence[KeyValue]
+) -> list[tuple[KeyValue, KeyValue | None]]:
+    """Pair each write with what the member had at its revision. After a compaction, a key that is
+    gone or newer shows nothing."""
+    pairs: list[tuple[KeyValue, KeyValue | None]] = []
+    for write in writes:
+        present = await member.kv.get(write.key, timeout=DECIDING_SECONDS)
+        if present is not None and digested(present).value == write.value:
+            pairs.append((write, write))  # a member that skipped writes has other revisions
+            continue
+        try:
+            theirs = await member.kv.get(
+                write.key, revision=write.mod_revision, timeout=DECIDING_SECONDS
+            )
+        except Compacted:
+            if present is None or present.mod_revision > write.mod_revision:
+                continue
+            theirs = present
+        pairs.append((write, digested(theirs) if theirs else None))
+    return pairs

@@ -1,0 +1,1 @@
+"""Asks the members of a cluster how they are doing."""

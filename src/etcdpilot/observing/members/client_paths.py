@@ -1,0 +1,227 @@
+"""Connects to members in the ways of other clients: through the HTTP gateway, through the v2 API,
+and at the URLs in the member list. Sends no password, and changes nothing."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import socket
+import ssl
+from collections.abc import Awaitable, Callable, Mapping
+from typing import TYPE_CHECKING
+
+from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.etcd.http_session import HttpResponse, HttpSession, NotHttp, get
+from etcdpilot.etcd.v2_api import v2_store_at
+from etcdpilot.model.addresses import MemberUrl, is_own_machine
+from etcdpilot.model.etcd.gateway import REFUSES_COMMON_NAMES, gateway_prefix
+from etcdpilot.model.etcd.peer_urls import options_contradict, other_peer_url, urls_in
+from etcdpilot.model.etcd.v2_api import REMOVED, V2Store
+from etcdpilot.model.etcd.versions import PATTERN, Version
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.client_paths import (
+    Addresses,
+    ClientAdmission,
+    GatewayAnswer,
+    GatewayState,
+    HttpApis,
+    Obstacle,
+    PeerPorts,
+)
+from etcdpilot.model.state.locks import printable
+from etcdpilot.observing.probes.pages import within_time
+from etcdpilot.rendering.process_options import command_line_options
+
+if TYPE_CHECKING:
+    from etcdpilot.etcd.cluster_connection import ClusterConnection
+    from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
+
+Knock = Callable[[Endpoint], Awaitable[bool | None]]
+# Counts the key `etcdpilot`. Learners and members without a leader answer this too.
+READ = json.dumps({"key": "ZXRjZHBpbG90", "serializable": True, "count_only": True})
+WANTS_LOGIN = ("etcdserver: user name is empty", "etcdserver: permission denied")
+CANNOT_DIAL = "while dialing"  # the words of gRPC for a failure before the handshake
+HOST_MISMATCH = (62, 64)  # of OpenSSL's X509_V_ERR_…
+CERTIFICATE_SECONDS = 2.0
+
+
+# The gateway and the v2 API
+
+
+async def http_apis(session: HttpSession, within: float) -> HttpApis:
+    """This asks for the release first, because the prefix depends on it."""
+    release = await within_time(release_at(session), "/version", within)
+    if isinstance(release, Unknown):
+        return HttpApis(release, release)
+    if release.value is None:
+        only_grpc = Known(GatewayAnswer(GatewayState.ONLY_GRPC))
+        return HttpApis(only_grpc, Unknown("the port serves only gRPC"))
+    gateway = await within_time(gateway_at(session, release.value), "the gateway", within)
+    if release.value.line >= REMOVED:
+        return HttpApis(gateway, Known(V2Store.OFF))
+    return HttpApis(gateway, await within_time(v2_store_at(session), "/v2/keys", within))
+
+
+async def release_at(session: HttpSession) -> Version | None:
+    """Of the member: that of the cluster is 3.0.0 until all first members have started. None if the
+    port does not speak HTTP."""
+    try:
+        answer = await session.request("GET", "/version", first=1024)
+    except (NotHttp, ConnectionResetError):
+        return None
+    if answer.status != 200:
+        raise ValueError(f"/version answered {answer.status}")
+    server = str(fields_of(answer).get("etcdserver"))
+    if not PATTERN.fullmatch(server):
+        raise ValueError("/version names no release of etcd")
+    return Version.parse(server)
+
+
+async def gateway_at(session: HttpSession, release: Version) -> GatewayAnswer:
+    prefix = gateway_prefix(release)
+    path = f"{prefix}/kv/range"
+    answer = await session.request("POST", path, READ, "application/json", first=1024)
+    fields = fields_of(answer)
+    error = str(fields.get("message") or fields.get("error") or "")
+    if answer.status == 200 and "header" in fields:
+        may_be_server = session.endpoint.secure and release.line < REFUSES_COMMON_NAMES
+        return GatewayAnswer(GatewayState.WORKS, prefix, None if may_be_server else False)
+    if answer.status == 404:
+        return GatewayAnswer(GatewayState.OFF, prefix)
+    if answer.status == 400 and answer.body.startswith("CommonName"):
+        return GatewayAnswer(GatewayState.REFUSES_COMMON_NAME, prefix, True)
+    if error.startswith("etcdserver:"):
+        return GatewayAnswer(GatewayState.WORKS, prefix, True if error in WANTS_LOGIN else None)
+    if answer.status >= 500 and error:
+        reached = session.endpoint.secure and CANNOT_DIAL not in error
+        return GatewayAnswer(GatewayState.BROKEN, prefix, said=printable(error), at_tls=reached)
+    raise ValueError(f"{path} answered {answer.status}")
+
+
+def fields_of(answer: HttpResponse) -> dict[str, object]:
+    try:
+        document = json.loads(answer.body)
+    except (ValueError, RecursionError):
+        return {}
+    return document if isinstance(document, dict) else {}
+
+
+# The URLs in the member list
+
+
+async def addresses_of(
+    member: MemberEvidence,
+    way: Endpoint | None,
+    context: ssl.SSLContext | None,
+    knock: Knock,
+    within: float,
+) -> Addresses:
+    """Usually nothing is left to try. Behind a tunnel, this machine is not where clients are."""
+    if way is None or way.behind or member.entry is None or not member.answers:
+        return Addresses()
+    urls = other_client_urls(member, way)
+    ports, *obstacles = await asyncio.gather(
+        peer_ports(member, knock), *(obstacle_at(url, way, context, within) for url in urls)
+    )
+    assert ports is None or isinstance(ports, PeerPorts)
+    tried = zip(urls, obstacles, strict=True)
+    return Addresses(
+        tuple((str(url), each) for url, each in tried if isinstance(each, Obstacle)), ports
+    )
+
+
+def other_client_urls(member: MemberEvidence, way: Endpoint) -> tuple[MemberUrl, ...]:
+    """Without those that only the member's own machine can use, as kubeadm advertises them."""
+    assert member.entry is not None
+    used = MemberUrl("https" if way.secure else "http", way.host, way.port)
+    is_remote = not any(is_own_machine(url.host) for url in urls_in(*member.entry.peer_urls))
+    return tuple(
+        url
+        for url in urls_in(*member.entry.client_urls)
+        if url != used and not (is_remote and is_own_machine(url.host))
+    )
+
+
+async def obstacle_at(
+    url: MemberUrl, used: Endpoint, context: ssl.SSLContext | None, within: float
+) -> Obstacle | None:
+    """None also if it only wants other certificates than ours, or serves only gRPC."""
+    if (url.host, url.port) == (used.host, used.port):
+        return None if await has_scheme(url, within) else Obstacle.OTHER_SCHEME
+    try:
+        async with asyncio.timeout(within):
+            answer = await get(Endpoint.parse(str(url)), "/version", context)
+    except socket.gaierror:
+        return Obstacle.UNKNOWN_NAME
+    except ConnectionRefusedError:
+        return Obstacle.REFUSED
+    except ssl.SSLCertVerificationError as error:
+        return Obstacle.NOT_IN_SANS if error.verify_code in HOST_MISMATCH else None
+    except (ssl.SSLError, ConnectionError, ValueError):
+        return None
+    except OSError:
+        return Obstacle.SILENT
+    return None if "etcdserver" in fields_of(answer) else Obstacle.OTHER_SERVER
+
+
+async def has_scheme(url: MemberUrl, within: float) -> bool:
+    """etcd can serve http and https at one port."""
+    try:
+        async with asyncio.timeout(within):
+            answer = await get(Endpoint.parse(str(url)), "/version", anonymous_context())
+    except ssl.SSLError as error:
+        return "ALERT" in (error.reason or "")  # it wants a certificate
+    except (OSError, ValueError):
+        return False
+    return "etcdserver" in fields_of(answer)
+
+
+def anonymous_context() -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE  # nothing secret is sent
+    return context
+
+
+async def peer_ports(member: MemberEvidence, knock: Knock) -> PeerPorts | None:
+    assert member.entry is not None
+    listed, options = member.entry.peer_urls, visible_options(member)
+    other = other_peer_url(listed, options, member.entry.client_urls)
+    if other is None or options_contradict(listed, options, other):
+        return None
+    urls = (other, *urls_in(*listed))
+    at_other, *at_listed = await asyncio.gather(*(knock(Endpoint.parse(str(u))) for u in urls))
+    return PeerPorts(next(each for each in (True, None, False) if each in at_listed), at_other)
+
+
+def visible_options(member: MemberEvidence) -> Mapping[str, str]:
+    words = member.arguments
+    return command_line_options(words.value) if isinstance(words, Known) else {}
+
+
+# Who is let in
+
+
+async def admission_of(evidence: ClusterEvidence, connection: ClusterConnection) -> ClientAdmission:
+    """Asks only what the answers so far do not show, because members log these attempts."""
+    answering = [member for member in evidence.members if member.answers]
+    enabled = evidence.auth_enabled
+    if enabled is None and any(isinstance(each.read, Known) for each in answering):
+        from etcdpilot.observing.members.users import ask_whether_enabled
+
+        enabled = await ask_whether_enabled(connection)
+    secure = [each for each in answering if each.url.startswith("https:") and not enabled]
+    if connection.credentials is None or not connection.credentials.certificate:
+        return ClientAdmission(enabled, tuple(each.name for each in secure))
+    open_ = await asyncio.gather(*map(answers_without_certificate, secure))
+    return ClientAdmission(
+        enabled, tuple(each.name for each, yes in zip(secure, open_, strict=True) if yes)
+    )
+
+
+async def answers_without_certificate(member: MemberEvidence) -> bool:
+    """With a `trusted-ca-file`, etcd asks for one even without `client-cert-auth`."""
+    if visible_options(member).get("trusted-ca-file"):
+        return False
+    asking = get(Endpoint.parse(member.url), "/version", anonymous_context())
+    answer = await within_time(asking, "/version", CERTIFICATE_SECONDS)
+    return isinstance(answer, Known) and answer.value.status == 200

@@ -1,0 +1,72 @@
+"""Observes all hosts of a cluster and etcd at the same time."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+
+from etcdpilot.drivers.registry import driver_of
+from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.hosts.cluster_hosts import ClusterHosts
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.files import FileSpec
+from etcdpilot.model.state.observation import EtcdObservation, HostObservation, Observation
+from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.observing.members.inquiry import inquire
+from etcdpilot.observing.members.member_status import Hosts, ask, membership, patience_with
+
+Files = Mapping[str, tuple[FileSpec, ...]]
+
+
+async def observe(
+    wanted: ClusterSpec,
+    files: Files,
+    hosts: ClusterHosts,
+    connection: ClusterConnection,
+    recorded: RecordedState,
+) -> Observation:
+    """`files`: those whose digests are needed, by member."""
+    etcd, found = await asyncio.gather(
+        ask(connection, patience_with(recorded)), all_hosts(wanted, files, hosts)
+    )
+    if misses_ready_pod(etcd, found):
+        etcd = await ask(connection, patience_with(recorded))
+    inquiry = await inquire(wanted.roster, connection, etcd, recorded, found)
+    return Observation(found, etcd, membership(wanted.roster, etcd, recorded, inquiry))
+
+
+def misses_ready_pod(etcd: EtcdObservation, found: Hosts) -> bool:
+    """Then the way to it may only have been slow: forwards share the API server with the look at
+    the pods."""
+    pods = ((name, host.value.pod) for name, host in found if isinstance(host, Known))
+    return any(
+        pod is not None and pod.is_ready and isinstance(etcd.status(name), Unknown)
+        for name, pod in pods
+    )
+
+
+async def all_hosts(
+    wanted: ClusterSpec, files: Files, hosts: ClusterHosts
+) -> tuple[tuple[str, Known[HostObservation] | Unknown], ...]:
+    names = [member.name for member in (*wanted.members, *wanted.former)]
+    found = await asyncio.gather(*(look(wanted, name, files[name], hosts) for name in names))
+    return tuple(zip(names, found, strict=True))
+
+
+async def look(
+    wanted: ClusterSpec, name: str, files: tuple[FileSpec, ...], hosts: ClusterHosts
+) -> Known[HostObservation] | Unknown:
+    member = wanted.machine(name)
+    try:
+        host = await driver_of(wanted, name, hosts).observe(files)
+        if wanted.adopted is None:
+            return Known(host)
+        from etcdpilot.observing.installed.original_certificates import with_original_certificates
+
+        return Known(await with_original_certificates(wanted, name, host, hosts))
+    except HostFailed as error:
+        return Unknown(" ".join(part for part in (error.what, error.why) if part), error.advice)
+    except ValueError as error:  # one bad host must not keep the others from being operated
+        return Unknown(f"The answer of {name} ({member.host}) cannot be read: {error}.")

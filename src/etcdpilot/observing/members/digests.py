@@ -1,0 +1,239 @@
+"""Gets a digest of each member's data, without delaying writes.
+
+Small databases are hashed by etcd. Of the others, the keys are read page by page, which blocks
+nothing. Either way, only one member at a time works for us.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import struct
+import time
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
+from etcdpilot.etcd.errors import Compacted, Unsupported
+from etcdpilot.etcd.keys import key_range
+from etcdpilot.etcd.range_pages import Pager
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.etcd.answers import MemberStatus, RangeResult
+from etcdpilot.model.etcd.comparison import (
+    TOO_LARGE,
+    Digest,
+    Effort,
+    HashOfPresentKeys,
+    LastRevision,
+    comparable,
+    differences,
+    is_quick_to_hash,
+)
+from etcdpilot.model.etcd.deadlines import seconds_for
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.progress import DownloadProgress, report
+from etcdpilot.observing.members.member_status import cause_of, read_a_key
+
+if TYPE_CHECKING:
+    from etcdpilot.etcd.client import CoreClient
+
+Digests = dict[str, Known[Digest] | Unknown]
+
+ANSWER_SECONDS, PATIENT_SECONDS = 2.0, 60.0  # for one call
+BRIEF_SECONDS, LARGEST_FOR_BRIEF = 3.0, 256 * 2**20
+# Large values can follow small ones, and a member holds a whole page in its memory.
+KEYS_OF_A_PAGE = 1000
+COMPACTIONS = 5  # in a row, each of which takes away the revision that was just chosen
+NUMBERS = struct.Struct("<6q")
+
+
+@dataclass(frozen=True, slots=True)
+class AnsweringMember:
+    """A member that answers. `client` talks only to this one."""
+
+    client: CoreClient
+    status: MemberStatus
+
+
+async def digests_of(
+    members: Mapping[str, AnsweringMember], effort: Effort, *, writes_are_refused: bool = False
+) -> Digests:
+    """`writes_are_refused`: by the alarm CORRUPT. Then no write can be delayed, and only etcd's
+    hash finds a difference in old revisions, which may have raised the alarm."""
+    if len({each.status.cluster_id for each in members.values()}) > 1:
+        return dict.fromkeys(members, Unknown("they belong to different clusters"))
+    hashes = await hashes_at_one_revision(members, effort, writes_are_refused=writes_are_refused)
+    known = {name: each.value for name, each in hashes.items() if isinstance(each, Known)}
+    if any(differences(known)):
+        return hashes
+    ends = await last_revisions(members)
+    return (
+        hashes | {name: Known(each) for name, each in ends.items()}
+        if any(differences(ends))
+        else hashes
+    )
+
+
+async def last_revisions(members: Mapping[str, AnsweringMember]) -> dict[str, LastRevision]:
+    """Hashes are taken at the lowest revision, so they miss a member that lacks only its latest
+    writes. A member that merely lags catches up before it answers a linearizable read. It is asked
+    twice, because some releases can give one stale answer after a pause."""
+    newest = max(each.status.revision for each in members.values())
+
+    async def of(member: AnsweringMember) -> LastRevision | None:
+        reached = member.status.revision
+        for _ in range(2):
+            if reached >= newest:
+                break
+            if member.status.is_learner or not member.status.leader:
+                return None
+            try:
+                await read_a_key(member.client, ANSWER_SECONDS)
+                reached = (await member.client.maintenance.status(timeout=ANSWER_SECONDS)).revision
+            except ClusterFailed:
+                return None
+        return LastRevision(min(reached, newest), newest)
+
+    found = await asyncio.gather(*map(of, members.values()))
+    return {name: each for name, each in zip(members, found, strict=True) if each is not None}
+
+
+async def hashes_at_one_revision(
+    members: Mapping[str, AnsweringMember], effort: Effort, *, writes_are_refused: bool
+) -> Digests:
+    statuses = [each.status for each in members.values()]
+    is_complete = effort is Effort.COMPLETE
+    is_small = all(map(is_quick_to_hash, statuses))
+    within = PATIENT_SECONDS if is_complete else ANSWER_SECONDS
+    may_hash = is_small or (writes_are_refused and is_complete)
+    if may_hash and (hashes := await etcds_hashes(members, within)):
+        return hashes
+    is_too_large = max(status.most_in_use for status in statuses) > LARGEST_FOR_BRIEF
+    if not is_small and (effort is Effort.NONE or (is_too_large and not is_complete)):
+        return dict.fromkeys(members, TOO_LARGE)
+    reading = PageByPage(members, within)
+    return await reading.digests(math.inf if is_complete else BRIEF_SECONDS)
+
+
+async def etcds_hashes(members: Mapping[str, AnsweringMember], within: float) -> Digests | None:
+    """None if they cannot be compared: after a compaction meanwhile, or with etcd before 3.3."""
+    revision = min(each.status.revision for each in members.values())
+    hashes: Digests = {}
+    for name, member in members.items():
+        limit = within + seconds_for(member.status.most_in_use)
+        try:
+            answer = await member.client.maintenance.hash_of_keys(revision, timeout=limit)
+            hashes[name] = Known(answer)
+        except (Compacted, Unsupported):
+            return None
+        except ClusterFailed as error:
+            hashes[name] = Unknown(cause_of(error), error.advice)
+    known = {name: each.value for name, each in hashes.items() if isinstance(each, Known)}
+    return hashes if len(known) < 2 or known in comparable(known) else None
+
+
+class PageByPage:
+    """Reads each page from all members before the next one.
+
+    Members must agree at every revision, so each page may have its own. That is why a compaction
+    does not end the comparison, although Kubernetes makes one every five minutes. The first member
+    decides where a page ends, and the others are asked for exactly that range. The ranges leave no
+    gap, so a key that only the others have is found too.
+    """
+
+    def __init__(self, members: Mapping[str, AnsweringMember], within: float) -> None:
+        self._clients = {name: each.client for name, each in members.items()}
+        self._revision = min(each.status.revision for each in members.values())
+        self._hashes = dict.fromkeys(members, 0)
+        self._failed: Digests = {}
+        self._within = within
+        self._pager = Pager(*key_range(b"", True, b""), KEYS_OF_A_PAGE)
+        self._keys = self._bytes = 0
+
+    async def digests(self, seconds: float) -> Digests:
+        """After `seconds`, only a difference in the keys so far is a result."""
+        end = time.monotonic() + seconds
+        try:
+            while not self._pager.is_done and len(self._clients) > 1 and time.monotonic() < end:
+                await self._add_page()
+        finally:
+            report(None)
+        hashes = {name: self._hashes[name] for name in self._clients}
+        if self._pager.is_done or len(set(hashes.values())) > 1:
+            return self._failed | {
+                name: Known(HashOfPresentKeys(value, self._revision))
+                for name, value in hashes.items()
+            }
+        alone = Unknown("there is nothing to compare it with")
+        return self._failed | dict.fromkeys(hashes, TOO_LARGE if len(hashes) > 1 else alone)
+
+    async def _add_page(self) -> None:
+        for _ in range(COMPACTIONS):
+            try:
+                pages = await self._read_page()
+                break
+            except Compacted:
+                await self._choose_revision()
+        else:
+            for name in list(self._clients):
+                self._give_up(name, Unknown("a member is behind the compaction of the others"))
+            return
+        for name, page in pages.items():
+            self._hashes[name] = with_page(self._hashes[name], page)
+        if first := next(iter(pages.values()), None):
+            self._pager.turn(first)
+            self._report(first)
+
+    async def _read_page(self) -> dict[str, RangeResult]:
+        pages: dict[str, RangeResult] = {}
+        start, end, limit = self._pager.start, self._pager.end, self._pager.limit
+        for name, client in list(self._clients.items()):
+            try:
+                page = await client.kv.range(
+                    start,
+                    range_end=end,
+                    limit=limit,
+                    revision=self._revision,
+                    serializable=True,
+                    timeout=self._within,
+                )
+            except Compacted:
+                raise
+            except ClusterFailed as error:
+                self._give_up(name, Unknown(cause_of(error), error.advice))
+                continue
+            if not pages:  # one more key than the first member has is enough to differ
+                end, limit = self._pager.covered_by(page)[1], len(page.kvs) + 1
+            pages[name] = page
+        return pages
+
+    async def _choose_revision(self) -> None:
+        """The newest one that all members have."""
+        revisions = []
+        for name, client in list(self._clients.items()):
+            try:
+                revisions.append((await client.maintenance.status(timeout=self._within)).revision)
+            except ClusterFailed as error:
+                self._give_up(name, Unknown(cause_of(error), error.advice))
+        self._revision = min(revisions, default=self._revision)
+
+    def _give_up(self, name: str, why: Unknown) -> None:
+        del self._clients[name]
+        self._failed[name] = why
+
+    def _report(self, page: RangeResult) -> None:
+        self._keys += len(page.kvs)
+        self._bytes += sum(len(kv.key) + len(kv.value) for kv in page.kvs)
+        expected = self._bytes + self._bytes * max(0, self._pager.keys_left) // max(1, self._keys)
+        report(DownloadProgress("comparing the keys of the members", self._bytes, expected))
+
+
+def with_page(value: int, page: RangeResult) -> int:
+    from google_crc32c import extend
+
+    for kv in page.kvs:
+        numbers = NUMBERS.pack(
+            len(kv.key), len(kv.value), kv.create_revision, kv.mod_revision, kv.version, kv.lease
+        )
+        value = extend(extend(value, numbers + kv.key), kv.value)
+    return value

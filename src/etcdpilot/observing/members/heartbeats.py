@@ -1,0 +1,80 @@
+"""Asks the leader whether members that give no sign of life still answer its heartbeats.
+
+When a machine loses power or its network, nothing closes its connections. The metric
+`etcd_network_active_peers` of the other members counts them until TCP gives up, minutes later.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.knowledge import Known
+from etcdpilot.observing.members.member_status import ANSWER_SECONDS, read_a_key, time_to_answer
+from etcdpilot.observing.probes.pages import metrics_at
+
+if TYPE_CHECKING:
+    from etcdpilot.etcd.cluster_connection import ClusterConnection
+    from etcdpilot.etcd.endpoints import Endpoint
+    from etcdpilot.model.reports.evidence import MemberEvidence, MemberMetrics
+
+PAUSES = (0.0, 0.1, 0.3, 0.6)  # seconds; together etcd's default election timeout
+
+
+async def unheard(
+    suspects: Collection[str],
+    pages: Mapping[Endpoint, MemberMetrics],
+    connection: ClusterConnection,
+) -> frozenset[str]:
+    """Those of these IDs that the leader lists as connected, and does not hear. Empty if the leader
+    cannot be asked: followers do not talk to each other."""
+    for endpoint, page in pages.items():
+        listed = frozenset(each for each in suspects if dict(page.connected).get(each))
+        if page.is_leader and listed:
+            return await unheard_by(endpoint, page, listed, connection)
+    return frozenset()
+
+
+async def unheard_by(
+    leader: Endpoint, before: MemberMetrics, silent: frozenset[str], connection: ClusterConnection
+) -> frozenset[str]:
+    within = time_to_answer(connection, ANSWER_SECONDS)
+    for pause in PAUSES:
+        await asyncio.sleep(pause)
+        with suppress(ClusterFailed):  # sends a heartbeat at once, whatever their interval is
+            await read_a_key(connection.client().at(leader), within)
+        later = await metrics_at(leader, connection, within)
+        if not isinstance(later, Known) or not later.value.continues_to_lead(before):
+            return frozenset()
+        silent -= {each for each, _ in set(later.value.received) - set(before.received)}
+        if not silent:
+            break
+    return silent
+
+
+async def with_heartbeats(
+    members: Sequence[MemberEvidence], ways: Mapping[str, Endpoint], connection: ClusterConnection
+) -> list[MemberEvidence]:
+    """Their metrics no longer list members as connected that the leader does not hear."""
+    suspects = [
+        as_hex(each.entry.id)
+        for each in members
+        if each.entry and not (each.answers or each.denied or each.peer_port.accepts)
+    ]
+    pages = {
+        ways[each.url]: each.metrics.value
+        for each in members
+        if isinstance(each.metrics, Known) and each.url in ways and not each.is_indirect
+    }
+    dead = await unheard(suspects, pages, connection)
+    return [
+        replace(each, metrics=Known(each.metrics.value.disconnected_from(dead)))
+        if dead and isinstance(each.metrics, Known)
+        else each
+        for each in members
+    ]

@@ -1,0 +1,94 @@
+"""Gets the member list of a cluster whose members answer no client.
+
+Without a quorum nobody can log in, and a member that starts then does not serve its client port.
+Its peer port still tells who it is.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+
+from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.model.addresses import is_own_machine
+from etcdpilot.model.errors import ClusterFailed, SpecError
+from etcdpilot.model.etcd.answers import Header, MemberList
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.state.member_state import Port
+from etcdpilot.observing.members.member_status import ANSWER_SECONDS, CROSSINGS, entries_in
+from etcdpilot.observing.probes.metrics import read_arguments
+from etcdpilot.observing.probes.pages import context_of, page, read_page
+from etcdpilot.observing.probes.ports import PeerAnswer, ask_peer
+from etcdpilot.observing.probes.sockets import ports_beside
+from etcdpilot.rendering.process_options import command_line_options
+
+
+async def list_without_quorum(connection: ClusterConnection) -> MemberList | None:
+    listed, peers = await asyncio.gather(list_without_login(connection), peers_of(connection))
+    return listed or list_in(peers)
+
+
+def list_in(peers: dict[str, PeerAnswer]) -> MemberList | None:
+    for each in peers.values():
+        if each.members and each.cluster_id:
+            return MemberList(Header(int(each.cluster_id, 16), 0, 0, 0), each.members)
+    return None
+
+
+async def list_without_login(connection: ClusterConnection) -> MemberList | None:
+    """Releases before 3.5.28 and 3.6.9 give it to everybody, and all to a user's certificate."""
+    if not connection.user:
+        return None
+    anonymous = ClusterConnection(connection.endpoints, connection.credentials)
+    try:
+        listed = await anonymous.client().cluster.list(
+            linearizable=False, timeout=patience(connection)
+        )
+    except ClusterFailed:
+        return None
+    finally:
+        await anonymous.close()
+    return listed if isinstance(entries_in(listed), Known) else None
+
+
+async def peers_of(connection: ClusterConnection) -> dict[str, PeerAnswer]:
+    """What the peer port of the etcd behind each endpoint answers, where one is found."""
+    names = sorted(await connection.listening())
+    found = await asyncio.gather(*(peer_of(connection.endpoints[x], connection) for x in names))
+    return {name: each for name, each in zip(names, found, strict=True) if each is not None}
+
+
+async def peer_of(endpoint: Endpoint, connection: ClusterConnection) -> PeerAnswer | None:
+    within = patience(connection)
+    urls = await own_peer_urls(endpoint, connection)
+    # Any user of that host could listen at the usual port, and name addresses to log in at.
+    if not urls and endpoint.port % 1000 == 379 and (endpoint.secure or not connection.user):
+        urls = with_both_schemes(replace(endpoint, port=endpoint.port + 1))
+    answers = await asyncio.gather(*(ask_peer(x, connection.credentials, within) for x in urls))
+    awake = [each for each in answers if each.port is Port.RESPONDS]
+    return max(awake, key=lambda each: (bool(each.members), each.is_tls), default=None)
+
+
+async def own_peer_urls(endpoint: Endpoint, connection: ClusterConnection) -> list[str]:
+    """From the process that has the port on this machine, or from the command line that the member
+    shows."""
+    if is_own_machine(endpoint.host) and (ports := ports_beside(endpoint.host, endpoint.port)):
+        return [url for port in ports for url in with_both_schemes(replace(endpoint, port=port))]
+    variables = await page(endpoint, "/debug/vars", context_of(connection), patience(connection))
+    words = read_page(variables, read_arguments)
+    options = command_line_options(words.value) if isinstance(words, Known) else {}
+    try:
+        peer = Endpoint.parse(options.get("initial-advertise-peer-urls", "").split(",")[0])
+    except SpecError:
+        return []
+    return [str(replace(peer, host=endpoint.host) if is_own_machine(peer.host) else peer)]
+
+
+def with_both_schemes(endpoint: Endpoint) -> list[str]:
+    """Peers may use TLS where clients do not, and the reverse."""
+    return [str(replace(endpoint, secure=each)) for each in (True, False)]
+
+
+def patience(connection: ClusterConnection) -> float:
+    return ANSWER_SECONDS + CROSSINGS * connection.distance

@@ -1,0 +1,1 @@
+"""Finds and reads etcd in pods that somebody else manages."""

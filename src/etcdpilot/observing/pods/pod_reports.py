@@ -1,0 +1,269 @@
+"""Reads the status, the events and the logs of pods, and their disruption budgets."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import re
+from collections.abc import Awaitable, Mapping, Sequence
+from dataclasses import replace
+
+from etcdpilot.kube.errors import KubeFailed
+from etcdpilot.kube.interface import BUDGET, EVENT, POD, KubeApi, KubeObject
+from etcdpilot.kube.objects import (
+    BLOCKING_EVENTS,
+    items,
+    last_seen,
+    name_of,
+    owner_of,
+    part,
+    selector_text,
+    selects,
+    time_in,
+)
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.pods import (
+    ContainerEnd,
+    PodBudget,
+    PodCondition,
+    PodLiveness,
+    PodReport,
+    PodsEvidence,
+)
+from etcdpilot.model.sentences import clean
+from etcdpilot.model.spec.pod_manager import Kubectl
+from etcdpilot.model.spec.pods import MEMBER_LABEL, PodsSpec, amount
+from etcdpilot.observing.pods.pod_groups import etcd_container, with_etcd, workload_of
+from etcdpilot.rendering.pods import voters_of
+
+NO_IMAGE = {"ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName"}
+BLOCKED = {"CreateContainerConfigError", "CreateContainerError", "RunContainerError"}
+LEAVES = re.compile(r"member\W+remove|/etcd/prestop")
+STRANGER = re.compile(r"member not found|cluster ID (mismatch|is different)")
+WITHOUT_QUORUM = re.compile(r"^/(livez|metrics|version)|serializable=true")
+LOG_LINES, LOG_SECONDS, SHOWN = 400, 10.0, 400
+
+
+async def look_at_pods(api: KubeApi, cluster: str, place: PodsSpec) -> PodsEvidence:
+    """Of the voters of a cluster file. What cannot be read is named, and never raised."""
+    kubectl = Kubectl(place.namespace, place.context, place.kubeconfig)
+    labels = selector_text({"matchLabels": voters_of(cluster)})
+    try:
+        pods = with_etcd(await api.list(POD, kubectl.namespace, labels=labels))
+    except KubeFailed as error:
+        return PodsEvidence(kubectl, labels, unread=(f"the pods: {reason_of(error)}",))
+    members = {name_of(x): part(x, "metadata", "labels").get(MEMBER_LABEL, "") for x in pods}
+    return await evidence_of(api, kubectl, labels, pods, members)
+
+
+async def evidence_of(
+    api: KubeApi,
+    kubectl: Kubectl,
+    selector: str,
+    pods: Sequence[KubeObject],
+    members: Mapping[str, str],
+) -> PodsEvidence:
+    """`members`: their names, by those of the pods."""
+    namespace = kubectl.namespace
+    events, budgets = await asyncio.gather(
+        answered(api.list(EVENT, namespace, fields="type=Warning")),
+        answered(api.list(BUDGET, namespace)),
+    )
+    warnings = sorted(events.value, key=last_seen) if isinstance(events, Known) else []
+    reports = (report_of(x, members.get(name_of(x)) or name_of(x), warnings) for x in pods)
+    unread = [f"the events of the pods: {events.why}"] if isinstance(events, Unknown) else []
+    if isinstance(budgets, Unknown):
+        unread.append(f"the disruption budget: {budgets.why}")
+    return PodsEvidence(
+        kubectl,
+        selector,
+        tuple(await asyncio.gather(*(with_log(api, namespace, each) for each in reports))),
+        Known(budgets_of(pods, budgets.value)) if isinstance(budgets, Known) else budgets,
+        tuple(unread),
+    )
+
+
+async def answered(
+    asking: Awaitable[Sequence[KubeObject]],
+) -> Known[Sequence[KubeObject]] | Unknown:
+    try:
+        return Known(await asking)
+    except KubeFailed as error:
+        return Unknown(reason_of(error))
+
+
+def reason_of(error: KubeFailed) -> str:
+    return shortened(error.why or error.what)
+
+
+def shortened(text: str) -> str:
+    words = clean(" ".join(text.split())).rstrip(".")
+    return words if len(words) <= SHOWN else f"{words[:SHOWN]}…"
+
+
+def report_of(pod: KubeObject, member: str, warnings: Sequence[KubeObject]) -> PodReport:
+    """`warnings`: the events of the namespace, the newest last."""
+    container = etcd_container(pod) or {}
+    statuses = items(pod, "status", "containerStatuses")
+    status = next((each for each in statuses if each["name"] == container["name"]), {})
+    uid = pod["metadata"].get("uid")
+    own = [each for each in warnings if uid and part(each, "involvedObject").get("uid") == uid]
+    condition, message = condition_of(pod, status, own) if uid else missing(pod, warnings)
+    ended = part(status, "state", "terminated") or part(status, "lastState", "terminated")
+    return PodReport(
+        name_of(pod),
+        member,
+        condition,
+        shortened(message),
+        workload_of(pod),
+        container["name"],
+        container.get("image", ""),
+        pod["spec"].get("nodeName", ""),
+        status.get("restartCount", 0),
+        ContainerEnd(ended["exitCode"], ended.get("reason", ""), time_in(ended.get("finishedAt")))
+        if ended
+        else None,
+        bytes_in(str(part(container, "resources", "limits").get("memory"))),
+        liveness=liveness_of(part(container, "livenessProbe"), own),
+        has_readiness=bool(container.get("readinessProbe")),
+        leaves_on_stop=bool(LEAVES.search(str(part(container, "lifecycle", "preStop")))),
+    )
+
+
+def bytes_in(quantity: str) -> int:
+    try:
+        return int(amount(quantity))
+    except ValueError:
+        return 0
+
+
+def missing(pod: KubeObject, warnings: Sequence[KubeObject]) -> tuple[PodCondition, str]:
+    owner = owner_of(pod).get("name")
+    failed = [
+        each.get("message", "")
+        for each in warnings
+        if each.get("reason") == "FailedCreate"
+        and part(each, "involvedObject").get("name") == owner
+        and f" {name_of(pod)} " in each.get("message", "")
+    ]
+    return PodCondition.MISSING, "".join(failed[-1:])
+
+
+def condition_of(
+    pod: KubeObject, status: KubeObject, events: Sequence[KubeObject]
+) -> tuple[PodCondition, str]:
+    conditions = {each["type"]: each for each in items(pod, "status", "conditions")}
+    if not pod["spec"].get("nodeName"):
+        message = part(conditions, "PodScheduled").get("message", "")
+        return PodCondition.UNSCHEDULED if message else PodCondition.STARTING, message
+    if is_node_silent(conditions, events):
+        return PodCondition.NODE_SILENT, ""
+    if pod["metadata"].get("deletionTimestamp"):
+        return PodCondition.STOPPING, ""
+    if "running" in part(status, "state"):
+        return PodCondition.RUNNING, ""
+    if part(pod, "status").get("phase") == "Failed" and pod["status"].get("message"):
+        return PodCondition.BLOCKED, pod["status"]["message"]  # such as an eviction by the kubelet
+    for each in (*items(pod, "status", "initContainerStatuses"), status):
+        if found := obstacle_of(each, is_etcd=each is status):
+            return found
+    blocking = [each for each in events if each.get("reason") in BLOCKING_EVENTS]
+    if blocking:
+        return PodCondition.BLOCKED, blocking[-1].get("message", "")
+    return PodCondition.STARTING, ""
+
+
+def is_node_silent(conditions: Mapping[str, KubeObject], events: Sequence[KubeObject]) -> bool:
+    """The control plane then marks the pod as not ready, and leaves the rest of its status."""
+    ready, containers = (part(conditions, x).get("status") for x in ("Ready", "ContainersReady"))
+    is_gated = part(conditions, "Ready").get("reason") == "ReadinessGatesNotReady"
+    is_tainted = part(conditions, "DisruptionTarget").get("reason") == "DeletionByTaintManager"
+    was_last = [each.get("reason") for each in events[-1:]] == ["NodeNotReady"]
+    return ready == "False" and (
+        is_tainted or (containers == "True" and (was_last or not is_gated))
+    )
+
+
+def obstacle_of(status: KubeObject, *, is_etcd: bool) -> tuple[PodCondition, str] | None:
+    waiting, ended = part(status, "state", "waiting"), part(status, "state", "terminated")
+    reason = waiting.get("reason")
+    if reason in NO_IMAGE:
+        return PodCondition.NO_IMAGE, waiting.get("message") or str(reason)
+    if reason in BLOCKED:
+        return PodCondition.BLOCKED, waiting.get("message") or str(reason)
+    if reason == "CrashLoopBackOff":
+        ended = part(status, "lastState", "terminated") or {"exitCode": 1}
+    if ended.get("reason") == "StartError":
+        return PodCondition.BLOCKED, ended.get("message", "")
+    if ended and is_etcd:
+        return PodCondition.ENDED, ""
+    if ended.get("exitCode"):
+        said = f"the init container {status['name']} ends with code {ended['exitCode']}"
+        return PodCondition.BLOCKED, f"{said}. {ended.get('message', '')}"
+    return None
+
+
+def liveness_of(probe: KubeObject, events: Sequence[KubeObject]) -> PodLiveness | None:
+    if not probe:
+        return None
+    failures = (each for each in events if each.get("message", "").startswith("Liveness probe"))
+    is_enough = sum(each.get("count") or 1 for each in failures) >= probe.get("failureThreshold", 3)
+    if "httpGet" in probe:
+        path = probe["httpGet"].get("path", "/")
+        return PodLiveness(shortened(path), not WITHOUT_QUORUM.search(path), is_enough)
+    if "exec" in probe:
+        command = " ".join(probe["exec"].get("command") or ())
+        reads = re.search(r"endpoint health|cluster-health|healthcheck\.sh", command)
+        return PodLiveness(shortened(command)[:80], True if reads else None, is_enough)
+    return PodLiveness("its port", False, is_enough)
+
+
+async def with_log(api: KubeApi, namespace: str, pod: PodReport) -> PodReport:
+    """That of the run that has ended. While the kubelet waits, that is still the current one."""
+    if pod.last_end is None or pod.condition not in (PodCondition.ENDED, PodCondition.RUNNING):
+        return pod
+    from etcdpilot.observing.starts.log_endings import log_report, plain_lines
+
+    async def read(*, previous: bool) -> str:
+        return await api.logs(
+            namespace, pod.name, container=pod.container, lines=LOG_LINES, previous=previous
+        )
+
+    try:
+        async with asyncio.timeout(LOG_SECONDS):
+            text = await read(previous=pod.condition is PodCondition.RUNNING)
+    except KubeFailed as error:
+        return replace(pod, log=Unknown(reason_of(error)))
+    except TimeoutError:
+        return replace(pod, log=Unknown("reading took too long"))
+    if text.startswith("unable to retrieve container logs"):  # the kubelet's answer, with 200
+        return replace(pod, log=Unknown("the kubelet has removed it"))
+    lines = [each for each in plain_lines(text) if each.strip()]
+    last_line = re.sub(r"\x1b\[[0-9;]*m", "", "".join(lines[-1:]))
+    return replace(
+        pod,
+        log=Known(log_report(lines)),
+        last_line=shortened(last_line),
+        is_stranger=bool(STRANGER.search(text)),
+    )
+
+
+def budgets_of(pods: Sequence[KubeObject], budgets: Sequence[KubeObject]) -> tuple[PodBudget, ...]:
+    def count(amount: int | str) -> int:
+        """Kubernetes rounds a percentage up."""
+        if isinstance(amount, int):
+            return amount
+        return math.ceil(int(amount.rstrip("%")) * len(pods) / 100)
+
+    def of(budget: KubeObject) -> PodBudget:
+        spec = budget["spec"]
+        if spec.get("maxUnavailable") is not None:
+            return PodBudget(name_of(budget), count(spec["maxUnavailable"]))
+        return PodBudget(name_of(budget), len(pods) - count(spec.get("minAvailable") or 0))
+
+    return tuple(
+        of(each)
+        for each in budgets
+        if (selector := part(each, "spec").get("selector")) is not None
+        and any(selects(selector, part(pod, "metadata", "labels")) for pod in pods)
+    )

@@ -1,0 +1,276 @@
+"""Makes a TLS handshake with a listener, and finds out why it fails.
+
+etcd rejects a client with an alert, by closing the connection, or by not answering, depending on
+its version and the listener. etcdctl only reports a deadline in all of these cases.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from datetime import UTC, datetime
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from etcdpilot.etcd.dialer import certified_name, opening_seconds
+from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.etcd.tls_context import readable
+from etcdpilot.etcd.tls_files import read_client_files
+from etcdpilot.files.pem_files import read_pem
+from etcdpilot.libs import pem
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
+from etcdpilot.model.spec.certificates import CLIENT_AUTH, CertificateFacts
+from etcdpilot.observing.probes.tls_session import Closed, TcpConnection, TlsSession
+
+ANSWER_BYTES = 4096
+SELF_SIGNED = 18  # X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT
+ALERT_RECORD = b"\x15\x03"
+# A part of the answer of Go's HTTPS servers to plain HTTP.
+NOT_A_TLS_CLIENT = b"to an HTTPS server"
+
+
+@dataclass(frozen=True, slots=True)
+class ClientPair:
+    """The files of a client certificate and its key."""
+
+    certificate: Path
+    key: Path
+
+
+@dataclass(frozen=True, slots=True)
+class HandshakeTarget:
+    """Where to connect, and with which certificate."""
+
+    url: str
+    trusted: bytes  # PEM of the authorities that may have signed the listener's certificate
+    identity: ClientPair | None = None
+    server_name: str = ""  # the name to check in the certificate; empty: the host of the URL
+    source: str = ""  # the local address to connect from, which peer listeners compare
+
+    @property
+    def host(self) -> str:
+        return urlsplit(self.url).hostname or ""
+
+    @property
+    def port(self) -> int:
+        parts = urlsplit(self.url)
+        return parts.port or (443 if parts.scheme == "https" else 80)
+
+    @property
+    def expected_name(self) -> str:
+        return certified_name(Endpoint(self.host, self.port, True, self.server_name))
+
+    @property
+    def encrypted(self) -> bool:
+        return urlsplit(self.url).scheme == "https"
+
+    @property
+    def request(self) -> bytes:
+        """A small request that client and peer listeners both answer."""
+        return f"GET /version HTTP/1.1\r\nHost: {self.host}\r\nConnection: close\r\n\r\n".encode()
+
+
+async def shake_hands(
+    target: HandshakeTarget, *, within: float = 3.0, now: datetime | None = None
+) -> Handshake:
+    """Try once, for at most `within` seconds. SpecError if our own certificates cannot be used."""
+    context = verifying_context(target) if target.encrypted else None
+    try:
+        async with asyncio.timeout(within + opening_seconds()):
+            if context is None:
+                return await _speak_http(target)
+            return await _speak_tls(target, context, now or datetime.now(UTC))
+    except TimeoutError:
+        return Handshake(target.url, HandshakeOutcome.TIMEOUT, f"no answer within {within:g} s")
+    except ConnectionRefusedError as error:
+        return Handshake(target.url, HandshakeOutcome.REFUSED, str(error))
+    except OSError as error:
+        return Handshake(target.url, HandshakeOutcome.UNREACHABLE, str(error))
+
+
+def verifying_context(target: HandshakeTarget) -> ssl.SSLContext:
+    """Trusts only the target's authorities. An intermediate can be one of them, as in Go."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    try:
+        context.load_verify_locations(cadata=pem.certificates(target.trusted).decode())
+    except (ssl.SSLError, ValueError) as error:
+        raise SpecError(
+            "The file of trusted CAs does not contain certificates in PEM.", why=str(error)
+        ) from error
+    _load_identity(context, target.identity)
+    return context
+
+
+def _load_identity(context: ssl.SSLContext, identity: ClientPair | None) -> None:
+    if identity is None:
+        return
+    _, chain, key = read_client_files(None, str(identity.certificate), str(identity.key))
+    try:
+        with readable(chain) as certificates, readable(key) as private:
+            context.load_cert_chain(certificates, private, password="")
+    except (ssl.SSLError, ValueError) as error:
+        what = f"The client certificate {identity.certificate} and the key {identity.key} cannot be used."
+        raise SpecError(what, why=str(error)) from error
+
+
+async def _speak_tls(target: HandshakeTarget, context: ssl.SSLContext, now: datetime) -> Handshake:
+    async with TcpConnection(target.host, target.port, target.source) as connection:
+        session = TlsSession(connection, context, target.expected_name)
+        try:
+            await session.shake_hands()
+            await session.settle()
+            answer = await session.ask(target.request, ANSWER_BYTES)
+        except ssl.SSLCertVerificationError as error:
+            outcome, chain = _judged(error), await served_chain(target)
+            if error.verify_code == SELF_SIGNED and _is_signed_by_trusted(chain, target):
+                outcome = HandshakeOutcome.SAME_SUBJECT
+            return Handshake(target.url, outcome, error.verify_message, chain)
+        except (ssl.SSLError, Closed, ConnectionResetError, BrokenPipeError) as error:
+            return await _turned_away(target, session, error, now)
+    outcome = HandshakeOutcome.ACCEPTED if answer else HandshakeOutcome.CLOSED
+    return Handshake(target.url, outcome, "", session.chain, session.protocol)
+
+
+def _is_signed_by_trusted(served: tuple[bytes, ...], target: HandshakeTarget) -> bool:
+    from etcdpilot.pki.certificate_parser import chain
+
+    try:
+        return bool(served and chain(b"".join(served), target.trusted))
+    except SpecError:
+        return False
+
+
+def _judged(error: ssl.SSLCertVerificationError) -> HandshakeOutcome:
+    """From the number of OpenSSL's error, which x509_vfy.h calls X509_V_ERR_…"""
+    match error.verify_code:
+        case 9:
+            return HandshakeOutcome.NOT_YET_VALID
+        case 10:
+            return HandshakeOutcome.EXPIRED
+        case 26:
+            return HandshakeOutcome.WRONG_USAGE
+        case 62 | 64:
+            return HandshakeOutcome.NAME_MISMATCH
+        case 2 | 7 | 18 | 19 | 20 | 21 | 24 | 30 | 79:
+            return HandshakeOutcome.WRONG_AUTHORITY
+        case _:
+            return HandshakeOutcome.FAILED
+
+
+async def _turned_away(
+    target: HandshakeTarget, session: TlsSession, error: Exception, now: datetime
+) -> Handshake:
+    """The listener closed the connection: because of our certificate, because it does not use TLS,
+    or for another reason."""
+    why = getattr(error, "reason", None) or str(error)
+    if not session.served and await _answers_http(target):
+        return Handshake(target.url, HandshakeOutcome.SPEAKS_HTTP, why)
+    if isinstance(error, ssl.SSLError) and why not in ALERTS_ABOUT_CLIENTS:
+        return Handshake(target.url, HandshakeOutcome.FAILED, why, session.chain)
+    chain = session.chain or await served_chain(target)
+    if not chain and not isinstance(error, ssl.SSLError):
+        # A tunnel or a load balancer accepts connections even if nothing listens behind it.
+        return Handshake(target.url, HandshakeOutcome.CLOSED, why)
+    # A peer listener closes without an alert if our certificate does not contain our address.
+    silent = not isinstance(error, ssl.SSLError) and target.identity is not None
+    outcome = _about_client(target.identity, why, now)
+    if silent and outcome is HandshakeOutcome.CLIENT_OF_ANOTHER_AUTHORITY:
+        outcome = HandshakeOutcome.CLOSED
+    return Handshake(target.url, outcome, why, chain, session.protocol)
+
+
+# Go before 1.21 sends bad_certificate for all of them; our own certificate then shows the reason.
+ALERTS_ABOUT_CLIENTS = {
+    "TLSV13_ALERT_CERTIFICATE_REQUIRED",
+    "SSLV3_ALERT_BAD_CERTIFICATE",
+    "TLSV1_ALERT_UNKNOWN_CA",
+    "SSLV3_ALERT_CERTIFICATE_UNKNOWN",
+    "SSLV3_ALERT_CERTIFICATE_EXPIRED",
+    "SSLV3_ALERT_UNSUPPORTED_CERTIFICATE",
+    "SSLV3_ALERT_HANDSHAKE_FAILURE",
+    "TLSV1_ALERT_ACCESS_DENIED",
+}
+
+
+def _about_client(identity: ClientPair | None, why: str, now: datetime) -> HandshakeOutcome:
+    if identity is None or why == "TLSV13_ALERT_CERTIFICATE_REQUIRED":
+        return HandshakeOutcome.CLIENT_MISSING
+    ours = _facts(identity)
+    if now > ours.not_after:
+        return HandshakeOutcome.CLIENT_EXPIRED
+    if now < ours.not_before:
+        return HandshakeOutcome.CLIENT_NOT_YET_VALID
+    if ours.extended_usages and not {CLIENT_AUTH, "any"} & set(ours.extended_usages):
+        return HandshakeOutcome.CLIENT_WITHOUT_USAGE
+    return HandshakeOutcome.CLIENT_OF_ANOTHER_AUTHORITY
+
+
+def _facts(identity: ClientPair) -> CertificateFacts:
+    from etcdpilot.pki.certificate_parser import (
+        read_certificate,  # imports cryptography, which is slow
+    )
+
+    return read_certificate(read_pem(identity.certificate))
+
+
+async def served_chain(
+    target: HandshakeTarget, context: ssl.SSLContext | None = None
+) -> tuple[bytes, ...]:
+    """The chain that the listener shows, read without checking it, and without a client certificate
+    unless `context` has one."""
+    context = context or ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    try:
+        async with TcpConnection(target.host, target.port, target.source) as connection:
+            session = TlsSession(connection, context, target.expected_name)
+            try:
+                await session.shake_hands()
+            except (ssl.SSLError, Closed):
+                pass  # a TLS 1.2 listener that requires a client certificate has sent its own before
+            return session.chain
+    except OSError:
+        return ()
+
+
+async def _speak_http(target: HandshakeTarget) -> Handshake:
+    answer = await _plain_answer(target)
+    if answer.startswith(ALERT_RECORD) or NOT_A_TLS_CLIENT in answer:
+        return Handshake(
+            target.url,
+            HandshakeOutcome.SPEAKS_TLS,
+            "it answers HTTP with TLS",
+            await served_chain(target),
+        )
+    if answer.startswith(b"HTTP/"):
+        return Handshake(target.url, HandshakeOutcome.ACCEPTED)
+    if chain := await served_chain(target):
+        return Handshake(
+            target.url,
+            HandshakeOutcome.SPEAKS_TLS,
+            "it closes HTTP connections, but answers with TLS",
+            chain,
+        )
+    return Handshake(
+        target.url, HandshakeOutcome.CLOSED, "it closed the connection without answering"
+    )
+
+
+async def _answers_http(target: HandshakeTarget) -> bool:
+    try:
+        answer = await _plain_answer(target)
+    except OSError:
+        return False
+    return answer.startswith(b"HTTP/") and NOT_A_TLS_CLIENT not in answer
+
+
+async def _plain_answer(target: HandshakeTarget) -> bytes:
+    async with TcpConnection(target.host, target.port, target.source) as connection:
+        await connection.send(target.request)
+        try:
+            return await connection.receive(ANSWER_BYTES)
+        except ConnectionResetError:
+            return b""

@@ -1,0 +1,143 @@
+"""Checks the certificates that the ports of members show."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from datetime import datetime
+
+from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
+from etcdpilot.etcd.dialer import certified_name, opening_seconds
+from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.etcd.tls_context import client_context
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.certificate_rows import LIFETIME, CertificateRow, UnseenCertificate
+from etcdpilot.model.reports.evidence import MemberEvidence
+from etcdpilot.model.spec import kubeadm
+from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.observing.probes.handshake import HandshakeTarget, served_chain
+
+CHAIN_SECONDS = 0.7
+PORTS = {Purpose.SERVER: "client port", Purpose.PEER: "peer port"}
+SILENT = Unknown("does not answer")
+Chain = Known[tuple[bytes, ...]] | Unknown
+
+
+@dataclass(frozen=True, slots=True)
+class MemberPort:
+    """A port with TLS. `hosts`: what its certificate must cover."""
+
+    member: str
+    purpose: Purpose
+    endpoint: Endpoint
+    hosts: tuple[str, ...] = ()
+    is_guessed: bool = False  # another program may listen there
+
+    @property
+    def title(self) -> str:
+        if self.is_guessed:
+            return f"The certificate of port {self.endpoint.port}, probably its peer port,"
+        return f"The certificate of its {PORTS[self.purpose]}"
+
+
+def port_at(member: str, purpose: Purpose, urls: Sequence[str | Endpoint]) -> Iterator[MemberPort]:
+    """The first of the URLs with TLS, if there is one."""
+    secure = [
+        Endpoint.parse(url) for url in urls if str(url).startswith("https://") and is_valid(url)
+    ]
+    if secure:
+        hosts = dict.fromkeys(map(certified_name, secure))
+        yield MemberPort(member, purpose, secure[0], tuple(hosts))
+
+
+def is_valid(url: str | Endpoint) -> bool:
+    try:
+        Endpoint.parse(url)
+    except SpecError:
+        return False
+    return True
+
+
+def ports_of(members: Sequence[MemberEvidence]) -> Iterator[MemberPort]:
+    for member in members:
+        entry = member.entry
+        advertised = entry.client_urls if entry else ()
+        yield from port_at(member.name, Purpose.SERVER, (member.url, *advertised))
+        yield from port_at(member.name, Purpose.PEER, entry.peer_urls if entry else ())
+
+
+def ports_of_cluster(wanted: ClusterSpec, connection: ClusterConnection) -> Iterator[MemberPort]:
+    for member in wanted.members:
+        if endpoint := connection.endpoints.get(member.name):
+            yield from port_at(member.name, Purpose.SERVER, (endpoint,))
+        yield from port_at(member.name, Purpose.PEER, member.advertise_peer_urls)
+
+
+async def chains_at(
+    ports: Sequence[MemberPort], own: TlsCredentials | None, within: float = CHAIN_SECONDS
+) -> dict[MemberPort, Chain]:
+    """Peers log each connection that shows no certificate, so ours is shown: where one authority
+    signs everything, as with kubeadm, it is accepted."""
+    try:
+        context = client_context(own.ca, own.certificate, own.key) if own and ports else None
+    except (OSError, ValueError):
+        context = None
+    chains = await asyncio.gather(*(chain_at(port.endpoint, context, within) for port in ports))
+    return dict(zip(ports, chains, strict=True))
+
+
+async def chain_at(endpoint: Endpoint, context: ssl.SSLContext | None, within: float) -> Chain:
+    target = HandshakeTarget(f"https://{endpoint.address}", b"", server_name=endpoint.name)
+    try:
+        async with asyncio.timeout(within + opening_seconds()):
+            chain = await served_chain(target, context)
+    except TimeoutError:
+        return SILENT
+    return Known(chain) if chain else Unknown("cannot be reached with TLS")
+
+
+def served_row(
+    port: MemberPort, chain: Chain, trusted: bytes, now: datetime
+) -> CertificateRow | UnseenCertificate:
+    from etcdpilot.pki.certificate_parser import chain as path_up
+    from etcdpilot.pki.certificate_parser import read_certificate
+    from etcdpilot.pki.checks import CertificateContext, check_certificate
+    from etcdpilot.pki.remedies import IssuedBy
+
+    url, name = str(port.endpoint), f"its {PORTS[port.purpose]}"
+    if isinstance(chain, Unknown):
+        return port.member, f"{name} {chain.why} ({url})"
+    text = "".join(map(ssl.DER_cert_to_PEM_cert, chain.value)).encode()
+    try:
+        leaf = read_certificate(text)
+        way_up = path_up(text, trusted) if trusted and port.purpose is Purpose.SERVER else None
+    except SpecError:
+        return port.member, f"{name} shows a damaged certificate ({url})"
+    where = f"{port.member} {url}"
+    use = CertificateContext(where, IssuedBy.OTHER, port.purpose, port.hosts, chain=way_up)
+    findings = tuple(
+        as_served(finding, leaf)
+        for finding in check_certificate(leaf, use, now)
+        if finding.rule == LIFETIME or not port.is_guessed
+    )
+    row = CertificateRow(port.member, url, port.purpose.value, "the listener", leaf, shown=True)
+    is_trusted = None if way_up is None else bool(way_up)
+    return replace(row, trusted=is_trusted, findings=findings, title=port.title)
+
+
+def as_served(finding: Finding, leaf: CertificateFacts) -> Finding:
+    if finding.rule != LIFETIME:
+        return finding
+    if finding.stops:  # the next restart of the member costs its vote
+        finding = replace(finding, severity=Severity.CRITICAL)
+    if leaf.issuer != (("CN", kubeadm.AUTHORITY_NAME),):
+        return finding
+    of_kubeadm = kubeadm.renewal("If kubeadm has issued it, run this as root on its node:")
+    return replace(finding, remedy=Remedy(finding.remedy, of_kubeadm))

@@ -1,0 +1,268 @@
+"""Checks the snapshot of a restore before anything is changed."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from google_crc32c import extend
+
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
+from etcdpilot.libs.snapshot.cluster_identity import is_of_cluster
+from etcdpilot.libs.snapshot.hashes import hash_of_keys
+from etcdpilot.libs.snapshot.mvcc import KEYS, key_bucket, live_names, records
+from etcdpilot.libs.snapshot.records import REVISION, revision_of
+from etcdpilot.libs.snapshot.table_values import AlarmKind, StoredAlarm, Tables
+from etcdpilot.libs.snapshot.tables import read_tables
+from etcdpilot.libs.snapshot.trailer import read_trailer
+from etcdpilot.libs.snapshot.values import Expected, FaultKind, KeysHash, Manifest, Verdict
+from etcdpilot.libs.snapshot.verify import verify
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.etcd.answers import Access, Permission
+from etcdpilot.model.etcd.revisions import BUMP, RevisionFloor
+from etcdpilot.model.moments import PastMoment
+from etcdpilot.model.spec.users import AuthObservation, RoleSpec
+from etcdpilot.model.state.restore_record import Programs, RestoreSource
+from etcdpilot.observing.members.users import grant_of
+from etcdpilot.state.restores import FETCHED
+
+
+@dataclass(frozen=True, slots=True)
+class Terms:
+    """What a snapshot is checked against. `clusters`: all IDs that the cluster has or had, in hex;
+    empty if none is known."""
+
+    clusters: tuple[str, ...] = ()
+    manifest: Manifest | None = None
+    without_checksum: bool = False  # confirmed: it is a copied member/snap/db
+    of_another: bool = False  # confirmed: it may be of another cluster
+    moment: PastMoment | None = None  # options of the command select it, and not its name
+
+
+async def judged_source(path: Path, name: str, terms: Terms, floor: RevisionFloor) -> RestoreSource:
+    """Refused if it is not an intact snapshot of this cluster. SpecError if the file is missing."""
+    if not path.is_file():
+        raise SpecError(
+            f"The snapshot {name} does not exist.",
+            remedy=Remedy("To see all backups:", Command("backup list")),
+        )
+    return await asyncio.to_thread(judge, path, name, terms, floor)
+
+
+def judge(path: Path, name: str, terms: Terms, floor: RevisionFloor) -> RestoreSource:
+    verdict = verify(path, Expected(manifest=terms.manifest))
+    require_sound(verdict, name, terms)
+    assert verdict.snapshot is not None
+    try:
+        with BoltFile.open(path) as database:
+            tables = read_tables(database)
+            of_another = is_of_another_cluster(tables, terms)
+            seen = floor.highest(verdict.snapshot.current_revision, of_another=of_another)
+            live = live_names(database)
+            bump = seen + BUMP - (last_revision(database) or 0) if floor.raises else 0
+            keys = keys_after_restore(database, live, bump, by_etcd=floor.by_etcd)
+            programs = find_programs(live)
+    except Corrupt as wrong:
+        raise damaged(name, str(wrong)) from None
+    if of_another and not terms.of_another:
+        raise of_another_cluster(tables, name, terms)
+    progress = tables.progress
+    return RestoreSource(
+        path=str(path.absolute()),
+        name=name,
+        size=verdict.size,
+        sha256=verdict.sha256,
+        revision=verdict.snapshot.current_revision,
+        keys_hash=keys,
+        has_checksum=not any(fault.kind is FaultKind.NO_CHECKSUM for fault in verdict.faults),
+        alarms=tuple(dict.fromkeys(in_words(alarm) for alarm in tables.alarms)),
+        auth_enabled=tables.auth_enabled,
+        etcd=progress.storage_version or progress.cluster_version,
+        programs=programs,
+        seen=seen,
+        bump=bump,
+        auth=stored_auth(tables),
+        moment=terms.moment,
+        auth_was_enabled=tables.auth_enabled,
+        v2_keys=terms.manifest.v2.keys if terms.manifest and terms.manifest.v2 else 0,
+    )
+
+
+def stored_auth(tables: Tables) -> AuthObservation:
+    roles = (
+        RoleSpec(
+            role.name,
+            tuple(
+                grant_of(Permission(Access(each.kind), each.key, each.range_end))
+                for each in role.permissions
+            ),
+        )
+        for role in tables.roles
+    )
+    users = ((user.name, user.roles) for user in tables.users)
+    return AuthObservation(tables.auth_enabled, tuple(roles), tuple(users))
+
+
+def in_words(alarm: StoredAlarm) -> str:
+    return alarm.kind.name if isinstance(alarm.kind, AlarmKind) else f"number {alarm.kind}"
+
+
+def require_sound(verdict: Verdict, name: str, terms: Terms) -> None:
+    waived = {FaultKind.NO_CHECKSUM} if terms.without_checksum else set()
+    faults = [fault for fault in verdict.faults if fault.kind not in waived]
+    if not faults:
+        return
+    if all(fault.kind is FaultKind.NO_CHECKSUM for fault in faults):
+        raise Refused(
+            f"{name} has no checksum. Nothing was changed.",
+            why=str(faults[0]),
+            remedy=Remedy(
+                with_its_wal(Path(name)),
+                "If it is a copy of member/snap/db, the last writes may be missing. To use it anyway:",
+                Command("restore {} --without-checksum", name, again=True),
+            ),
+        )
+    raise damaged(name, "\n".join(str(fault) for fault in faults))
+
+
+def with_its_wal(database: Path) -> Remedy:
+    """The command for the whole data directory, if this file is still in one."""
+    member = (database if database.parts[2:] else database.absolute()).parent.parent
+    if database.name != "db" or not any(member.glob("wal/*.wal")):
+        return Remedy()
+    return Remedy(
+        "Its WAL has the last writes. To apply it, restore the whole data directory:",
+        Command("restore {}", member.parent if member.name == "member" else member, again=True),
+    )
+
+
+def damaged(name: str, why: str) -> Refused:
+    salvaging = Remedy(
+        "If there is none, save what is intact in this one:",
+        Command("recover data {} --out salvaged.db", name, selects=False),
+    )
+    return Refused(
+        f"{name} is not an intact snapshot. Nothing was changed.",
+        why=why,
+        remedy=Remedy(
+            "Use another backup:",
+            Command("backup list"),
+            salvaging if Path(name).exists() else "",
+        ),
+    )
+
+
+def is_of_another_cluster(tables: Tables, terms: Terms) -> bool:
+    """A snapshot from before an earlier restore also belongs to this cluster. If the file does not
+    contain enough to decide, it is accepted."""
+    if not terms.clusters:
+        return False
+    written = terms.manifest.cluster_id if terms.manifest else None
+    if written is not None and as_hex(written) in terms.clusters:
+        return False
+    return all(is_of_cluster(tables, int(each, 16)) is False for each in terms.clusters)
+
+
+def of_another_cluster(tables: Tables, name: str, terms: Terms) -> Refused:
+    members = ", ".join(each.name or as_hex(each.id) for each in tables.members)
+    return Refused(
+        f"{name} is a snapshot of another cluster. Nothing was changed.",
+        why=f"Its member list ({members}) does not belong to this cluster, whose ID is or was "
+        f"{', '.join(terms.clusters)}.",
+        remedy=Remedy(
+            "To restore it anyway:",
+            Command("restore {} --of-another-cluster", [] if terms.moment else [name], again=True),
+        ),
+    )
+
+
+async def require_unchanged(source: RestoreSource) -> None:
+    """Refused if the snapshot of an interrupted restore is missing or has changed."""
+    path = Path(source.path)
+    try:
+        sha256 = (await asyncio.to_thread(read_trailer, path)).whole.hex()
+    except OSError as error:
+        fetching = Remedy(
+            "If another machine has begun it, fetch the same backup here:",
+            Command("restore {}", source.name),
+        )
+        raise Refused(
+            f"The snapshot of the unfinished restore cannot be read: {source.path}.",
+            why=f"{error.strerror}.",
+            remedy=Remedy(
+                fetching if path.name == FETCHED and source.moment is None else "",
+                "Bring the file back, or start again with another snapshot:",
+                Command("restore FILE"),
+            ),
+        ) from None
+    if sha256 != source.sha256:
+        raise Refused(
+            f"{source.path} has changed since the unfinished restore began.",
+            why=f"Its SHA-256 is now {sha256}, and was {source.sha256}.",
+            remedy=Remedy(
+                "To start again with the present file:", Command("restore {}", source.path)
+            ),
+        )
+
+
+def known_clusters(present: str, former: Iterable[str]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(each for each in (present, *former) if each))
+
+
+PATRONI = (b"/initialize", b"/config")  # written when a Patroni cluster is created, and kept
+KUBERNETES = b"/registry/"
+
+
+def find_programs(live: Mapping[bytes, bytes]) -> Programs:
+    """Whose keys are among the live ones, as `live_names` returns them."""
+    first, *others = PATRONI
+    prefixes = [key.removesuffix(first) for key in live if key.endswith(first)]
+    patroni = sorted(
+        prefix for prefix in prefixes if prefix and all(prefix + each in live for each in others)
+    )
+    return Programs(
+        patroni=tuple(prefix.decode(errors="replace") for prefix in patroni),
+        kubernetes=any(key.startswith(KUBERNETES) for key in live),
+    )
+
+
+def keys_after_restore(
+    database: BoltFile, live: Mapping[bytes, bytes], bump: int, *, by_etcd: bool = True
+) -> KeysHash | None:
+    """The hash that a restored member will return, computed from the snapshot. None if unknown.
+
+    To bump the revision, etcd's tool adds one empty record with the new revision, and marks that
+    revision as compacted. So the restored member keeps only the newest record of each live key, and
+    the empty one. If not `by_etcd`, `libs.snapshot.revision_bump` does it.
+    """
+    if not bump:
+        return hash_of_keys(database)
+    newest = last_revision(database)
+    if newest is None:
+        return None
+    name = REVISION.pack(newest + bump, b"_", 0)
+    compacted = newest + bump if by_etcd else newest + bump - 1
+    return KeysHash(extend(hash_of_living(database, live), name), newest + bump, compacted)
+
+
+def hash_of_living(database: BoltFile, live: Mapping[bytes, bytes]) -> int:
+    """Of the newest record of each live key."""
+    staying = set(live.values())
+    value: int = extend(0, KEYS)
+    for name, content in records(database):
+        if name in staying:
+            value = extend(value, name + content)
+    return value
+
+
+def last_revision(database: BoltFile) -> int | None:
+    """Of the last record."""
+    last = None
+    for leaf in database.leaves(key_bucket(database), b"\xff"):
+        if leaf.count:
+            last, _ = revision_of(leaf.last_key())
+    return last

@@ -1,0 +1,380 @@
+"""Reads the data directory of a member as etcd does when it starts, and says what is damaged.
+
+The files are read in pieces through a function, so they may be on another machine. Nothing is
+written to this one.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import stat
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from functools import lru_cache
+from itertools import pairwise
+
+from google_crc32c import value as crc32c
+
+from etcdpilot.hosts.data import INDEXED, indexes
+from etcdpilot.hosts.failed_start_scripts import BLOCK
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
+from etcdpilot.libs.snapshot.mvcc import KEYS, live_count, read_revisions
+from etcdpilot.libs.snapshot.records import fields
+from etcdpilot.libs.snapshot.samples import newest_writes
+from etcdpilot.libs.snapshot.table_values import AppliedProgress, StoredMember
+from etcdpilot.libs.snapshot.tables import read_tables
+from etcdpilot.libs.wal.frames import is_torn, last_entry_after, number, numbers_and_texts
+from etcdpilot.libs.wal.head import HEAD, owner
+from etcdpilot.libs.wal.summary import WalSummary, read_log
+from etcdpilot.model.etcd.answers import MemberEntry
+from etcdpilot.model.reports.starts import Damage, DataReport, ListedFile, StartFault, StartQuestion
+from etcdpilot.model.units import size
+from etcdpilot.observing.starts.stored_members import logged_members
+
+# Takes a path, an offset and a length, both multiples of BLOCK. Raises OSError.
+ReadPiece = Callable[[str, int, int], bytes]
+PIECE = 4 << 20
+WHOLE_DATABASE = 128 << 20  # of a larger one, only the small buckets are read
+SMALL_DATABASE = 16 << 20  # the same for a member that shows no sign of damage
+LARGEST_FILE = 128 << 20  # etcd begins a new WAL file after 64 MB
+MOST_WAL_FILES = 6  # etcd keeps five
+ADD_VOTER, REMOVE = 0, 1  # types of raft's ConfChange
+
+
+class BoltPieces(BoltFile):
+    def __init__(self, file: ListedFile, read: ReadPiece, step: int) -> None:
+        self._step = step
+        self._piece = lru_cache(WHOLE_DATABASE // step)(lambda at: read(file.path, at, step))
+        self._usual, self.file_size = 0, file.size
+        self.meta = self._newest_meta()
+
+    def _bytes(self, offset: int, length: int) -> bytes:
+        end, step = offset + length, self._step
+        starts = range(offset - offset % step, min(end, self.file_size), step)
+        return b"".join(self._piece(at)[max(0, offset - at) : end - at] for at in starts)
+
+
+@dataclass(slots=True)
+class DatabaseReading:
+    damage: str = ""  # follows "its database"
+    progress: AppliedProgress = field(default_factory=AppliedProgress)
+    members: tuple[StoredMember, ...] = ()
+    is_large: bool = False  # so its keys were not read
+    has_auth: bool = False
+    revision: int | None = None
+    keys: int | None = None
+    writes: tuple[KeyValue, ...] = ()
+
+    @property
+    def applied(self) -> int:
+        return self.progress.consistent_index
+
+
+@dataclass(slots=True)
+class WalReading:
+    damage: str = ""  # follows "its WAL"
+    ids: tuple[str, str] = ("", "")
+    files: list[WalSummary] = field(default_factory=list)  # the newest ones, in their order
+    last: int = 0
+    is_read: bool = True  # from its first file on
+
+    @property
+    def unbroken_from(self) -> int:
+        """No entry is missing between this one and the end."""
+        needed = self.last + 1
+        for log in (each for each in reversed(self.files) if each.last_entry):
+            if log.last_entry + 1 < needed:
+                break
+            needed = min(needed, log.unbroken_from)
+        return needed
+
+    @property
+    def snapshots(self) -> list[tuple[int, int]]:
+        return [each for log in self.files for each in log.snapshots if each[1]]
+
+
+@dataclass(frozen=True, slots=True)
+class RaftSnapshot:
+    """The newest sound .snap file, after which etcd reads the WAL. Without one, it reads all."""
+
+    index: int = 0
+    voters: frozenset[int] = frozenset()
+    damaged: tuple[str, ...] = ()  # the names of newer ones
+    v2_store: bytes | None = None
+
+
+def data_report(
+    asked: StartQuestion,
+    files: Sequence[ListedFile],
+    read: ReadPiece,
+    *,
+    is_changing: bool,
+    has_crashed: bool,
+    needs_snap_files: bool,
+) -> DataReport:
+    """`is_changing`: etcd runs, so pages and records may be read while they are written.
+    `needs_snap_files`: it is older than 3.7, which goes by the snapshot records in the WAL."""
+    regular = {each.path: each for each in files if stat.S_ISREG(each.mode)}
+    logs, snaps = named(regular, asked.wal, ".wal"), named(regular, asked.snap, ".snap")
+    file = regular.get(asked.database)
+    limit = WHOLE_DATABASE if has_crashed else SMALL_DATABASE
+    database = read_database(file, read, limit)
+    version = database.progress.storage_version or database.progress.cluster_version
+    start = raft_snapshot(snaps, read)
+    is_behind = bool(database.damage) or database.applied < start.index
+    may_rebuild = is_behind and bool(logs) and (not database.damage or index_of(logs[0]) == 0)
+    wal = read_wal(logs, read, MOST_WAL_FILES if may_rebuild else 1)
+    damage = [*wal_damage(asked, logs, wal, database)]
+    if logs and not damage and needs_snap_files:
+        damage += snapshot_damage(logs, wal, start)
+    is_wal_sound = bool(logs) and not damage
+    if damage and not has_crashed:  # its database may have to be restored
+        database = read_database(file, read, limit := WHOLE_DATABASE)
+    # etcd replaces its database with one that the leader has sent.
+    is_received = f"{asked.snap}/{start.index:016x}.snap.db" in regular
+    if logs and not is_received:
+        damage[:0] = database_damage(asked, database, wal, start)
+    if is_changing:
+        damage = [] if wal.damage or database.damage or is_behind else damage
+    return DataReport(
+        has_wal=bool(logs),
+        damage=tuple(damage),
+        member_id=wal.ids[0],
+        cluster_id=wal.ids[1],
+        members=tuple((as_hex(x.id), x.name, x.peer_urls) for x in database.members),
+        stored=stored_members(database, wal, start),
+        has_auth=database.has_auth,
+        voters=max(sum(not x.is_learner for x in database.members), voters_in(wal, start, logs)),
+        applied=0 if database.damage else database.applied,
+        logged=wal.last,
+        committed=max((log.committed for log in wal.files), default=0),
+        revision=database.revision,
+        keys=database.keys,
+        writes=database.writes,
+        version=".".join(version.split(".")[:2]),
+        in_the_way=in_the_way(asked, logs, snaps, wal, database, needs_snap_files)
+        if is_wal_sound
+        else (),
+        unchecked=f"the pages of its database, which is larger than {size(limit)}"
+        if database.is_large
+        else "",
+    )
+
+
+def named(files: dict[str, ListedFile], folder: str, suffix: str) -> list[ListedFile]:
+    return [
+        files[path]
+        for path in sorted(files)
+        if path == f"{folder}/{name_of(files[path])}" and path.endswith(suffix)
+        if INDEXED.fullmatch(name_of(files[path]))
+    ]
+
+
+def name_of(file: ListedFile) -> str:
+    return posixpath.basename(file.path)
+
+
+def index_of(file: ListedFile) -> int:
+    return indexes((name_of(file),))[0]
+
+
+def read_database(file: ListedFile | None, read: ReadPiece, limit: int) -> DatabaseReading:
+    if file is None or not file.size:
+        return DatabaseReading("is missing" if file is None else "is empty")
+    found = DatabaseReading()
+    try:
+        database = BoltPieces(file, read, BLOCK)
+        database.require_whole()
+        found.is_large = database.meta.size > limit  # the file grows in larger steps
+        if not found.is_large:
+            database = BoltPieces(file, read, min(PIECE, (database.meta.size // BLOCK + 1) * BLOCK))
+        tables = read_tables(database)
+        found.progress, found.members = tables.progress, tables.members
+        found.has_auth = tables.auth_enabled
+        for bucket in () if found.is_large else database.buckets():
+            for _ in database.leaves(bucket):
+                pass
+        if found.members and database.bucket(KEYS):  # a failed start leaves one without members
+            found.keys = None if found.is_large else live_count(database)
+            found.writes = newest_writes(database)
+            found.revision = read_revisions(database).current
+    except Corrupt as wrong:
+        found.damage = f"is damaged: {str(wrong).partition(': this is not')[0]}"
+    return found
+
+
+def read_wal(files: list[ListedFile], read: ReadPiece, most: int) -> WalReading:
+    """The newest `most` files, or one more if the last has no entry yet."""
+    found = WalReading()
+    for file in reversed(files):
+        if len(found.files) >= most + (not found.last):
+            found.is_read = False
+            break
+        content = written_part(file, read)
+        log = read_log(content)
+        later = last_entry_after(content, log.end)
+        found.files.insert(0, log)
+        found.last = found.last or max(log.position[1], later[1])
+        ids = owner(content[:HEAD]) if log.end else ("", "")
+        found.ids = ids if all(ids) else found.ids
+        if not all(ids):
+            found.damage = (
+                f"file {name_of(file)} is {'damaged at its beginning' if any(content) else 'empty'}"
+            )
+        elif not is_torn(content, log.end, file.size):
+            found.damage = f"is damaged: the record at byte {log.end} of {name_of(file)} is invalid"
+    return found
+
+
+def written_part(file: ListedFile, read: ReadPiece) -> bytes:
+    """etcd fills the rest of a WAL file with zeros."""
+    pieces: list[bytes] = []
+    at, length = 0, 4 * BLOCK
+    while at < min(file.size, LARGEST_FILE):
+        pieces.append(read(file.path, at, length))
+        if not pieces[-1].strip(b"\0"):
+            break
+        at, length = at + length, min(4 * length, PIECE)
+    return b"".join(pieces)
+
+
+def raft_snapshot(files: list[ListedFile], read: ReadPiece) -> RaftSnapshot:
+    """A file has a checksum (1) and raft's snapshot (2), whose metadata (2) begin with the members
+    (1). etcd skips damaged ones."""
+    damaged: list[str] = []
+    for file in reversed(files[-MOST_WAL_FILES:]):
+        content = written_part(file, read)
+        snapshot = part(content, 2)
+        if snapshot and crc32c(snapshot) == number(content, 1):
+            members = fields(part(part(snapshot, 2), 1))
+            voters = frozenset(x for key, x in members if key == 1 and isinstance(x, int))
+            return RaftSnapshot(index_of(file), voters, tuple(damaged), part(snapshot, 1))
+        damaged.append(name_of(file))
+    return RaftSnapshot(damaged=tuple(damaged))
+
+
+def part(message: bytes, key: int) -> bytes:
+    found = numbers_and_texts(message).get(key)
+    return found if isinstance(found, bytes) else b""
+
+
+def stored_members(
+    database: DatabaseReading, wal: WalReading, start: RaftSnapshot
+) -> tuple[MemberEntry, ...]:
+    """Who is a member, by raft's files if they can be read. Only the database has the names and
+    the client URLs of all."""
+    named = {
+        x.id: MemberEntry(x.id, x.name, x.peer_urls, x.client_urls, x.is_learner)
+        for x in database.members
+    }
+    if wal.damage or wal.last < database.applied or wal.unbroken_from > start.index + 1:
+        return tuple(named.values())
+    committed = max((database.applied, *(log.committed for log in wal.files)))
+    changes = dict(each for log in wal.files for each in log.changes)
+    counting = (changes[index] for index in sorted(changes) if start.index < index <= committed)
+    return tuple(
+        replace(each, name=known.name, client_urls=known.client_urls)
+        for each in logged_members(start.v2_store, counting) or named.values()
+        for known in (named.get(each.id, each),)
+    )
+
+
+def voters_in(wal: WalReading, start: RaftSnapshot, logs: list[ListedFile]) -> int:
+    """0 unless every change since the snapshot was read."""
+    if not logs or wal.damage or wal.unbroken_from > start.index + 1:
+        return 0
+    voters = set(start.voters)
+    for index, change in (each for log in wal.files for each in log.changes):
+        if index > start.index and number(change, 2) == ADD_VOTER:
+            voters.add(number(change, 3))
+        elif index > start.index and number(change, 2) == REMOVE:
+            voters.discard(number(change, 3))
+    return len(voters)
+
+
+def wal_damage(
+    asked: StartQuestion, logs: list[ListedFile], wal: WalReading, database: DatabaseReading
+) -> Iterator[Damage]:
+    """With a WAL that ends too early, etcd starts. It then takes new entries for old ones, and
+    skips them."""
+    sequence = [int(name_of(each)[:16], 16) for each in logs]
+    gap = next((one + 1 for one, other in pairwise(sequence) if other != one + 1), None)
+    if not logs and database.applied:
+        yield Damage(StartFault.WAL, f"its WAL is missing: {asked.wal} has no .wal file")
+    elif wal.damage:
+        yield Damage(StartFault.WAL, f"its WAL {wal.damage}")
+    elif gap is not None:
+        yield Damage(StartFault.WAL, f"its WAL is damaged: the file {gap:016x}-….wal is missing")
+    elif wal.last < database.applied:
+        yield Damage(
+            StartFault.WAL,
+            f"its WAL is damaged or was lost: it ends at index {wal.last}, but the database is at {database.applied}",
+        )
+
+
+def snapshot_damage(
+    logs: list[ListedFile], wal: WalReading, start: RaftSnapshot
+) -> Iterator[Damage]:
+    first = max(index_of(logs[0]), wal.unbroken_from - 1 if wal.is_read else 0)
+    if first <= start.index:
+        return
+    if start.damaged:
+        what = f"its snapshot file {start.damaged[0]} is damaged"
+    elif start.index and int(name_of(logs[0])[:16], 16) and start.index >= max_snapshot(wal):
+        yield Damage(
+            StartFault.WAL,
+            f"its WAL is damaged: the files with the entries {start.index} to {first} are missing",
+        )
+        return
+    else:
+        what = "its snapshot file (member/snap/*.snap) is missing"
+    yield Damage(StartFault.SNAPSHOT, f"{what}, and its WAL goes back only to index {first}")
+
+
+def max_snapshot(wal: WalReading) -> int:
+    return max((index for _, index in wal.snapshots), default=0)
+
+
+def database_damage(
+    asked: StartQuestion, database: DatabaseReading, wal: WalReading, start: RaftSnapshot
+) -> Iterator[Damage]:
+    """Before its first snapshot, etcd builds a missing database again by itself. In 3.4, which
+    stores no term, the index of the database may lag."""
+    is_absent = database.damage in ("is missing", "is empty")
+    if database.damage and (not is_absent or start.index or max_snapshot(wal)):
+        yield Damage(StartFault.DATABASE, f"its database {asked.database} {database.damage}")
+    elif start.index and not database.applied:  # a failed start has made a new one
+        yield Damage(
+            StartFault.DATABASE,
+            f"its database is missing: {asked.database} has no entries, although it has a raft snapshot",
+        )
+    elif database.applied < start.index and database.progress.term:
+        yield Damage(
+            StartFault.DATABASE,
+            f"its database {asked.database} is damaged: it is at index {database.applied}, and so is older than its "
+            f"last raft snapshot ({start.index})",
+        )
+
+
+def in_the_way(
+    asked: StartQuestion,
+    logs: list[ListedFile],
+    snaps: list[ListedFile],
+    wal: WalReading,
+    database: DatabaseReading,
+    needs_snap_files: bool,
+) -> tuple[str, ...]:
+    """Empty unless the WAL has every write that the database lacks. The keys of a restored cluster
+    were never in its WAL, which begins with a snapshot of the term 1."""
+    if not wal.is_read or (wal.snapshots and not needs_snap_files):
+        return ()
+    is_restored = any(term == 1 for term, _ in wal.snapshots)
+    if index_of(logs[0]) == 0 and wal.unbroken_from == 1 and not is_restored:
+        return (asked.snap,)
+    applied = 0 if database.damage else database.applied
+    base = max((index_of(each) for each in snaps if index_of(each) <= applied), default=0)
+    if not applied or max(index_of(logs[0]), wal.unbroken_from - 1) > base:
+        return ()
+    return tuple(each.path for each in snaps if index_of(each) > applied)

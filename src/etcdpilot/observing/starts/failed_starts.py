@@ -1,0 +1,155 @@
+"""Reads the log and the data directory of a member that does not work. Changes nothing."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import time
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+
+from etcdpilot.hosts import failed_start_scripts
+from etcdpilot.hosts.failed_start_scripts import BLOCK, EXAMINE, READ_BLOCKS, RunScript
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.starts import DataReport, LogReport, StartEvidence, StartQuestion
+from etcdpilot.model.sentences import clean
+from etcdpilot.observing.starts.causes import DAMAGES
+from etcdpilot.observing.starts.data_damage import data_report
+from etcdpilot.observing.starts.log_endings import log_report, plain_lines
+
+LOG_SECONDS = 15.0
+DATA_SECONDS = 30.0
+LATER = 2.0  # seconds; logs and files have their times in whole ones
+IN_USE = Unknown("the member works")
+DOING = "reading the log and the data of etcd"
+
+
+async def examine(
+    run: RunScript,
+    asked: StartQuestion,
+    *,
+    with_data: bool = True,
+    earlier: StartEvidence | None = None,
+) -> StartEvidence:
+    """Files that have not changed since the `earlier` look are not read again."""
+    try:
+        async with asyncio.timeout(LOG_SECONDS):
+            said = failed_start_scripts.answers(
+                await run(DOING, EXAMINE, *failed_start_scripts.arguments(asked))
+            )
+        found = evidence_in(said, asked)
+    except (HostFailed, TimeoutError, ValueError) as error:
+        return StartEvidence(asked, why_not(error), why_not(error))
+    if not with_data:
+        return found
+    if said["hidden"]:
+        return replace(found, data=Unknown(f"this user may not read {said['hidden'][0]}"))
+    if not said["free"]:
+        return replace(found, data=Unknown("its host does not have the `stat` of GNU coreutils"))
+    if asked.is_data_guessed and not any(x.path == asked.snap for x in found.files):
+        why = f"{asked.where} does not show where it is, and it is not in {asked.data}"
+        return replace(found, data=Unknown(why), files=(), free_bytes=None, free_inodes=None)
+    if earlier and isinstance(earlier.data, Known) and earlier.files == found.files:
+        return replace(found, data=earlier.data)
+    return replace(found, data=await read_data(run, found))
+
+
+async def damage_of(run: RunScript, asked: StartQuestion) -> tuple[str, ...]:
+    """Why it cannot start with its data, as `doctor` says it. The log counts only if nothing was
+    put in the place of the data since."""
+    found = await examine(run, asked)
+    if isinstance(found.data, Known) and found.data.value.damage:
+        return tuple(each.sentence for each in found.data.value.damage)
+    log = found.log.value if isinstance(found.log, Known) else LogReport()
+    crash = log.crash or log.repeated
+    is_newer = any(each.changed > log.written + LATER for each in found.files)
+    return (crash.sentence,) if crash and crash.fault in DAMAGES and not is_newer else ()
+
+
+def evidence_in(said: dict[str, list[str]], asked: StartQuestion) -> StartEvidence:
+    """ValueError if this is not the output of the script."""
+    listeners = (
+        failed_start_scripts.listeners(said["sockets"][0], asked) if said["sockets"] else None
+    )
+    may_be_own = any("etcd" in program or not program for _, program in listeners or ())
+    blocks, block, inodes, all_inodes = map(int, (said["free"] or ["0 0 0 0"])[0].split())
+    has_process = any(re.fullmatch(r"MainPID=[1-9]\d*", each) for each in said["pid"])
+    return StartEvidence(
+        asked,
+        log_in(said, asked),
+        IN_USE,
+        runs=True if has_process or said["locked"] else None if may_be_own else False,
+        files=tuple(map(failed_start_scripts.listed_file, said["file"])),
+        uid=int((said["uid"] or ["0"])[0] or 0),
+        free_bytes=blocks * block if block else None,
+        free_inodes=inodes if all_inodes else None,
+        listeners=listeners,
+        bad_files=(
+            *((path, "is missing") for path in said["missing"]),
+            *((path, "is empty, cut off or not PEM") for path in said["unreadable"]),
+        ),
+    )
+
+
+def log_in(said: dict[str, list[str]], asked: StartQuestion) -> Known[LogReport] | Unknown:
+    """With a log file, the journal still has what systemd says, and perhaps the panics."""
+    sources = ((said["log"], said["written"]), (said["journal"], said["journaled"]))
+    reports = [
+        replace(log_report(plain_lines("\n".join(texts))), written=float(times[-1] or 0))
+        for texts, times in sources
+        if any(texts)
+    ]
+    if not reports:
+        place = asked.log.file or asked.log.pods or f"the journal of {asked.log.unit}"
+        return Unknown(f"nothing could be read from {place}")
+    first, last = reports[0], reports[-1]
+    if first.crash is None and last.crash is not None and last.written >= first.written:
+        return Known(replace(first, crash=last.crash, written=last.written))
+    return Known(first)
+
+
+async def read_data(run: RunScript, found: StartEvidence) -> Known[DataReport] | Unknown:
+    loop, deadline = asyncio.get_running_loop(), time.monotonic() + DATA_SECONDS
+    log = found.log.value if isinstance(found.log, Known) else LogReport()
+
+    async def fetch(path: str, offset: int, length: int) -> bytes:
+        try:
+            async with asyncio.timeout(deadline - time.monotonic()):
+                blocks = str(offset // BLOCK), str(length // BLOCK)
+                return await run(DOING, READ_BLOCKS, path, *blocks)
+        except HostFailed as error:
+            raise OSError(f"{path} could not be read") from error
+
+    def read(path: str, offset: int, length: int) -> bytes:
+        if time.monotonic() > deadline:
+            raise TimeoutError
+        waiting = asyncio.run_coroutine_threadsafe(fetch(path, offset, length), loop)
+        return waiting.result(DATA_SECONDS)
+
+    def report() -> DataReport:
+        return data_report(
+            found.asked,
+            found.files,
+            read,
+            is_changing=found.runs is not False and log.crash is None,
+            has_crashed=log.crash is not None,
+            needs_snap_files=bool(re.match(r"3\.[0-6]\.", log.version)),
+        )
+
+    # The scripts that it waits for run in the threads of the loop, so it needs one of its own.
+    thread = ThreadPoolExecutor(1)
+    try:
+        return Known(await loop.run_in_executor(thread, report))
+    except (OSError, ValueError) as error:
+        return why_not(error)
+    finally:
+        deadline = 0.0  # after a cancellation, the next read fails
+        thread.shutdown(wait=False)
+
+
+def why_not(error: Exception) -> Unknown:
+    if isinstance(error, TimeoutError):
+        return Unknown("reading took too long")
+    why = f"{error.what} {error.why}" if isinstance(error, HostFailed) else str(error)
+    return Unknown(clean(" ".join(why.split())).removesuffix("."))

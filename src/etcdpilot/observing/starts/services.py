@@ -1,0 +1,93 @@
+"""Finds out whether the services of members run, and why not."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+
+from etcdpilot.drivers.registry import driver_of
+from etcdpilot.hosts.cluster_hosts import ClusterHosts
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.reports.starts import StartFault
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.interfaces import Addresses, address_on
+from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.observing.starts.causes import (
+    CORRECT_NAME,
+    DAMAGES,
+    FoundCause,
+    Outlook,
+    etcds_own,
+    explained,
+    for_member,
+    words_of,
+)
+from etcdpilot.observing.starts.log_endings import log_report
+
+POD_DNS = "Check the DNS of Kubernetes, and that no NetworkPolicy keeps the members from it."
+PLACING = (
+    "Each member needs a volume of `storage.class`, and a node with room for its `resources`. To let members share a "
+    "node, write `one-per-node: false`. These keys are below `hosts.kubernetes` in the cluster file."
+)
+
+
+async def look_at_service(
+    member: MemberSpec, hosts: ClusterHosts, texts: Sequence[str] = (), *, log: bool = False
+) -> HostObservation:
+    """With the text of these files. `log`: with the last lines of its log even if it runs."""
+    return await driver_of(hosts.wanted, member.name, hosts).inspect(texts, log=log)
+
+
+async def why_not_running(member: MemberSpec, hosts: ClusterHosts) -> FoundCause:
+    """From its log; empty if it runs, and the log contains no known reason."""
+    answer = await look_at_service(member, hosts)
+    lines = etcds_own(answer.service.log_tail)
+    if answer.pod is not None and answer.pod.obstacle:
+        return FoundCause(answer.pod.obstacle, PLACING if answer.pod.is_unscheduled else "")
+    if answer.pod is not None and answer.is_starting and not lines:
+        said = ": ".join(filter(None, ("Kubernetes prepares its pod", answer.pod.delay)))
+        return FoundCause(said, outlook=Outlook.PASSES)
+    crash = log_report(lines).crash
+    if crash is not None and crash.fault is StartFault.UNKNOWN:
+        return FoundCause(
+            f"etcd ended with a line that etcdpilot does not know: {crash.line}",
+            "To check its data: " + Command("doctor"),
+        )
+    cause = explained(lines)
+    if answer.pod is not None and cause.todo == CORRECT_NAME:  # DNS learns of a new pod late
+        return FoundCause(f"{cause.sentence} yet", POD_DNS, Outlook.PASSES)
+    if cause.sentence or answer.process is not None:
+        return cause
+    last = words_of(lines[-1]) if lines else "none"
+    return FoundCause(
+        f"etcd does not run ({answer.service.result or answer.service.active}); last line of its log: {last}"
+    )
+
+
+def todos_of(causes: Mapping[str, FoundCause], voters: int) -> list[Advice]:
+    """A member with damaged data can only be replaced if the others can form a quorum."""
+    damaged = [name for name, cause in causes.items() if cause.fault in DAMAGES]
+    todos = [for_member(cause.todo, name) for name, cause in causes.items() if name not in damaged]
+    if damaged and voters - len(damaged) <= voters // 2:
+        intro = "Too few members have sound data for a quorum. To see what can be salvaged, and restore that:"
+        todos.append(Remedy(intro, Command("recover data")))
+    elif damaged:
+        todos.append(
+            Remedy(
+                f"If the other members have a quorum and your keys, replace {listed(tuple(damaged))}:",
+                *(Command("member replace {}", name) for name in damaged),
+                "If they cannot get one: " + Command("recover data"),
+            )
+        )
+    return todos
+
+
+async def read_addresses(members: tuple[MemberSpec, ...], hosts: ClusterHosts) -> Addresses:
+    """The interface and its address, by member. HostFailed if a host cannot be reached; Refused
+    unless the interface has exactly one address."""
+    answers = await asyncio.gather(*(look_at_service(member, hosts) for member in members))
+    return {
+        member.name: (member.interface, address_on(member, answer.interface_addresses))
+        for member, answer in zip(members, answers, strict=True)
+    }

@@ -1,0 +1,182 @@
+"""Start stopped members exactly as they were: `up` changes nothing else on a cluster that exists.
+
+Other changes of the cluster file have checks of their own, which need a cluster that answers. They
+wait for `apply`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.files import Files, FileSpec, Text
+from etcdpilot.model.state.last_run import LastRun
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
+from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.steps import InstallBinaries, Step, WriteFiles
+from etcdpilot.planning.checks.adopted import is_as_found
+from etcdpilot.planning.checks.certificates import operator_due
+from etcdpilot.planning.checks.data import data_refusals, lost_warnings
+from etcdpilot.planning.checks.files import all_changes
+from etcdpilot.planning.checks.general_checks import NOTHING_TO_DO, OptOuts, plan_of
+from etcdpilot.planning.checks.last_runs import behind, files_as_they_were, missing_release_refusals
+from etcdpilot.planning.checks.lifetimes import renewals_of_leaving
+from etcdpilot.planning.checks.versions import install_steps
+from etcdpilot.planning.converge.services import enable_steps, start_steps
+from etcdpilot.platforms.member_files import all_files
+from etcdpilot.platforms.registry import platform_of
+
+
+def start_plan(inputs: PlanningInput) -> Plan:
+    """The steps that start every stopped member that has its data and whose host can be reached;
+    none if all run. Then the control planes of kubeadm that `down` has stopped."""
+    steps = tuple(starting_steps(inputs))
+    if inputs.wanted.abilities.follows_manager:
+        from etcdpilot.planning.commands.kubeadm import control_plane_steps
+
+        steps = (*steps, *control_plane_steps(inputs, steps))
+    if not steps:
+        return plan_of(inputs, warnings=lost_warnings(inputs), without=NOTHING_TO_DO)
+    refusals = (
+        *data_refusals(inputs, formed=True, only_starting=True),
+        *missing_release_refusals(inputs),
+    )
+    return plan_of(inputs, steps, refusals, lost_warnings(inputs))
+
+
+STARTS_FIRST = (
+    "The members start at their old addresses first, because they would not find each other at the new ones. Then "
+    "`apply` plans the other changes, and asks again."
+)
+
+
+def would_not_meet(inputs: PlanningInput) -> bool:
+    """Whether a stopped cluster would get no quorum at the peer URLs of its file: the data of its
+    members has the old ones, and only a quorum can change them. An old address on another host does
+    not exist any more."""
+    wanted, observed = inputs.wanted, inputs.observed.membership
+    moving = {
+        old.name
+        for old in wanted.before
+        if old.host == wanted.member(old.name).host
+        and old.advertise_peer_urls != wanted.member(old.name).advertise_peer_urls
+    }
+    staying = observed.voters - moving
+    return (
+        len(observed.voters) > 1
+        and not observed.quorum.holds
+        and len(staying) <= len(observed.voters) // 2
+    )
+
+
+def opt_outs_of_a_move(inputs: PlanningInput) -> OptOuts:
+    """A process outlives the address on which it listens."""
+    why = "The only voter cannot get another address without an interruption."
+    return {"stopped majority": why} if moves_alone(inputs) else {}
+
+
+def before_member_list(plan: Plan, inputs: PlanningInput) -> Plan:
+    """Only a running member can correct its entry."""
+    if plan.refusals or not plan.steps or not moves_alone(inputs):
+        return plan
+    note = "When the member runs at its new address, a second plan corrects the member list."
+    return replace(plan, warnings=(*plan.warnings, note), continues=True)
+
+
+def moves_alone(inputs: PlanningInput) -> bool:
+    """Whether the only voter is stopped, and has other peer URLs in the cluster file than in its
+    data. It starts anywhere, because it needs no peer."""
+    wanted, observed = inputs.wanted, inputs.observed.membership
+    return (
+        len(observed.voters) == 1
+        and not observed.quorum.holds
+        and any(
+            old.advertise_peer_urls != wanted.member(old.name).advertise_peer_urls
+            for old in wanted.before
+            if old.name in observed.voters
+        )
+    )
+
+
+def at_old_addresses(inputs: PlanningInput) -> PlanningInput:
+    """The same cluster with the addresses that its members had, for which new certificates must be
+    valid."""
+    old = {each.name: each for each in inputs.wanted.before}
+    members = tuple(
+        replace(
+            each,
+            listen_peer_urls=old[each.name].listen_peer_urls,
+            advertise_peer_urls=old[each.name].advertise_peer_urls,
+            listen_client_urls=old[each.name].listen_client_urls,
+            advertise_client_urls=old[each.name].advertise_client_urls,
+        )
+        if each.name in old and old[each.name].host == each.host
+        else each
+        for each in inputs.wanted.members
+    )
+    wanted = replace(inputs.wanted, members=members)
+    return replace(inputs, wanted=wanted, files=all_files(wanted, inputs.recorded))
+
+
+def starting_steps(inputs: PlanningInput) -> Iterator[Step]:
+    """With the last release of each member, even if the cluster file has another one."""
+    wanted, observed = inputs.wanted, inputs.observed
+    start = tuple(start_steps(inputs))
+    if not start:
+        return
+    if why := operator_due(inputs):  # otherwise the members would not seem to answer
+        yield IssueOperatorCertificate(why)
+    had = behind(inputs)
+    stopped = {name for step in start for name in step.members}
+    for step in install_steps(wanted, observed, had):
+        if names := tuple(name for name in step.members if name in stopped):
+            yield InstallBinaries(names, step.version)
+    lacking = files_needed_to_start(inputs, had) | renewals_of_leaving(inputs)
+    if lacking:
+        yield WriteFiles(tuple(lacking.items()), because="the members cannot start without them")
+    yield from enable_steps(wanted, observed)
+    yield from start
+
+
+def files_needed_to_start(inputs: PlanningInput, had: dict[str, LastRun]) -> Files:
+    """Files that are missing, certificates that the peers would no longer accept, and scripts that
+    start another etcd."""
+    states = inputs.observed.membership
+    hosts = inputs.observed.reachable
+    stopped = [
+        each.name
+        for each in inputs.wanted.members
+        if states.state_of(each.name) is MemberState.DOWN
+        and not (each.name in hosts and is_as_found(inputs.wanted, hosts[each.name]))
+    ]
+    files = {name: inputs.files[name] for name in stopped}
+    files |= {name: files_as_they_were(name, run, inputs) for name, run in had.items()}
+    needed: Files = {}
+    for name, changed in all_changes(inputs, files).items():
+        host = hosts[name]
+        found = tuple(file for file in changed if is_needed(inputs.wanted, file, host))
+        if not any(isinstance(file.content, Text) for file in found):
+            # It starts with the files that it has. If `tls.mode` has changed, they name no
+            # certificates yet.
+            named = "".join(each.text for each in host.files)
+            found = tuple(file for file in found if file.path in named)
+        if found:
+            needed[name] = found
+    return needed
+
+
+def is_needed(wanted: ClusterSpec, file: FileSpec, host: HostObservation) -> bool:
+    there = host.file(file.path)
+    if there is None or not isinstance(file.content, Text):
+        return True
+    platform = platform_of(wanted)
+    return platform.binaries_in(file.content.text) != platform.binaries_in(there.text)
+
+
+def is_housekeeping(plan: Plan) -> bool:
+    """Whether a plan needs no restart, and only finishes what was interrupted."""
+    return not plan.refusals and all(Trait.HOUSEKEEPING in each.step.traits for each in plan.steps)

@@ -1,0 +1,236 @@
+"""Takes backups on a schedule, and collects those that members have taken."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Mapping
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from etcdpilot.clusterfile.edit import remove_schedule, set_backup, set_schedule_on_members
+from etcdpilot.files.user_files import read_text
+from etcdpilot.libs.yaml_text import read_document
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import (
+    ClusterFailed,
+    HostFailed,
+    SpecError,
+)
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.spec.backups import DAILY, interval_of, plain_schedule
+from etcdpilot.observing.recorded_state import remember_identity
+from etcdpilot.rendering.schedule import member_schedule, on_members, timer_unit
+from etcdpilot.state.records import FORMER, SCHEDULES
+from etcdpilot.state.schedules import has_timer, note_members
+from etcdpilot.workflows.change import planning_input
+from etcdpilot.workflows.change.execute import Change, CurrentFile, Edit, Goal, replace_text
+from etcdpilot.workflows.context import cluster_file
+from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
+
+if TYPE_CHECKING:
+    from etcdpilot.backups.host_snapshots import NotKept
+    from etcdpilot.backups.interface import SnapshotStore
+    from etcdpilot.backups.save import Saved
+    from etcdpilot.libs.yaml_text import Setting
+    from etcdpilot.model.spec.cluster import ClusterSpec
+    from etcdpilot.state.directory import LockedState
+    from etcdpilot.workflows.change.execute import ChangeOutcome
+    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+
+
+async def schedule_on_members(context: ClusterContext, *, remove: bool = False) -> Plan:
+    """The plan that installs timers for backups on the hosts, or removes them."""
+    from etcdpilot.planning.converge.schedule import schedule_plan, unschedule_plan
+
+    wanted = context.wanted
+    schedule = {each.name: member_schedule(wanted, each) for each in wanted.members}
+    inputs = await planning_input.look(context, remember_identity(context.identity), schedule)
+    if remove:
+        return unschedule_plan(inputs)
+    return schedule_plan(inputs, access_control=await has_access_control(context))
+
+
+def set_schedule(schedule: str, keep: Mapping[str, int], *, on_members: bool) -> Edit:
+    """Write into the cluster file how often backups are taken, and which ones stay. What is empty
+    stays as it is."""
+
+    async def edit(file: CurrentFile) -> str:
+        before = file.wanted.backup
+        named = plain_schedule(schedule or (before.schedule if before else DAILY))
+        settings: dict[str, Setting] = {"schedule": named}
+        if on_members and (before is None or not before.on_members.scheduled):
+            settings = {"on-members": {"schedule": named}}
+        if keep:
+            settings["keep"] = keep
+        text = set_backup(file.text, settings, **file.place)
+        after = cluster_file.interpret(text, file.path)[0].backup
+        if on_members and after is not None and after.on_members.schedule != named:
+            raise SpecError(
+                f"{file.path} has another schedule for members: {after.on_members.schedule}.",
+                remedy=Remedy(
+                    "Change or delete `schedule` below `on-members` there. Then run:",
+                    Command("backup schedule --on-members"),
+                ),
+            )
+        return text
+
+    return edit
+
+
+def end_schedule(*, here: bool, on_members: bool) -> Edit:
+    """Ask for no regular backups any more, on this machine or on the members. `here`: nothing on
+    this machine takes any.
+
+    `backup.schedule` is also that of the members if `on-members` has none of its own.
+    """
+
+    async def edit(file: CurrentFile) -> str:
+        text = file.text
+        backup = read_document(text).get("backup") or {}
+        own = backup.get("on-members")
+        is_shared = "schedule" in backup and own is not None and "schedule" not in own
+        if on_members:
+            text = remove_schedule(text, "on-members", **file.place)
+        elif here and is_shared:
+            text = set_schedule_on_members(text, backup["schedule"], **file.place)
+        if here and (is_shared or not on_members):
+            text = remove_schedule(text, **file.place)
+        return text
+
+    return edit
+
+
+async def has_access_control(context: ClusterContext) -> bool:
+    """Whether etcd knows its clients by name; no where it does not answer, or is older than 3.5."""
+    try:
+        return (await context.connection.client().auth.status()).enabled
+    except ClusterFailed:
+        return False
+
+
+async def collect(context: ClusterContext, store: SnapshotStore) -> AsyncIterator[Saved | NotKept]:
+    """Verify and store all snapshots of the timers on the hosts that are not in the store yet."""
+    from etcdpilot.backups.host_snapshots import (
+        NotKept,
+        collect_one,
+        find,
+        former_at,
+        not_collected,
+        why_overdue,
+    )
+    from etcdpilot.backups.save import Saved
+    from etcdpilot.backups.verification import backups
+    from etcdpilot.workflows.backup.backups import (
+        completed,
+        note_verified,
+        with_signer,
+        with_warnings,
+    )
+
+    wanted = on_members(context.wanted)
+    stored = await backups(store, context.wanted.name)
+    foreign = {(each.taken_at, each.sha256) for each in stored.foreign}
+    identity, former = context.state.identity(), context.state.read(FORMER)
+    present = int(identity.cluster_id, 16) if identity is not None and identity.formed else None
+    for member in context.wanted.members:
+        try:
+            host = await context.hosts.host(member.name)
+            found_there = await find(member, host, wanted.directory)
+        except HostFailed as error:
+            yield NotKept(member.name, "", " ".join((error.what, error.why)).strip())
+            continue
+        every = interval_of(wanted.schedule)
+        if wanted.scheduled and (why := why_overdue(found_there, every, context.clock.now())):
+            log = f"journalctl -u {timer_unit(member)}"
+            yield NotKept(member.name, "", f"{why}. On the host, this shows the reason: {log}")
+        for found in not_collected(found_there, stored.backups, context.clock.now()):
+            if (found.taken_at, found.sha256) in foreign:
+                continue  # an earlier cluster on this host has left it
+            before = former_at(found.taken_at, former)
+            result = await collect_one(
+                found,
+                host,
+                context.connection,
+                context.wanted.name,
+                present if before is None else before,
+                store,
+                is_present=before is None,
+            )
+            if isinstance(result, Saved):
+                result = with_signer(await completed(result, context, store), context.wanted)
+                result = await with_warnings(result, context)
+                note_verified(context.state.root, result.manifest, result.where)
+            yield result
+            is_recent = context.clock.now() - found.taken_at <= 2 * every
+            if isinstance(result, NotKept) and not result.name and is_recent:
+                break  # after a newer one, this one would never be fetched
+
+
+async def edit_file(path: Path, state: LockedState, edit: Edit) -> bool:
+    """Change only the cluster file, without looking at the cluster. Returns whether it changed."""
+    text = read_text(path)
+    edited = await edit(CurrentFile(path, text, cluster_file.interpret(text, path)[0], state))
+    replace_text(path, text, edited)
+    return edited != text
+
+
+async def end_schedule_in(
+    path: Path, wanted: ClusterSpec, state: LockedState, *, on_members: bool
+) -> bool:
+    """What does not take backups any more must not be in the cluster file, or `status` and `plan`
+    would remind of it. Returns whether the file changed."""
+    here = not state.read(SCHEDULES).cron_line and not has_timer(wanted)
+    return await edit_file(path, state, end_schedule(here=here, on_members=on_members))
+
+
+def require_schedule(schedule: str) -> None:
+    try:
+        interval_of(schedule)
+    except ValueError as error:
+        raise SpecError(f"{error}.") from None
+
+
+def schedule_edit(
+    wanted: ClusterSpec, schedule: str, keep: Mapping[str, int], *, on_members: bool
+) -> Edit | None:
+    """What to write into the cluster file, if it does not say it yet."""
+    settings = wanted.backup
+    is_known = settings is not None and (settings.on_members if on_members else settings).scheduled
+    if is_known and not schedule and not keep:
+        return None
+    require_schedule(schedule or DAILY)
+    return set_schedule(schedule, keep, on_members=on_members)
+
+
+def scheduling_members(wanted: ClusterSpec, schedule: str, keep: Mapping[str, int]) -> Change:
+    """Install timers for backups on the hosts."""
+    edit = schedule_edit(wanted, schedule, keep, on_members=True)
+    require_timers(wanted)
+
+    async def note(context: LockedContext, outcome: ChangeOutcome) -> None:
+        note_members(context.state, scheduled=True)
+
+    return Change("backup schedule", schedule_on_members, edit, goal=Goal.KEEP_HEALTHY, then=note)
+
+
+def unscheduling_members(chosen: SelectedCluster, on_edit: Callable[[], None]) -> Change:
+    """The cluster file is edited last, because it says where the timers save snapshots."""
+    require_timers(chosen.wanted)
+
+    async def note(context: LockedContext, outcome: ChangeOutcome) -> None:
+        note_members(context.state, scheduled=False)
+        if await end_schedule_in(chosen.file, chosen.wanted, context.state, on_members=True):
+            on_edit()
+
+    plan = partial(schedule_on_members, remove=True)
+    return Change("backup schedule", plan, goal=Goal.KEEP_HEALTHY, then=note)
+
+
+def require_timers(wanted: ClusterSpec) -> None:
+    if not wanted.abilities.has_timers:
+        raise SpecError(
+            "Members in pods cannot take backups of their own."
+            if wanted.pods
+            else "Local clusters cannot take backups on their members' hosts.",
+            remedy=Remedy("Install the schedule on this machine:", Command("backup schedule")),
+        )

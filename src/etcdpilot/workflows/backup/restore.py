@@ -1,0 +1,251 @@
+"""Restore a whole cluster, from a snapshot or from the data of the members that are left."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.reports.survivors import RECOVERIES
+from etcdpilot.observing.members.users import ask_whether_enabled
+from etcdpilot.observing.restore_source import Terms, judged_source
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.restores import (
+    begun,
+    has_switched,
+    keep_fetched,
+    last_restore,
+    note_restore,
+    unfinished,
+)
+from etcdpilot.workflows.backup import restore_plans
+from etcdpilot.workflows.backup.backups import store_of
+from etcdpilot.workflows.backup.restore_plans import RestoreOptions
+from etcdpilot.workflows.backup.revisions import present_floor
+from etcdpilot.workflows.change.execute import Agreement, Change, Goal, Planner, execute
+
+if TYPE_CHECKING:
+    from etcdpilot.backups.plain_snapshot import BackupInput
+    from etcdpilot.libs.snapshot.values import Manifest
+    from etcdpilot.model.moments import PastMoment
+    from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.reports.survivors import Survivor
+    from etcdpilot.model.state.restore_record import Restore, RestoreSource
+    from etcdpilot.workflows.backup.survivors import SurvivorCollector
+    from etcdpilot.workflows.change.execute import Dialog
+    from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
+    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotFile:
+    """A snapshot file, and what it is checked against. If it is a temporary copy that was `fetched`
+    from a store or unpacked, that is kept until the restore is complete."""
+
+    path: Path
+    name: str
+    terms: Terms
+    fetched: bool
+
+
+@dataclass
+class SnapshotRestore:
+    """Restores `snapshot`; without one, an interrupted restore is continued."""
+
+    snapshot: SnapshotFile | None
+    options: RestoreOptions
+    source: RestoreSource | None = None
+    restore: Restore | None = None
+
+    @property
+    def change(self) -> Change:
+        return change_of(self.options, self.plan, self.record)
+
+    async def plan(self, context: ClusterContext) -> Plan:
+        if self.snapshot is not None and self.source is None:
+            floor = await present_floor(context, raises=not self.options.keep_revisions)
+            self.source = await judged_source(
+                self.snapshot.path, self.snapshot.name, self.snapshot.terms, floor
+            )
+            if context.wanted.auth is None:
+                enabled = await ask_whether_enabled(context.connection)
+                self.source = replace(self.source, auth_was_enabled=bool(enabled))
+        self.restore = await restore_plans.settle_above_all_revisions(
+            context, self.source, self.options
+        )
+        return await restore_plans.plan(context, self.restore)
+
+    def record(self, context: LockedContext) -> None:
+        assert self.restore is not None
+        if (
+            self.snapshot is not None
+            and self.snapshot.fetched
+            and self.restore.source.path == str(self.snapshot.path.absolute())
+        ):
+            kept = keep_fetched(context.state, self.snapshot.path)
+            self.source = replace(self.restore.source, path=str(kept))
+            self.restore = replace(self.restore, source=self.source)
+            self.snapshot = replace(self.snapshot, fetched=False)
+        note_restore(context.state, self.restore)
+
+
+@dataclass
+class QuorumRecovery:
+    """Rebuilds a cluster that has lost its majority for good, or whose data is damaged, from the
+    member whose data loses least. `recover quorum` and `recover data` both do this.
+
+    `report` is called with progress; `show` with what the members have given, and the chosen one.
+    `base` fills the gaps of damaged data, instead of the newest backup.
+    """
+
+    options: RestoreOptions
+    member: str | None
+    report: Callable[[str], None]
+    show: Callable[[SurvivorCollector, Survivor | None], None]
+    base: BackupInput | None = None
+    gathering: SurvivorCollector | None = None
+    restore: Restore | None = None
+    needs_copies: bool = False
+
+    @property
+    def change(self) -> Change:
+        return change_of(self.options, self.plan, self.record)
+
+    async def plan(self, context: ClusterContext) -> Plan:
+        """Also called if the cluster has changed during the steps. Until the switch, each plan
+        begins with the question whether a recovery is still needed."""
+        source = None
+        if overtaken := self.overtaken(context.state):
+            source = await self.collect(context, overtaken)
+        elif not await self.continues(context):
+            source = await self.collect(context, None)
+        self.restore = await restore_plans.settle_above_all_revisions(context, source, self.options)
+        return await restore_plans.plan(context, self.restore)
+
+    def overtaken(self, state: StateFolder) -> RestoreSource | None:
+        """The data of this recovery, if a step has found newer writes. What an earlier command has
+        found before its switch does not count: the old cluster may have gone on for months."""
+        before = unfinished(state) if self.restore else begun(state)
+        logs = before.source.old_logs if before else None
+        return before.source if before and logs and logs.ahead else None
+
+    async def continues(self, context: ClusterContext) -> bool:
+        """Whether an interrupted recovery goes on, instead of a new one with the present data."""
+        before = unfinished(context.state)
+        if before is not None and before.started and before.verb in RECOVERIES:
+            return await restore_plans.has_quorum(context)  # then only its last check is left
+        return begun(context.state) is not None
+
+    async def collect(
+        self, context: ClusterContext, earlier: RestoreSource | None
+    ) -> RestoreSource:
+        logs = earlier.old_logs if earlier else None
+        self.needs_copies = begun(context.state) is not None
+        inputs = await restore_plans.look_at_cluster(context)
+        self.gathering = restore_plans.look_for_survivors(context, inputs, self.options, logs)
+        self.gathering.base = self.base
+        self.gathering.open_store = lambda: store_of(context.wanted, context.state.root)
+        async for doing in self.gathering.gather():
+            self.report(doing)
+        if earlier is not None:
+            self.gathering.include(earlier)
+        try:
+            restore_plans.require_no_majority(self.gathering, inputs, self.options, logs)
+            chosen = restore_plans.chosen_of(self.gathering, self.member)
+        except EtcdpilotError:
+            self.show(self.gathering, None)
+            raise
+        self.show(self.gathering, chosen)
+        newer = dict(logs.ahead) if logs else {}
+        lost = restore_plans.accepted_loss(self.gathering, chosen, self.member, self.options, newer)
+        old_id = logs.cluster_id if logs else context.identity.cluster_id
+        return replace(
+            chosen.source, accepted_loss=lost, old_logs=self.gathering.old_logs(old_id, chosen)
+        )
+
+    def record(self, context: LockedContext) -> None:
+        assert self.restore is not None
+        self.needs_copies = True
+        note_restore(context.state, self.restore)
+
+    def discard_copies(self) -> None:
+        """Deletes the copies of the members' data if the recovery was declined or called off."""
+        if self.gathering is not None and not self.needs_copies:
+            self.gathering.discard()
+
+
+def continued(options: RestoreOptions, state: StateFolder) -> RestoreOptions:
+    """The options for continuing an interrupted restore, with those that it began with.
+
+    Without its lost members, the lock might need a majority of hosts that are gone. With another
+    choice of revisions, a second restore would begin.
+    """
+    before = unfinished(state)
+    if before is None:
+        return options
+    return replace(
+        options,
+        lost=options.lost or before.lost,
+        keep_revisions=options.keep_revisions or not before.bump,
+    )
+
+
+def change_of(
+    options: RestoreOptions, plan: Planner, record: Callable[[LockedContext], None]
+) -> Change:
+    """The user agrees to the restore as a whole, not to single steps."""
+    return Change(
+        options.verb,
+        plan=plan,
+        record=record,
+        lost=frozenset(options.lost),
+        goal=Goal.KEEP_HEALTHY,
+        agreement=Agreement.GOAL,
+    )
+
+
+def terms_for(
+    source: Path | None,
+    manifest: Manifest | None,
+    *,
+    without_checksum: bool = False,
+    of_another: bool = False,
+) -> Terms:
+    """`source`: the state directory of the cluster that the snapshot should be of."""
+    clusters = restore_plans.clusters_of(StateFolder(source)) if source else ()
+    return Terms(clusters, manifest, without_checksum, of_another)
+
+
+def restoring(root: Path, snapshot: SnapshotFile | None, options: RestoreOptions) -> Change:
+    if snapshot is None:
+        options = continued(options, StateFolder(root))
+    return SnapshotRestore(snapshot, options).change
+
+
+def interrupted_at(root: Path, moment: PastMoment) -> RestoreSource | None:
+    """That of an interrupted restore, if the user repeats its command."""
+    state = StateFolder(root)
+    before = unfinished(state)
+    if before is None or before.source.moment is None:
+        return None
+    is_repeated = moment.repeats(before.source.moment, has_begun=has_switched(state, before))
+    return before.source if is_repeated and Path(before.source.path).exists() else None
+
+
+def completed_restore(root: Path) -> Restore | None:
+    """The last restore or recovery, unless it is unfinished."""
+    last = last_restore(StateFolder(root))
+    return last if last is not None and last.done else None
+
+
+async def recover_quorum(chosen: SelectedCluster, recovery: QuorumRecovery, dialog: Dialog) -> None:
+    """A recovery that has stopped the old cluster keeps the options that it began with."""
+    state = StateFolder(chosen.state)
+    if begun(state):
+        recovery.options = continued(recovery.options, state)
+    try:
+        await execute(chosen.file, chosen.state, recovery.change, dialog)
+    finally:
+        recovery.discard_copies()

@@ -1,0 +1,479 @@
+"""Restores, drills, and the recovery of a cluster that has lost its majority."""
+
+from __future__ import annotations
+
+import secrets
+import shutil
+import signal
+from collections.abc import Collection
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
+from etcdpilot.hosts.local import LocalHost
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
+from etcdpilot.model.etcd.revisions import BUMP
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.reports.survivors import Survivor, loses_least, losses
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.old_logs import OldLogs
+from etcdpilot.model.state.operations import OpenOperation
+from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.state.restore_record import (
+    DEFAULT_QUOTA,
+    Restore,
+    Restored,
+    RestoreSource,
+    identity_of,
+)
+from etcdpilot.model.steps.restore_steps import PrepareData
+from etcdpilot.observing.clock import SystemClock
+from etcdpilot.observing.keys.snapshot_comparison import Comparison, compared
+from etcdpilot.observing.recorded_state import remember
+from etcdpilot.observing.restore_source import (
+    Terms,
+    judged_source,
+    known_clusters,
+    require_unchanged,
+)
+from etcdpilot.planning.commands.recover_quorum import (
+    find_survivors,
+    left_out_with_data,
+    majority_refusal,
+    old_members,
+    quorum_refusals,
+    voters_of,
+)
+from etcdpilot.planning.commands.restore import restore_plan
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.lock import locked
+from etcdpilot.state.records import FORMER, OPERATIONS, RECORDING
+from etcdpilot.state.restores import begun, has_switched, note_restore, unfinished
+from etcdpilot.state.store import LOCK
+from etcdpilot.workflows.backup.revisions import present_floor, recorded_floor
+from etcdpilot.workflows.backup.survivors import OldCluster, SurvivorCollector
+from etcdpilot.workflows.change import operations, planning_input
+from etcdpilot.workflows.context import cluster_context, cluster_file, new_local_cluster
+from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+CLUSTER_FILE = "cluster.yaml"
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreOptions:
+    """The options of the command line."""
+
+    verb: str = "restore"
+    lost: tuple[str, ...] = ()
+    keep_revisions: bool = False
+    accept_data_loss: bool = False
+
+
+def clusters_of(state: StateFolder) -> tuple[str, ...]:
+    """The ID of the cluster, and those before earlier restores."""
+    identity = state.identity()
+    present = identity.cluster_id if identity is not None and identity.formed else ""
+    return known_clusters(present, (each.cluster_id for each in state.read(FORMER)))
+
+
+async def settle_above_all_revisions(
+    context: ClusterContext, source: RestoreSource | None, options: RestoreOptions
+) -> Restore:
+    """Like `settle`. The snapshot of an interrupted restore is read again if its revision does not
+    fit any more: the cluster may have gone on, or have started with it under another identity."""
+    await assume_started_if_changed(context)
+    restore = settle(context, source, options)
+    if source is not None or restore.started or not restore.bump:
+        return restore
+    raises, before = not options.keep_revisions, restore.source
+    if raises and has_switched(context.state, restore):
+        return restore
+    floor = await present_floor(context, raises=raises)
+    if raises and is_far_above(restore, floor.highest(before.revision)):
+        return restore
+    await require_unchanged(before)
+    terms = Terms(without_checksum=not before.has_checksum, moment=before.moment)
+    again = await judged_source(Path(before.path), before.name, terms, floor)
+    return settle(
+        context,
+        replace(
+            again,
+            accepted_loss=before.accepted_loss,
+            auth_was_enabled=before.auth_was_enabled,
+            old_logs=before.old_logs,
+        ),
+        options,
+    )
+
+
+async def assume_started_if_changed(context: ClusterContext) -> None:
+    """Another machine may have finished the restore, with a copy of these records, and have changed
+    the members since. Restoring the new members would undo writes, or stop the cluster."""
+    restore = begun(context.state)
+    if restore is None:
+        return
+    inputs = await look_at_cluster(context)
+    data = (host.data for host in inputs.observed.reachable.values())
+    stored = {each.member_id for each in data if each.cluster_id == restore.cluster_id}
+    listed = {as_hex(entry.id) for entry in inputs.entries.values()}
+    answering = {
+        as_hex(status.value.cluster_id)
+        for _, status in inputs.observed.etcd.statuses
+        if isinstance(status, Known)
+    }
+    own = set(dict(restore.member_ids).values())
+    if any(stored - own) or (answering == {restore.cluster_id} and listed and listed != own):
+        started = OpenOperation.of_restore(restore.moved_on())
+        updated = (started if each.restore else each for each in context.state.operations())
+        context.state.assume(OPERATIONS, tuple(updated))
+
+
+def is_far_above(restore: Restore, seen: int) -> bool:
+    """Whether the larger part of its reserve is left. Then its prepared data can still be used."""
+    return restore.first_revision > seen + BUMP // 2
+
+
+def settle(
+    context: ClusterContext, source: RestoreSource | None, options: RestoreOptions
+) -> Restore:
+    """Continue an interrupted restore of the same source, or begin a new one with a new identity.
+
+    Without a source, continue the interrupted one; SpecError if there is none.
+    """
+    before = unfinished(context.state)
+    if source is None:
+        if before is None:
+            raise SpecError(
+                "The argument FILE is missing: which snapshot should be restored?",
+                why="There is no interrupted restore to continue.",
+                remedy=Remedy("To restore the newest backup:", Command("restore latest")),
+            )
+        if before.started:  # the cluster is in use again, and only the last check is left
+            require_known(context.wanted, options.lost)
+            staying_names = context.wanted.names - set(options.lost)
+            ids = tuple(each for each in before.member_ids if each[0] in staying_names)
+            return replace(before, member_ids=ids, lost=options.lost or before.lost)
+        source = replace(before.source, bump=before.bump)
+    lost = options.lost or (
+        before.lost if before is not None and before.is_of(source.sha256) else ()
+    )
+    require_known(context.wanted, lost)
+    members = staying(context.wanted, lost)
+    if (
+        before is not None
+        and before.is_of(source.sha256)
+        and bool(before.bump) == bool(source.bump)
+        and (
+            not before.bump
+            or has_switched(context.state, before)
+            or is_far_above(before, source.seen)
+        )
+        and before.lost == lost
+    ):
+        cluster, ids = identity_of(members, before.token)
+        if (cluster, ids) == (before.cluster_id, before.member_ids):
+            moved = replace(before.source, path=source.path, name=source.name)
+            if source.old_logs is not None:
+                moved = replace(moved, old_logs=source.old_logs, accepted_loss=source.accepted_loss)
+            return replace(before, source=moved)
+    token = f"{context.wanted.name}-{secrets.token_hex(16)}"
+    cluster, ids = identity_of(members, token)
+    new = Restore(options.verb, source, token, cluster, ids, source.bump, lost)
+    return replace(new, kept=before.kept, v2_before=before.v2_before) if before else new
+
+
+def staying(wanted: ClusterSpec, lost: tuple[str, ...]) -> tuple[Restored, ...]:
+    found = tuple(
+        Restored(each.name, each.advertise_peer_urls)
+        for each in wanted.members
+        if each.name not in lost
+    )
+    if not found:
+        raise SpecError(
+            "No member would be left to restore.",
+            remedy="Add a member that can be reached to the cluster file, and repeat the command.",
+        )
+    return found
+
+
+def require_known(wanted: ClusterSpec, lost: tuple[str, ...]) -> None:
+    known = {*wanted.names, *(each.name for each in wanted.former)}
+    if external := [name for name in lost if name not in known]:
+        raise SpecError(
+            f"There is no member {external[0]}.", remedy=f"Members: {', '.join(sorted(known))}."
+        )
+
+
+async def plan(context: ClusterContext, restore: Restore) -> Plan:
+    """The plan of a restore, or the rest of an interrupted one."""
+    identity = context.state.identity()
+    recorded = remember(
+        context.state,
+        identity
+        if identity is not None
+        else cluster_context.new_identity(context.wanted, restore.token),
+    )
+    if identity is None:
+        recorded = replace(recorded, token="", cluster_id="", member_ids=())
+    recorded = planning_input.with_provided(context, recorded)
+    found = restore_plan(await look(context, recorded), restore)
+    if any(isinstance(each.step, PrepareData) for each in found.steps):
+        await require_unchanged(restore.source)
+    return found
+
+
+async def look_at_cluster(context: ClusterContext) -> PlanningInput:
+    return await look(context, remember(context.state, context.identity))
+
+
+async def look(context: ClusterContext, recorded: RecordedState) -> PlanningInput:
+    inputs = await planning_input.look(context, recorded)
+    return replace(inputs, observed=inputs.observed.without_silent_nodes())
+
+
+async def has_quorum(context: ClusterContext) -> bool:
+    return (await look_at_cluster(context)).observed.membership.quorum.holds
+
+
+def look_for_survivors(
+    context: ClusterContext,
+    inputs: PlanningInput,
+    options: RestoreOptions,
+    earlier: OldLogs | None = None,
+) -> SurvivorCollector:
+    """The members whose data can be used. Refused if the cluster has a quorum.
+
+    `earlier`: of a recovery that begins again. A member whose log has gone on is not lost.
+    """
+    lost = still_lost(inputs, options, earlier)
+    old = OldCluster(earlier.cluster_id if earlier else inputs.recorded.cluster_id)
+    if old.id != inputs.recorded.cluster_id:
+        found = old_members(inputs, old.id, lost)
+    elif refusals := tuple(quorum_refusals(inputs, options.verb, lost)):
+        raise refusals[0].error
+    else:
+        found = find_survivors(inputs, lost)
+        member_ids = frozenset(dict(inputs.recorded.member_ids).values())
+        old = OldCluster(old.id, member_ids, voters_of(inputs))
+    return SurvivorCollector(
+        found.running,
+        found.stopped,
+        context.wanted,
+        context.hosts,
+        context.connection,
+        context.state,
+        context.clock,
+        recorded_floor(context, raises=not options.keep_revisions),
+        left_out_with_data(inputs, old.id, lost),
+        old,
+    )
+
+
+def still_lost(
+    inputs: PlanningInput, options: RestoreOptions, earlier: OldLogs | None
+) -> tuple[str, ...]:
+    ahead = dict(earlier.ahead).keys() & inputs.observed.reachable if earlier else set()
+    return tuple(name for name in options.lost if name not in ahead)
+
+
+def require_no_majority(
+    gathering: SurvivorCollector,
+    inputs: PlanningInput,
+    options: RestoreOptions,
+    earlier: OldLogs | None,
+) -> None:
+    """Refused if the old cluster can get its quorum back. Only the data itself tells that."""
+    lost = still_lost(inputs, options, earlier)
+    refusal = majority_refusal(inputs, options.verb, lost, gathering.damage)
+    if refusal is not None and gathering.old.id == inputs.recorded.cluster_id:
+        raise refusal.error
+
+
+def chosen_of(gathering: SurvivorCollector, named: str | None) -> Survivor:
+    """The member whose data loses least, or the named one. ClusterFailed without usable data."""
+    found = tuple(gathering.found)
+    if not found:
+        raise ClusterFailed(
+            "None of the survivors' data can be used.",
+            why="\n".join(f"{name}: {why}" for name, why in gathering.failed.items()),
+            remedy=Remedy(
+                about_copies(gathering), "Restore the newest backup:", Command("restore latest")
+            ),
+        )
+    if named is None:
+        return loses_least(found)
+    for each in found:
+        if each.name == named:
+            return each
+    raise SpecError(
+        f"No data could be read from {named}.",
+        remedy=f"Survivors: {', '.join(each.name for each in found)}.",
+    )
+
+
+def accepted_loss(
+    gathering: SurvivorCollector,
+    chosen: Survivor,
+    named: str | None,
+    options: RestoreOptions,
+    newer: Collection[str] = (),
+) -> tuple[str, ...]:
+    """What the logs of the survivors hold, and the chosen data does not. Refused unless the user
+    has accepted that. Whoever names a member has decided against the logs of the others. Of a
+    member that is left out as damaged, only the entries that were found count. The logs of
+    `newer` always count: they have gone on since the user has decided."""
+    if named is None:
+        require_one_history(gathering, chosen, options)
+    ahead = {name: log for name, log in gathering.logs_left_out.items() if log.goes_beyond(chosen)}
+    logs = {
+        name: log
+        for name, log in (gathering.logs | ahead).items()
+        if named in (None, name) or name in newer
+    }
+    lost = tuple(losses(chosen, logs, () if named else gathering.old.voters))
+    noted, revision = gathering.state.read(RECORDING), chosen.source.revision
+    is_recorded = noted.cluster_id.startswith(gathering.old.id) and noted.revision > revision
+    if is_recorded and not named:
+        lost += (
+            f"The data of {chosen.name} ends at revision {revision}, but changes up to revision {noted.revision} "
+            "were recorded.",
+        )
+    if not lost or options.accept_data_loss:
+        return lost
+    remedy: Advice = ""
+    if gathering.failed.keys() - gathering.damage.keys():
+        remedy = "If the cause above can be removed, such as a full disk on this machine, do that and run this again."
+    elif gathering.uncopied:
+        remedy = "Nothing is lost if its files can be copied. Solve this, and run this again:"
+    remedy = Remedy(remedy, about_copies(gathering))
+    if error := gathering.base_error:
+        remedy = Remedy(remedy, f"The newest backup may fill the gaps. {error.why}", error.advice)
+    if is_recorded:
+        restore = Command("restore --at latest").option("--lost", *options.lost)
+        remedy = Remedy(remedy, "The recorded changes go further. To restore them:", restore)
+    if ahead and not named:
+        others = tuple(name for name in options.lost if name not in ahead)
+        remedy = Remedy(
+            f"To use the data of {listed(tuple(ahead))} too, even if it is damaged, do not leave it out:",
+            command_of(replace(options, lost=others), None),
+        )
+    if named and newer:
+        remedy = Remedy("To use the newest data instead:", command_of(options, None))
+    raise Refused(
+        "The recovery would lose writes that may have been acknowledged."
+        + ("" if newer else " Nothing was changed."),
+        why="\n".join(lost),
+        remedy=Remedy(
+            remedy,
+            f"A backup is better if its revision is above {chosen.source.revision}:",
+            Command("backup list"),
+            "To recover without these writes, which then remain only in the renamed data:",
+            replace(command_of(options, named), again=True).plus("--accept-data-loss"),
+        ),
+    )
+
+
+def require_one_history(
+    gathering: SurvivorCollector, chosen: Survivor, options: RestoreOptions
+) -> None:
+    """Refuse to choose between separate histories: the longer one need not be the right one."""
+    choices = (chosen, *gathering.apart_from(chosen))
+    if len(choices) == 1:
+        return
+    summaries = (
+        f"{x.name}: {x.certain or 0} certain keys, last revision {x.source.revision}"
+        for x in choices
+    )
+    raise Refusal(
+        "The members have different writes at the same revisions.",
+        "\n".join(summaries),
+        Remedy("Choose the data to keep:", *(command_of(options, x.name) for x in choices)),
+        "CLU-002",
+    ).error
+
+
+def about_copies(gathering: SurvivorCollector) -> Remedy:
+    """Why the files of members could not be copied, unless that was said, and what helps."""
+    errors = gathering.uncopied.items()
+    causes = (f"{name}: {x.what} {x.why}" for name, x in errors if name not in gathering.failed)
+    advice = {str(error.advice): error.advice for _, error in errors}
+    return Remedy(*causes, *advice.values())
+
+
+def command_of(options: RestoreOptions, named: str | None) -> Command:
+    command = (
+        Command.recorded(options.verb).option("--lost", *options.lost).option("--member", named)
+    )
+    return command.plus("--keep-revisions") if options.keep_revisions else command
+
+
+@dataclass(frozen=True, slots=True)
+class Drilled:
+    """The result of a test restore."""
+
+    name: str
+    etcd: str
+    seconds: float
+    found: Comparison
+
+    @property
+    def holds(self) -> bool:
+        return not self.found.differences
+
+
+async def drill(
+    path: Path, name: str, terms: Terms, folder: Path, options: LocalClusterOptions
+) -> Drilled:
+    """Restore a snapshot into a temporary cluster in `folder`, compare all keys, and remove the
+    cluster. Refused for a damaged snapshot."""
+    if not path.is_file():
+        raise SpecError(
+            f"The snapshot {name} does not exist.",
+            remedy=Remedy("To see all backups:", Command("backup list")),
+        )
+    clock = SystemClock()
+    with locked(StateFolder(folder), "backup drill", clock.now()) as held:
+        await remove_temporary_cluster(folder)
+        begun = clock.monotonic()
+        quota = str(max(DEFAULT_QUOTA, path.stat().st_size * 2))
+        new_local_cluster.begin_local(
+            folder / CLUSTER_FILE, options, {"quota-backend-bytes": quota}
+        )
+        wanted, _ = cluster_file.read_file(folder / CLUSTER_FILE)
+        try:
+            async with cluster_context.open_cluster(wanted, held) as opened:
+                context = cluster_context.with_lock(opened, held)
+                restore = settle(
+                    context,
+                    await judged_source(path, name, terms, recorded_floor(context, raises=True)),
+                    RestoreOptions(),
+                )
+                agreed = await plan(context, restore)
+                if agreed.refusals:
+                    raise agreed.refusals[0].error
+                note_restore(context.state, restore)
+                async for _ in operations.apply(context, agreed):
+                    pass
+                found = await compared(path, context.connection.client(), begun)
+            return Drilled(name, str(wanted.version), clock.monotonic() - begun, found)
+        finally:
+            await remove_temporary_cluster(folder)
+
+
+async def remove_temporary_cluster(folder: Path) -> None:
+    """Kill the members of a temporary cluster, and delete its files."""
+    if (folder / CLUSTER_FILE).exists():
+        wanted, _ = cluster_file.read_file(folder / CLUSTER_FILE)
+        for member in wanted.members:
+            host = LocalHost(member.name, member.paths.config, member.paths.data)
+            host.kill(signal.SIGKILL)
+            await host.stop("")
+    for each in folder.iterdir():
+        if each.is_dir():
+            shutil.rmtree(each, ignore_errors=True)
+        elif each.name != LOCK:
+            each.unlink(missing_ok=True)

@@ -1,0 +1,256 @@
+"""Records every change of a cluster, until it is told to stop."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager, suppress
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from pathlib import Path
+from time import monotonic
+from typing import TYPE_CHECKING
+
+from etcdpilot.backups.interface import NoBucket, StoreFailed
+from etcdpilot.backups.lineage import Lineage
+from etcdpilot.backups.source import statuses_of
+from etcdpilot.backups.stream.chain_retention import delete_segments, expired_segments
+from etcdpilot.backups.stream.chains import Chains
+from etcdpilot.backups.stream.change_feed import OtherCluster
+from etcdpilot.backups.stream.mirror import ChainMirror
+from etcdpilot.backups.stream.recorder import Pace, Recorder, first_to_end
+from etcdpilot.libs.memory import return_large_blocks
+from etcdpilot.model.errors import EtcdpilotError, SpecError
+from etcdpilot.model.etcd.versions import PATTERN, Version
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports import progress
+from etcdpilot.model.reports.stream import Recording, StreamGap
+from etcdpilot.model.spec.backups import StreamSpec
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import RECORDING
+from etcdpilot.workflows.backup.backups import store_of, stores_of, take_backup
+from etcdpilot.workflows.change.outdated_copies import require_current
+from etcdpilot.workflows.context.recorded_changes import chains_in
+
+if TYPE_CHECKING:
+    from etcdpilot.backups.stream.segments import SegmentHead
+    from etcdpilot.libs.snapshot.values import Manifest
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+
+Opening = Callable[[], AbstractAsyncContextManager["ClusterContext"]]
+
+USUAL = Pace()
+NOTE_SECONDS = 20.0  # the state may be a Secret, so it is not written for each segment
+REPEAT_SECONDS = 60.0  # for the same message
+PRUNE_SECONDS = 3600.0
+MOST_GAPS = 10
+# The first releases whose watches lose no events around a compaction.
+SOUND_WATCHES = {(3, 5): Version(3, 5, 22), (3, 6): Version(3, 6, 2)}
+
+
+@dataclass
+class StreamNotes:
+    """Keeps the recorder's note in the state directory `root`, and reports what happens."""
+
+    root: Path | None
+    url: str
+    report: Callable[[str], None]
+    unsaved: tuple[SegmentHead, str] | None = None
+    trouble: str = ""
+    saved_at: float = -NOTE_SECONDS
+    said_at: float = -REPEAT_SECONDS
+    is_said: bool = False
+    mirror: ChainMirror | None = None
+    copy_fails: bool | None = None
+
+    def says(self, text: str) -> None:
+        self.report(text)
+
+    def fails(self, error: EtcdpilotError) -> None:
+        self.trouble = " ".join(f"{error.what} {error.why}".split())
+        if monotonic() - self.said_at > REPEAT_SECONDS:
+            self.said_at, self.is_said = monotonic(), True
+            self.report(f"! {self.trouble} Trying again.")
+        self.save_if_due()
+
+    def wrote(self, head: SegmentHead, digest: str) -> None:
+        if self.is_said:
+            self.report(f"Stored up to revision {head.last}.")
+        if self.mirror is not None:
+            self.mirror.add(head)
+        self.unsaved, self.trouble, self.is_said = (head, digest), "", False
+        self.save_if_due()
+
+    def found_gaps(self, gaps: tuple[StreamGap, ...]) -> None:
+        self._amend(lambda noted: replace(noted, gaps=gaps[-MOST_GAPS:]))
+
+    def copied(self, error: EtcdpilotError | None) -> None:
+        """Only a change is noted."""
+        if (error is not None) is self.copy_fails:
+            return
+        self.copy_fails = error is not None
+        why = " ".join(f"{error.what} {error.why}".split()) if error else ""
+        since = datetime.now(UTC) if error else None
+        if error:
+            self.report(f"! The second store lags behind. {why} Trying again.")
+        self._amend(lambda noted: replace(noted, uncopied_since=since, copy_trouble=why))
+
+    def save_if_due(self) -> None:
+        if monotonic() - self.saved_at > NOTE_SECONDS:
+            self.save()
+
+    def save(self) -> None:
+        def changed(noted: Recording) -> Recording:
+            if self.unsaved is None:
+                return replace(noted, trouble=self.trouble)
+            head, digest = self.unsaved
+            if (noted.store, noted.cluster_id) == (self.url, head.cluster_id) and (
+                noted.number > head.number
+            ):
+                return noted  # another recorder has gone on
+            newest = (head.cluster_id, head.number, digest, head.last, head.until)
+            copy = (noted.uncopied_since, noted.copy_trouble) if self.mirror else (None, "")
+            return Recording(self.url, *newest, self.trouble, noted.gaps, *copy)
+
+        self.saved_at = monotonic()
+        if self._amend(changed):
+            self.unsaved = None
+
+    def _amend(self, change: Callable[[Recording], Recording]) -> bool:
+        """A full disk here must not end the recording. `doctor` then reports an old note."""
+        with suppress(OSError, EtcdpilotError):
+            if self.root is not None:
+                StateFolder(self.root).amend(RECORDING, change)
+            return True
+        return False
+
+
+async def record(
+    opening: Opening,
+    chains: Chains,
+    root: Path | None,
+    report: Callable[[str], None],
+    settings: StreamSpec | None = None,
+    pace: Pace = USUAL,
+    second: Chains | None = None,
+) -> None:
+    """Until it is cancelled. `opening` is called again after each failure, because members,
+    certificates and the cluster's ID can change. With `settings`, old segments are deleted.
+    `second` gets a copy."""
+    with suppress(StoreFailed):  # other failures may pass
+        try:
+            await chains.store.require_usable()
+        except NoBucket as error:
+            raise SpecError(error.what, why=error.why, remedy=error.advice) from None
+    notes = StreamNotes(root, chains.store.url, report)
+    jobs = [keep_recording(opening, chains, notes, pace)]
+    if second is not None:
+        notes.mirror = ChainMirror(chains, second)
+        jobs.append(keep_copying(notes.mirror, notes, pace))
+    if settings is not None:
+        jobs += (
+            keep_pruning(opening, replace(each), settings, notes)
+            for each in (chains, second)
+            if each
+        )
+    try:
+        await first_to_end(tuple(jobs), [])
+    finally:
+        notes.save()
+        if notes.mirror is not None:
+            with suppress(EtcdpilotError, TimeoutError):
+                await asyncio.wait_for(notes.mirror.catch_up(), pace.stop)
+
+
+async def record_selected(
+    chosen: SelectedCluster, url: str | None, opening: Opening, report: Callable[[str], None]
+) -> None:
+    """To the store at `url`, or else to those of the cluster file."""
+    return_large_blocks()  # those of snapshots
+    wanted, root = chosen.wanted, chosen.state
+    stores = (store_of(wanted, root, url),) if url else stores_of(wanted, root)
+    first, *others = (chains_in(each, wanted.name, root) for each in stores)
+    settings = wanted.backup.stream if wanted.backup else None
+    await record(opening, first, root, report, settings, USUAL, next(iter(others), None))
+
+
+async def keep_copying(mirror: ChainMirror, notes: StreamNotes, pace: Pace) -> None:
+    compared_at = monotonic()
+    while True:
+        await asyncio.sleep(pace.segment)
+        if monotonic() - compared_at > pace.audit:
+            compared_at = monotonic()
+            mirror.compare_again()
+        try:
+            await mirror.catch_up()
+            notes.copied(None)
+        except EtcdpilotError as error:
+            notes.copied(error)
+
+
+async def keep_recording(opening: Opening, chains: Chains, notes: StreamNotes, pace: Pace) -> None:
+    has_opened = is_warned = False
+    while True:
+        try:
+            async with opening() as context:
+                has_opened = True
+                is_warned = is_warned or await warn_of_release(context, notes)
+                await record_once(context, chains, notes, pace)
+        except OtherCluster:
+            notes.says("The cluster has a new ID, as after a restore. A new chain begins.")
+        except EtcdpilotError as error:
+            if isinstance(error, SpecError) and not has_opened:
+                raise
+            notes.fails(error)
+        await asyncio.sleep(pace.retry)
+
+
+async def record_once(
+    context: ClusterContext, chains: Chains, notes: StreamNotes, pace: Pace
+) -> None:
+    async def snapshot() -> Manifest:
+        progress.listener.set(progress.ignore)  # it is no news in a log
+        saved = await take_backup(context, chains.store, "", notes.root, scheduled=True)
+        for warning in saved.warnings:
+            notes.says(f"! {' '.join(warning.split())}")
+        return saved.manifest
+
+    if notes.unsaved is not None:
+        notes.save()
+    noted = StateFolder(notes.root).read(RECORDING) if notes.root else None
+    quota = min((member.quota for member in context.wanted.members), default=0)
+    chains = replace(chains, noted=noted)
+    second = replace(notes.mirror.second) if notes.mirror else None
+    await Recorder(chains, context.connection, snapshot, notes, pace, quota, second).run()
+
+
+async def warn_of_release(context: ClusterContext, notes: StreamNotes) -> bool:
+    """Whether a member has told its release."""
+    statuses = (await statuses_of(context.connection)).values()
+    texts = [each.value.version for each in statuses if isinstance(each, Known)]
+    oldest = min((Version.parse(each) for each in texts if PATTERN.fullmatch(each)), default=None)
+    if oldest is not None and oldest < SOUND_WATCHES.get(oldest.line, SOUND_WATCHES[3, 5]):
+        notes.says(
+            f"! The watches of etcd {oldest} can lose events around a compaction. A missing revision is "
+            "noticed at once, but a missing part of one only by the hash. etcd 3.5.22 and 3.6.2 have the fixes."
+        )
+    return oldest is not None
+
+
+async def keep_pruning(
+    opening: Opening, chains: Chains, settings: StreamSpec, notes: StreamNotes
+) -> None:
+    while True:
+        await asyncio.sleep(PRUNE_SECONDS)
+        try:
+            chains.keys.read_again()
+            if not Lineage.of(chains.store.keyring.state).timelines:
+                continue
+            async with opening() as context:
+                if context.wanted.has_hosts:
+                    await require_current(context)
+            expired = await expired_segments(chains, datetime.now(UTC) - settings.keep)
+            await delete_segments(chains, expired.segments)
+        except EtcdpilotError as error:
+            notes.says(f"! Old segments were not deleted: {error.what} {error.why}")

@@ -1,0 +1,341 @@
+"""Collects snapshots from the surviving members of a cluster without a quorum.
+
+The data of each member is copied and salvaged: its WAL is applied, and damage is repaired where
+that is possible. If every result lacks something, the WAL of a damaged member is also applied to
+the result of another one, and to a backup.
+
+Members that run are not stopped. They could also give a snapshot, but that lacks the last
+acknowledged writes: without a majority, a member does not learn that they are committed. It is only
+used if the copy is not complete.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from collections.abc import AsyncIterator, Callable
+from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from etcdpilot.backups.catalogue import manifest_path
+from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.interface import SnapshotStore
+from etcdpilot.backups.plain_snapshot import BackupInput, damage_in, require_sqlite, within
+from etcdpilot.backups.save import save_to_store
+from etcdpilot.backups.verification import backups, judge, snapshot_named
+from etcdpilot.drivers.interface import Driver
+from etcdpilot.drivers.registry import driver_of
+from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.files.atomic_writes import writing
+from etcdpilot.hosts.cluster_hosts import ClusterHosts
+from etcdpilot.hosts.wal_extent import log_end
+from etcdpilot.libs.durable_files import rename_durably
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.libs.salvage.places import find_places
+from etcdpilot.libs.salvage.results import Salvage, Unsalvageable
+from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
+from etcdpilot.libs.snapshot.samples import contradicts, newest_writes
+from etcdpilot.libs.snapshot.tables import read_progress
+from etcdpilot.libs.snapshot.values import Expected
+from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, VolumeIsEmpty
+from etcdpilot.model.etcd.revisions import RevisionFloor
+from etcdpilot.model.reports.survivors import Survivor, loses_least, losses, may_be_base
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.old_logs import LogEnd, OldLogs
+from etcdpilot.model.state.restore_record import RestoreSource
+from etcdpilot.observing import restore_source
+from etcdpilot.observing.clock import Clock
+from etcdpilot.observing.starts.data_copies import copy_of_data, end_of_log
+from etcdpilot.observing.starts.failed_starts import damage_of
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.restores import recovery_folder
+
+TERMS = restore_source.Terms(of_another=True)  # it comes from the member itself
+
+
+@dataclass(frozen=True, slots=True)
+class OldCluster:
+    """The IDs are in hex. `voters`: names."""
+
+    id: str = ""
+    member_ids: frozenset[str] = frozenset()
+    voters: frozenset[str] = frozenset()
+
+    def may_own(self, result: Salvage) -> bool:
+        """Without the beginning of its WAL, only the member list tells whose data it is."""
+        if result.cluster_id and self.id:
+            return as_hex(result.cluster_id) == self.id
+        listed = {as_hex(each.id) for each in result.members}
+        return not (listed and self.member_ids) or bool(listed & self.member_ids)
+
+
+@dataclass
+class SurvivorCollector:
+    """`running` and `stopped`: names of members. `gather` yields progress; the result is in
+    `found`, and in `logs` how far the log of each member goes, also if it cannot be used.
+
+    `left_out`: members whose data must not be used. Their logs are in `logs_left_out`. `damage`:
+    why members cannot start with their data. `base` takes the place of the newest backup.
+    """
+
+    running: tuple[str, ...]
+    stopped: tuple[str, ...]
+    wanted: ClusterSpec
+    hosts: ClusterHosts
+    connection: ClusterConnection
+    state: StateFolder
+    clock: Clock
+    floor: RevisionFloor
+    left_out: tuple[str, ...] = ()
+    old: OldCluster = OldCluster()
+    base: BackupInput | None = None
+    open_store: Callable[[], SnapshotStore] | None = None
+    found: list[Survivor] = field(default_factory=list)
+    failed: dict[str, str] = field(default_factory=dict)
+    uncopied: dict[str, HostFailed] = field(default_factory=dict)  # also if it gave a snapshot
+    damage: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    logs: dict[str, LogEnd] = field(default_factory=dict)
+    logs_left_out: dict[str, LogEnd] = field(default_factory=dict)
+    incomplete: dict[str, Path] = field(default_factory=dict)  # the copies that a base may help
+    base_error: EtcdpilotError | None = None  # why the newest backup could not be used
+    writes: dict[str, tuple[KeyValue, ...]] = field(default_factory=dict)  # the newest of each
+    copies: AsyncExitStack = field(default_factory=AsyncExitStack)
+
+    async def gather(self) -> AsyncIterator[str]:
+        require_sqlite()
+        async with self.copies:
+            for name in (*self.running, *self.stopped):
+                async for doing in self.examine(name):
+                    yield doing
+            async for doing in self.fill_gaps():
+                yield doing
+        for name in self.left_out:
+            yield f"reading the log of {name}, which is left out"
+            try:
+                self.logs_left_out[name] = await end_of_log(
+                    self.driver(name), recovery_folder(self.state) / name
+                )
+            except EtcdpilotError as error:
+                yield f"the log of {name} cannot be read: {error.what}"
+
+    async def examine(self, name: str) -> AsyncIterator[str]:
+        yield f"copying the data of {name} and applying its log to the copy"
+        self.logs[name] = LogEnd()
+        try:
+            self.found.append(survivor := await self.from_copy(name))
+            is_complete = not any(losses(survivor, {name: self.logs[name]}))
+        except VolumeIsEmpty as error:  # like a host without data, it has no writes to lose
+            del self.logs[name]
+            self.failed[name], is_complete = error.what, False
+        except EtcdpilotError as error:
+            self.failed[name], is_complete = f"{error.what} {error.why}".strip(), False
+            self.uncopied |= {name: error} if isinstance(error, HostFailed) else {}
+            yield f"the copied data of {name} cannot be used: {error.what}"
+        if is_complete and name in self.incomplete:
+            await asyncio.to_thread(shutil.rmtree, self.incomplete.pop(name))
+        elif not is_complete and name in self.running and name in self.logs:
+            yield f"taking a snapshot of {name}, which is running"
+            try:
+                self.offer(await self.from_snapshot(name))
+            except EtcdpilotError as error:
+                yield f"no snapshot from {name}: {error.what}"
+
+    def offer(self, new: Survivor) -> bool:
+        """It takes the place of the earlier result of its member if it loses less."""
+        earlier = [each for each in self.found if each.name == new.name]
+        if loses_least((*earlier, new)) is not new:
+            return False
+        self.found = [*(each for each in self.found if each.name != new.name), new]
+        self.failed.pop(new.name, None)
+        return True
+
+    @property
+    def has_gaps(self) -> bool:
+        """Whether the best result lacks something that a base could give."""
+        is_lacking = not self.found or any(
+            losses(loses_least(self.found), self.logs, self.old.voters)
+        )
+        return is_lacking and bool(self.incomplete)
+
+    async def fill_gaps(self) -> AsyncIterator[str]:
+        for other in sorted(self.found, key=lambda each: -each.index):
+            base = BackupInput(Path(other.source.path), f"the data of {other.name}")
+            names = (
+                x for x in self.incomplete if x != other.name and may_be_base(other, self.logs[x])
+            )
+            async for doing in self.try_base(base, tuple(names)):
+                yield doing
+        if not self.has_gaps:
+            return
+        try:
+            if backup := await self.backup():
+                async for doing in self.try_base(backup, tuple(self.incomplete)):
+                    yield doing
+        except EtcdpilotError as error:
+            self.base_error = error
+            yield f"no backup can be used as a base: {error.what} {error.why}".strip()
+
+    async def try_base(self, base: BackupInput, names: tuple[str, ...]) -> AsyncIterator[str]:
+        """The longest log first."""
+        for name in sorted(names, key=lambda x: (-self.logs[x].term, -self.logs[x].index)):
+            if not self.has_gaps:
+                return
+            yield f"applying the log of {name} to {base.name}"
+            trial = self.incomplete[name].with_name("trial.db")
+            try:
+                _, survivor = await self.salvaged(name, trial, base)
+            except EtcdpilotError as error:
+                yield f"{base.name} does not help: {error.why or error.what}"
+                continue
+            place = self.place_of(name)
+            if self.offer(replace(survivor, source=replace(survivor.source, path=str(place)))):
+                rename_durably(trial, place)
+
+    async def backup(self) -> BackupInput | None:
+        """The newest one since the last restore: the raft indexes of older ones mean nothing."""
+        found = self.base
+        if found is None:
+            if self.open_store is None:
+                return None
+            store = self.open_store()
+            stored = (await backups(store, self.wanted.name)).backups
+            own = [x for x in stored if x.cluster_id and as_hex(x.cluster_id) == self.old.id]
+            if not own:
+                return None
+            opening = snapshot_named(own[-1].name, store, self.wanted.name, is_latest=True)
+            found = await self.copies.enter_async_context(opening)
+        verdict = await judge(found, Expected())
+        if not verdict.sound:
+            raise ClusterFailed(f"{found.name} is damaged.", why=f"{verdict.faults[0]}.")
+        return found
+
+    def include(self, earlier: RestoreSource) -> None:
+        """When a recovery begins again: the logs that were ahead count even if they cannot be read
+        any more, and the earlier data remains a choice if its member has none now."""
+        logs = earlier.old_logs
+        assert logs is not None
+        for name, log in logs.ahead:
+            if name in self.logs and log.goes_beyond(self.logs[name]):
+                self.logs[name] = log
+        if logs.member not in self.logs and Path(earlier.path).exists():
+            self.found.append(
+                Survivor(logs.member, False, logs.used.term, logs.used.index, earlier)
+            )
+
+    def apart_from(self, chosen: Survivor) -> list[Survivor]:
+        """Return those with a separate history. Data with gaps cannot show that."""
+        others = [x for x in self.found if x is not chosen and self.writes.get(x.name)]
+        if not others or not chosen.is_exact or chosen.lost:
+            return []
+        with BoltFile.open(Path(chosen.source.path)) as database:
+            return [each for each in others if contradicts(database, self.writes[each.name])]
+
+    def old_logs(self, cluster_id: str, chosen: Survivor) -> OldLogs:
+        seen = ((name, log) for name, log in (self.logs | self.logs_left_out).items() if log.index)
+        return OldLogs(cluster_id, chosen.name, LogEnd(chosen.term, chosen.index), tuple(seen))
+
+    def discard(self) -> None:
+        """Delete the copies. The data of the members is not changed."""
+        for each in self.found:
+            copy = Path(each.source.path)
+            copy.unlink(missing_ok=True)
+            manifest_path(copy).unlink(missing_ok=True)
+            with suppress(OSError):  # other backups are there
+                copy.parent.rmdir()
+        shutil.rmtree(
+            recovery_folder(self.state), ignore_errors=True
+        )  # also copies that could not be used
+
+    def driver(self, name: str) -> Driver:
+        return driver_of(self.wanted, name, self.hosts)
+
+    def place_of(self, name: str) -> Path:
+        return (recovery_folder(self.state) / f"{name}.db").absolute()
+
+    async def from_snapshot(self, name: str) -> Survivor:
+        store = DirectoryStore(self.state.backups)
+        saved = await save_to_store(self.connection, name, self.wanted.name, store, self.clock)
+        path = self.state.backups / saved.manifest.snapshot_name
+        with BoltFile.open(path) as database:
+            progress = read_progress(database)
+        note = "Its files could not be used completely, so this is its snapshot."
+        source = await self.source_of(name, path)
+        return Survivor(name, True, progress.term, progress.consistent_index, source, note)
+
+    async def from_copy(self, name: str) -> Survivor:
+        driver, folder = self.driver(name), recovery_folder(self.state) / name
+        if damage := await damage_of(driver.run_script, driver.start_question()):
+            self.damage[name] = damage
+        data = await self.copies.enter_async_context(copy_of_data(driver, folder))
+        log = self.logs[name] = await asyncio.to_thread(log_end, data / "member" / "wal")
+        self.incomplete[name] = data
+        try:
+            result, survivor = await self.salvaged(name, self.place_of(name), None)
+        except ClusterFailed as error:
+            self.note_damage(name, (error.why.removesuffix("."),))
+            raise
+        self.note_damage(name, damage_in(data, result))
+        # Only committed writes count: those of a deposed leader were replaced by others.
+        sampled = self.place_of(name) if name in self.damage else data / "member/snap/db"
+        if name not in self.damage or (survivor.is_exact and survivor.is_committed):
+            with suppress(Corrupt, OSError), BoltFile.open(sampled) as database:
+                self.writes[name] = newest_writes(database)
+        if log.index < result.database_index or (result.wal and not result.wal.is_end_certain):
+            self.logs[name] = replace(log, is_certain=False)
+        return survivor
+
+    def note_damage(self, name: str, of_copy: tuple[str, ...]) -> None:
+        """A member that runs may have written while it was copied. It may even be part of a quorum
+        that cannot be seen from here, so only its log can show that it is damaged."""
+        if of_copy and name not in self.running:
+            self.damage.setdefault(name, of_copy)
+
+    async def salvaged(
+        self, name: str, out: Path, base: BackupInput | None
+    ) -> tuple[Salvage, Survivor]:
+        """ClusterFailed if its data gives nothing, or is not of this cluster."""
+        from etcdpilot.libs.salvage.pipeline import salvage
+
+        data = self.incomplete[name]
+        out.unlink(missing_ok=True)
+        try:
+            with writing(out):
+                result = await asyncio.to_thread(
+                    lambda: salvage(find_places(data), out, base=base.path if base else None)
+                )
+        except Unsalvageable as why:
+            raise ClusterFailed("Nothing can be salvaged.", why=within(data, f"{why}.")) from None
+        except OSError as error:
+            what = f"The copy of the data of {name} cannot be read."
+            raise HostFailed("this machine", what, why=f"{error.strerror}.") from error
+        if not self.old.may_own(result):
+            self.logs[name] = LogEnd()
+            del self.incomplete[name]
+            raise ClusterFailed("It is not used.", why="It is the data of another cluster.")
+        ends = (
+            (each.first, min(each.last or result.revision, result.revision))
+            for each in result.lost
+            if each.first <= result.revision  # later ones show in the comparison with the logs
+        )
+        return result, Survivor(
+            name,
+            name in self.running,
+            result.term,
+            result.consistent_index,
+            await self.source_of(name, out),
+            " ".join(result.notes),
+            is_exact=result.is_consistent,
+            certain=result.certain,
+            doubtful=result.doubtful,
+            lost=tuple(ends),
+            base=base.name if base else "",
+            are_values_checked=result.are_values_checked,
+            is_committed=not result.uncommitted,
+        )
+
+    async def source_of(self, name: str, path: Path) -> RestoreSource:
+        return await asyncio.to_thread(
+            restore_source.judge, path, f"the data of {name}", TERMS, self.floor
+        )

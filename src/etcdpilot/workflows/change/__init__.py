@@ -1,0 +1,1 @@
+"""Locks, plans and carries out every change of a cluster. Start reading in `execute.py`."""

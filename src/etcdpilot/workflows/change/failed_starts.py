@@ -1,0 +1,120 @@
+"""Adds to the evidence of `doctor` what the logs and the data of members say. Members that work
+cost nothing, unless they have just started."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Iterator
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.diagnosing.cluster_state import metrics_of, standing
+from etcdpilot.diagnosing.start_faults import entries_of, member_for
+from etcdpilot.diagnosing.thresholds import JUST_STARTED, MANY_RESTARTS
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.starts import StartEvidence, StartQuestion
+from etcdpilot.model.state.installed import InstalledMember, LogSource
+
+if TYPE_CHECKING:
+    from etcdpilot.drivers.interface import Driver
+    from etcdpilot.hosts.failed_start_scripts import RunScript
+    from etcdpilot.model.reports.diagnosis import Diagnosis
+    from etcdpilot.model.reports.evidence import ClusterEvidence
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+
+async def with_installed_starts(
+    evidence: ClusterEvidence, earlier: Diagnosis | None
+) -> ClusterEvidence:
+    """Of the members that something else has installed on the machines that were read."""
+    if evidence.pods is not None:  # no script runs there, and Kubernetes has the logs
+        return evidence
+    looks = []
+    for etcd in (each for each in evidence.installed if not each.is_hidden):
+        asked = question_about(etcd)
+        is_alone = len(entries_of(evidence)) == 1 and "," in etcd.options.get("initial-cluster", "")
+        if not works(asked, evidence) or is_alone or has_just_started(asked, evidence):
+            looks.append(look(etcd.machine.run, asked, evidence, earlier))
+    return replace(evidence, starts=tuple(await asyncio.gather(*looks)))
+
+
+def question_about(etcd: InstalledMember) -> StartQuestion:
+    options = {name: value for name, value in etcd.options.items() if value}
+    paths = (name for name in options if name.endswith("-file") or name == "wal-dir")
+    outputs = (
+        x for x in etcd.urls("log-outputs") if x.startswith("/") and not x.startswith("/dev/")
+    )
+    return StartQuestion(
+        etcd.name,
+        {**options, **{name: etcd.path(name).rstrip("/") for name in paths}},
+        etcd.data.rstrip("/"),
+        replace(etcd.log, file=next(outputs, etcd.log.file)),
+        host=etcd.machine.name if etcd.machine.is_remote else "",
+        user=etcd.user,
+        where=etcd.where,
+        obstacle=etcd.obstacle,
+        is_data_guessed=etcd.is_data_guessed,
+    )
+
+
+async def with_managed_starts(
+    evidence: ClusterEvidence, context: ClusterContext, earlier: Diagnosis | None
+) -> ClusterEvidence:
+    """Of the members of a cluster file. Those without data are judged by their records, and one
+    that a command is changing may be down for a moment."""
+
+    def looks() -> Iterator[Awaitable[StartEvidence]]:
+        from etcdpilot.drivers.registry import driver_of
+
+        for host in evidence.hosts:
+            seen = host.observed.value if isinstance(host.observed, Known) else None
+            if seen is None or not seen.service.fragment or seen.data.cluster_id in former:
+                continue
+            named = StartQuestion(host.name, {}, "", LogSource())
+            restarts = seen.service.restarts >= MANY_RESTARTS and has_just_started(named, evidence)
+            if restarts or not works(named, evidence):
+                driver = driver_of(context.wanted, host.name, context.hosts)
+                if context.wanted.abilities.has_shell:
+                    yield look(driver.run_script, driver.start_question(), evidence, earlier)
+                else:
+                    yield look_at_log(driver)
+
+    desired, former = evidence.desired, {each.cluster_id for each in evidence.returned}
+    if desired is None or not desired.exists or desired.is_changing or desired.restoring:
+        return evidence
+    return replace(evidence, starts=tuple(await asyncio.gather(*looks())))
+
+
+async def look_at_log(driver: Driver) -> StartEvidence:
+    """Of a member in a pod. Reading its data takes a pod of ours, and `doctor` creates none."""
+    from etcdpilot.observing.starts.log_endings import log_report, plain_lines
+
+    asked, data = driver.start_question(), Unknown("only a recovery reads the volume of a pod")
+    try:
+        seen = await driver.inspect(log=True)
+    except HostFailed as error:
+        return StartEvidence(asked, Unknown(error.what.removesuffix(".")), data)
+    log = log_report(plain_lines("\n".join(seen.service.log_tail)))
+    return StartEvidence(asked, Known(log), data, runs=seen.runs)
+
+
+def works(asked: StartQuestion, evidence: ClusterEvidence) -> bool:
+    member = member_for(asked, evidence)
+    return member is not None and bool(standing(member, evidence).works)
+
+
+def has_just_started(asked: StartQuestion, evidence: ClusterEvidence) -> bool:
+    member = member_for(asked, evidence)
+    metrics = metrics_of(evidence).get(member.name) if member else None
+    return metrics is not None and evidence.now.timestamp() - metrics.started < JUST_STARTED
+
+
+async def look(
+    run: RunScript, asked: StartQuestion, evidence: ClusterEvidence, earlier: Diagnosis | None
+) -> StartEvidence:
+    from etcdpilot.observing.starts.failed_starts import examine
+
+    before = (each for each in earlier.evidence.starts if each.asked == asked) if earlier else ()
+    with_data = not works(asked, evidence)
+    return await examine(run, asked, with_data=with_data, earlier=next(iter(before), None))

@@ -1,0 +1,211 @@
+"""Records the generations of a change: first in the state, then on the hosts. With both locks."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import secrets
+import socket
+import sys
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING
+
+from etcdpilot.model.codec import encode
+from etcdpilot.model.errors import HostFailed, LockLost
+from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.state.generations import (
+    CAS,
+    CLUSTER_ID,
+    LOGINS,
+    AppliedFile,
+    Authorship,
+    Generation,
+)
+from etcdpilot.observing.generations import ANSWER_SECONDS, HostGenerations
+from etcdpilot.rendering.marker import generation_path
+from etcdpilot.state.generations import digests_of_parts, note_had
+from etcdpilot.state.lock import user
+from etcdpilot.state.records import FORMER, GENERATION, LINEAGE_SUFFIX, PASSWORDS
+from etcdpilot.workflows.change.outdated_copies import (
+    cluster_ids_of,
+    digest_of,
+    is_tracked,
+    latest,
+)
+
+if TYPE_CHECKING:
+    from etcdpilot.model.spec.cluster import FileText
+    from etcdpilot.state.directory import LockedState
+    from etcdpilot.workflows.context.cluster_context import LockedContext
+
+MOST_ANCESTORS = 100
+UPKEEP = "upkeep run"
+NOT_RECORDED = (
+    "No host could record this change. Other machines may not notice that their state is outdated."
+)
+
+
+@dataclass
+class StageGenerations:
+    """Of one stage of a change. `files`: the cluster file before and after its edit, if the stage
+    applies it. `on_hosts`: what the check before its plan has found."""
+
+    context: LockedContext
+    on_hosts: HostGenerations
+    files: tuple[FileText, ...]
+    has_begun: bool = False
+    # The parts of the state as the copy in the backups should have them.
+    copied: dict[str, str] = field(default_factory=dict)
+
+    @property
+    def applied_files(self) -> tuple[FileText, ...]:
+        """`up` leaves the changes of the cluster file to `apply`."""
+        return self.files if self.context.waiting is None else ()
+
+    async def begin(self) -> None:
+        """Before the first step. From now on, every other copy of the state is outdated."""
+        if not self.has_begun:
+            before = self.context.state.read(GENERATION)
+            self.has_begun, self.copied = True, before.parts if before else {}
+            await self._record(self.applied_files, is_finished=False)
+
+    async def after_step(self) -> None:
+        """A new CA is in the backups before a member depends on it."""
+        await self._copy_state(CAS)
+
+    async def finish(self, file: FileText | None) -> None:
+        """After the last step, or if there is none. `file`: the cluster file as it is now."""
+        last = (file,) if self.applied_files and file is not None else ()
+        first = () if self.has_begun else self.applied_files
+        await self._record((*first, *last), is_finished=True)
+        if self.has_begun:
+            await self._copy_state(CAS, CLUSTER_ID, LOGINS)
+
+    async def _copy_state(self, *parts: str) -> None:
+        """If one of these parts has changed, because the hosts cannot tell it to a machine that
+        takes over."""
+        wanted, state = self.context.wanted, self.context.state
+        if wanted.backup is None or not wanted.backup.recovery_key or state.command == "destroy":
+            return
+        now = digests_of_parts(state)
+        if self.context.identity.formed and any(self.copied.get(x) != now[x] for x in parts):
+            from etcdpilot.workflows.change.state_in_backups import renew_state_copy
+
+            self.copied = self.copied | {each: now[each] for each in parts}
+            await renew_state_copy(wanted, state)
+
+    async def _record(self, files: tuple[FileText, ...], *, is_finished: bool) -> None:
+        context, state = self.context, self.context.state
+        if state.identity() is None or state.command == "destroy":
+            return
+        if context.wanted.token and not context.identity.formed and not state.read(LINEAGE_SUFFIX):
+            state.write(LINEAGE_SUFFIX, f"-{secrets.token_hex(4)}")
+        parent = latest(state, self.on_hosts)
+        made = authorship(
+            UPKEEP if context.automatic else state.command, parent, context.clock.now()
+        )
+        before = applied = parent.file if parent else None
+        for file in files if is_tracked(context.wanted) else ():
+            applied = with_file(applied, file, made)
+        has_edits = applied is not None and (before is None or applied.made != before.made)
+        is_news = self.has_begun or (files and parent and parent.parts != digests_of_parts(state))
+        if has_edits or (is_news and context.wanted.abilities.records_generation):
+            parent = successor(state, parent, made, applied, is_finished=is_finished)
+        elif parent is not None:
+            parent = replace(parent, file=applied)
+        if parent is None:
+            return
+        state.write(GENERATION, parent)
+        if applied is not None and context.wanted.file is not None:
+            # No person has seen an edit of `upkeep`. If it vanishes, that is an accident.
+            is_unseen = is_finished and context.automatic and applied.made.command == UPKEEP
+            note_had(state, context.wanted.file.path, None if is_unseen else applied)
+        if self.has_begun or files:
+            await publish(context, parent, self.on_hosts, may_replace_others=bool(files))
+
+
+def with_file(applied: AppliedFile | None, file: FileText, made: Authorship) -> AppliedFile:
+    if applied is not None and applied.digest == digest_of(file):
+        return applied
+    from etcdpilot.clusterfile.settings import settings_of
+    from etcdpilot.planning.checks.applied_files import after_applying
+
+    return after_applying(applied, settings_of(file.text), digest_of(file), made)
+
+
+def supersede(state: LockedState, on_hosts: HostGenerations, now: datetime) -> Generation:
+    """Make this state the newest one."""
+    parent = latest(state, on_hosts)
+    made, file = authorship(state.command, parent, now), parent.file if parent else None
+    generation = successor(state, parent, made, file, is_finished=True)
+    state.write(GENERATION, generation)
+    return generation
+
+
+def authorship(command: str, parent: Generation | None, now: datetime) -> Authorship:
+    at = max(now, parent.made.at + timedelta(microseconds=1)) if parent else now
+    return Authorship(command, user(), socket.gethostname(), at)
+
+
+def successor(
+    state: LockedState,
+    parent: Generation | None,
+    made: Authorship,
+    file: AppliedFile | None,
+    *,
+    is_finished: bool,
+) -> Generation:
+    if parent and parent.lineage_suffix and not state.read(LINEAGE_SUFFIX):
+        state.write(LINEAGE_SUFFIX, parent.lineage_suffix)
+    own = cluster_ids_of(state)
+    earlier = (each for each in (parent.cluster_ids if parent else ()) if each not in own)
+    return Generation(
+        number=parent.number + 1 if parent else 1,
+        id=secrets.token_hex(6),
+        made=made,
+        ancestors=(*parent.ancestors, parent.id)[-MOST_ANCESTORS:] if parent else (),
+        cluster_ids=(*earlier, *own),
+        former=state.read(FORMER),
+        has_passwords=bool(state.names(PASSWORDS)),
+        parts=digests_of_parts(state) if is_finished else {},
+        file=file,
+        lineage_suffix=state.read(LINEAGE_SUFFIX),
+    )
+
+
+async def publish(
+    context: LockedContext,
+    generation: Generation,
+    on_hosts: HostGenerations,
+    *,
+    may_replace_others: bool = False,
+) -> None:
+    """To the hosts that have answered, and lack it. One that fails does not stop a change, which
+    may be the repair of a full disk: any other host shows the generation, too.
+
+    A host whose member has left keeps it. An older cluster file may name only such hosts.
+    `may_replace_others`: the plan has checked that the hosts belong to this cluster.
+    """
+    wanted, hosts = context.wanted, context.hosts
+    content = json.dumps(encode(generation, tagged=False)).encode()
+    leaving = wanted.former if wanted.abilities.has_separate_machines else ()
+    due: dict[tuple[str, str], str] = {}
+    for member in (*wanted.members, *leaving):
+        had = on_hosts.found.get(member.name, generation)
+        is_ours = had is None or bool(set(had.cluster_ids) & set(generation.cluster_ids))
+        if had != generation and (is_ours or (may_replace_others and member not in leaving)):
+            due.setdefault((member.host, generation_path(wanted, member)), member.name)
+
+    async def write(name: str, path: str) -> bool:
+        file = FileToWrite(path, 0o600, "root", content)
+        with suppress(HostFailed, LockLost, TimeoutError):  # each step checks the lock itself
+            async with asyncio.timeout(ANSWER_SECONDS):
+                await (await hosts.host(name)).write((file,), user="")
+            return True
+        return False
+
+    written = await asyncio.gather(*(write(name, path) for (_, path), name in due.items()))
+    if written and not any(written) and not generation.parts:
+        print(NOT_RECORDED, file=sys.stderr)

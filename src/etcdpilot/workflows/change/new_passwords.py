@@ -1,0 +1,46 @@
+"""`apply --new-password`: the only way in which a user that exists gets a random password."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.sentences import quoted
+from etcdpilot.model.spec.users import ROOT, Login, UserSpec, operator_user
+from etcdpilot.state.users import new_password, password_record
+
+if TYPE_CHECKING:
+    from etcdpilot.model.spec.cluster import ClusterSpec
+    from etcdpilot.workflows.change.execute import Change, CurrentFile
+
+
+def with_new_passwords(change: Change, names: Sequence[str]) -> Change:
+    """As if the user had edited their files. These are written when the user has agreed."""
+
+    async def edit(file: CurrentFile) -> str:
+        for user in [user_named(name, file.wanted) for name in names]:
+            password = new_password(file.state, user)
+            file.state.assume(password_record(user.name), f"{password}\n".encode())
+        return file.text
+
+    return replace(change, edit=edit)
+
+
+def user_named(name: str, wanted: ClusterSpec) -> UserSpec:
+    """SpecError unless etcdpilot keeps its password."""
+    if wanted.auth is not None and name == ROOT:
+        return operator_user(wanted.encrypted)
+    user = wanted.auth.user(name) if wanted.auth else None
+    if user is None or user.login is not Login.PASSWORD:
+        raise SpecError(
+            f"The cluster file has no user {quoted(name)} that logs in with a password.",
+            remedy="List it below `auth.users`, with `login: password`.",
+        )
+    if user.password_file:
+        raise SpecError(
+            f"The password of {quoted(name)} is in its `password-file`, which etcdpilot does not change.",
+            remedy="Write a new one into that file, and leave out --new-password.",
+        )
+    return user

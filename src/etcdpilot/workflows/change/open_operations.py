@@ -1,0 +1,107 @@
+"""Refuses commands that an open operation does not allow, and keeps the record of those operations
+that have no steps of their own."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.operations import OpenOperation, OperationKind, ReplacedMember
+from etcdpilot.observing.members.member_status import ask, membership, patience_with
+from etcdpilot.observing.recorded_state import remember_identity
+from etcdpilot.planning.commands.open_operations import Admission, admissions, operation_refusals
+from etcdpilot.state.directory import LockedState, StateFolder
+from etcdpilot.state.records import KEPT_DATA
+from etcdpilot.state.restores import begun
+
+if TYPE_CHECKING:
+    from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.state.membership import Membership
+    from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
+
+
+async def require_allowed(context: ClusterContext, command: str) -> None:
+    """Raises Refused, with the command that finishes the operation which is in the way."""
+    if Admission.REFUSE not in admissions(command).values():
+        return  # also if the record is damaged
+    members = None
+    if context.state.operation(OperationKind.DESTROY):
+        recorded = remember_identity(context.identity)
+        observed = await ask(context.connection, patience_with(recorded))
+        members = membership(context.wanted.roster, observed, recorded)
+    binding = binding_operations(context.state, members)
+    if refusals := operation_refusals(command, context.wanted.name, binding):
+        raise refusals[0].error
+
+
+def binding_operations(state: StateFolder, members: Membership | None) -> Iterator[OpenOperation]:
+    """The open operations that other commands must respect. Not those that have stopped no member
+    yet, because the user may have changed their mind, nor those whose members all run again."""
+    identity = state.identity()
+    for each in state.operations():
+        match each.kind:
+            case OperationKind.RESTORE | OperationKind.RECOVERY:
+                binds = begun(state) is not None
+            case OperationKind.DESTROY:
+                binds = members is None or not members.quorum.is_complete
+            case OperationKind.FIRST_START:
+                binds = identity is not None and not identity.formed
+            case _:
+                binds = True
+        if binds:
+            yield each
+
+
+def abandon_destruction(context: LockedContext, agreed: Plan) -> None:
+    """If an earlier `destroy` has stopped no member. Otherwise the next member that fails would
+    make all commands demand to finish it."""
+    if agreed.start.quorum.is_complete:
+        forget_destruction(context.state)
+
+
+def forget_destruction(state: LockedState) -> None:
+    """The cluster may be brought back, and destroyed again."""
+    state.write(KEPT_DATA, ())
+    if state.is_being_destroyed:
+        state.close_operation(OperationKind.DESTROY)
+
+
+def open_described(context: LockedContext, command: str) -> None:
+    """Record a first start and replacements, before the first step that the cluster file asks
+    for."""
+    arguments = tuple(command.split())
+    if not context.identity.formed:
+        context.state.open_operation(OpenOperation(OperationKind.FIRST_START, arguments))
+    replaced = tuple(
+        ReplacedMember(each.name, each.retire, each.advertise_peer_urls[0])
+        for each in context.wanted.members
+        if each.retire
+    )
+    if replaced:
+        operation = OpenOperation(OperationKind.REPLACEMENT, arguments, members=replaced)
+        context.state.open_operation(operation)
+
+
+def close_described(context: LockedContext, command: str, last: Plan) -> None:
+    """After a change: close the first start if the cluster has formed, and replacements whose
+    members vote or were removed."""
+    row, state = admissions(command), context.state
+    end = last.steps[-1].leaves if last.steps else last.start
+    if row[OperationKind.FIRST_START] is Admission.CONTINUE and context.identity.formed:
+        state.close_operation(OperationKind.FIRST_START)
+    if row[OperationKind.REPLACEMENT] is Admission.CONTINUE and (
+        operation := state.operation(OperationKind.REPLACEMENT)
+    ):
+        is_managed = context.wanted.has_hosts
+        waiting = tuple(
+            each
+            for each in operation.members
+            if end.state_of(each.name) is not MemberState.VOTING
+            and (each.name in context.wanted.names or not is_managed)
+        )
+        if waiting:
+            state.open_operation(replace(operation, members=waiting))
+        else:
+            state.close_operation(OperationKind.REPLACEMENT)

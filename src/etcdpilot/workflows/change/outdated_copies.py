@@ -1,0 +1,185 @@
+"""Finds out whether the state or the cluster file of this machine is outdated. Changes nothing."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import AsyncIterator, Awaitable
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, TypeVar
+
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge, Outdated
+from etcdpilot.model.state.generations import AppliedFile, Generation, Outdatedness, SettingChange
+from etcdpilot.observing.generations import HostGenerations, read_generations
+from etcdpilot.state.generations import digests_of_parts, has_had
+from etcdpilot.state.records import FORMER, GENERATION
+
+if TYPE_CHECKING:
+    from etcdpilot.model.spec.cluster import ClusterSpec, FileText
+    from etcdpilot.state.directory import StateFolder
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+REVERT = "revert"  # if waived, the cluster file may take back changes that this clone has not had
+HINT_SECONDS = 5.0  # with the login, if only the explanation of an error depends on it
+Result = TypeVar("Result")
+
+
+def cluster_ids_of(state: StateFolder) -> tuple[str, ...]:
+    """The present one is last."""
+    identity = state.identity()
+    former = (each.cluster_id for each in state.read(FORMER))
+    return (*former, identity.cluster_id) if identity else ()
+
+
+def latest(state: StateFolder, on_hosts: HostGenerations) -> Generation | None:
+    """That of the state, unless the hosts have one that it does not include."""
+    own = state.read(GENERATION)
+    newest = on_hosts.newest_of({*cluster_ids_of(state), *(own.cluster_ids if own else ())})
+    return own if newest is None or (own is not None and own.includes(newest)) else newest
+
+
+def outdatedness(
+    context: ClusterContext, on_hosts: HostGenerations, before_edit: FileText | None = None
+) -> Outdatedness | None:
+    """`before_edit`: the cluster file as it is, if the command has edited that of `context`.
+
+    Without a state there is nothing to undo a change with. The check of ownership refuses then.
+    """
+    wanted, state, identity = context.wanted, context.state, context.state.identity()
+    own, newest = state.read(GENERATION), latest(state, on_hosts)
+    if identity is None or newest is None or (own is None and not identity.formed):
+        return None
+    file, applied = before_edit or wanted.file, newest.file
+    edits = needed_edits(context, file, applied) if file and applied else ()
+    found = None if newest == own else of_state(context, own, newest)
+    if not edits or file is None or applied is None:
+        return found
+    from etcdpilot.planning.checks.outdated import outdated_file, way_to_newer_file
+
+    of_file = outdated_file(file.name, applied, edits)
+    if found is None:
+        return of_file
+    both = Remedy(way_to_newer_file(file.name, edits), found.remedy)
+    what = f"{found.what} So is {file.name}."
+    return replace(found, what=what, remedy=both, misleads=found.misleads or of_file.misleads)
+
+
+def of_state(
+    context: ClusterContext, own: Generation | None, newest: Generation
+) -> Outdatedness | None:
+    """A change that has left all records as they were outdates no copy."""
+    from etcdpilot.planning.checks.outdated import missing_passwords, outdated_state
+
+    if own is None and context.wanted.adopted is not None and newest.has_passwords:
+        return missing_passwords(context.wanted, newest)
+    parts = digests_of_parts(context.state)
+    differing = [part for part in parts if newest.parts and newest.parts.get(part) != parts[part]]
+    if newest.parts and not differing:
+        return None
+    return outdated_state(context.wanted, own, newest, differing)
+
+
+def digest_of(file: FileText) -> str:
+    return hashlib.sha256(file.text.encode()).hexdigest()
+
+
+def is_tracked(wanted: ClusterSpec) -> bool:
+    """There is only one copy of an `EtcdCluster`."""
+    return wanted.has_hosts and not (wanted.pods is not None and wanted.pods.resource)
+
+
+def needed_edits(
+    context: ClusterContext, file: FileText, applied: AppliedFile
+) -> tuple[SettingChange, ...]:
+    """Empty also if the user takes a change back on purpose: this clone has had it. And if the
+    command makes these edits itself, because it finishes what another machine has begun."""
+    if not is_tracked(context.wanted) or REVERT in context.waived:
+        return ()
+    if digest_of(file) == applied.digest or has_had(context.state, file.path, applied):
+        return ()
+    from etcdpilot.clusterfile.settings import settings_of
+    from etcdpilot.planning.checks.applied_files import makes_edits, missing_edits
+
+    edits, edited = missing_edits(settings_of(file.text), applied), context.wanted.file or file
+    if not edits or makes_edits(settings_of(edited.text), edits) or is_reverted(file, applied):
+        return ()
+    return edits
+
+
+def is_reverted(file: FileText, applied: AppliedFile) -> bool:
+    """Whether Git shows that the file has had the change."""
+    from etcdpilot.clusterfile.settings import settings_of
+    from etcdpilot.clusterfile.yamltree import NotYaml
+    from etcdpilot.files.git_history import versions_since
+    from etcdpilot.planning.checks.applied_files import missing_edits
+
+    for text in versions_since(Path(file.path), applied.made.at):
+        with suppress(NotYaml):
+            if text and not missing_edits(settings_of(text), applied):
+                return True
+    return False
+
+
+async def find_outdatedness(
+    context: ClusterContext, seconds: float, before_edit: FileText | None = None
+) -> Outdatedness | None:
+    """For reports, which wait only so long for a host."""
+    if context.state.identity() is None:
+        return None
+    on_hosts = await read_generations(context.wanted, context.hosts, seconds)
+    return outdatedness(context, on_hosts, before_edit)
+
+
+async def require_current(
+    context: ClusterContext, before_edit: FileText | None = None
+) -> HostGenerations:
+    """Raises Outdated."""
+    on_hosts = await read_generations(context.wanted, context.hosts)
+    if found := outdatedness(context, on_hosts, before_edit):
+        raise Outdated(found.what, why=found.why, remedy=found.remedy)
+    return on_hosts
+
+
+@asynccontextmanager
+async def outdated_first(
+    wanted: ClusterSpec,
+    state: StateFolder,
+    waived: frozenset[str],
+    opened: ClusterContext | None = None,
+) -> AsyncIterator[None]:
+    """For what comes before the check, such as the lock. If it fails on an outdated machine, that
+    is the likely cause, and its own advice would mislead."""
+    from etcdpilot.workflows.context.cluster_context import open_cluster
+
+    try:
+        yield
+    except (Busy, NotInCharge, Outdated):
+        raise
+    except EtcdpilotError:
+        found = None
+        with suppress(EtcdpilotError):
+            async with AsyncExitStack() as stack:
+                if opened is None:
+                    opened = await stack.enter_async_context(open_cluster(wanted, state))
+                opened.waived = waived
+                found = await find_outdatedness(opened, HINT_SECONDS, wanted.file)
+        if found is None:
+            raise
+        raise Outdated(found.what, why=found.why, remedy=found.remedy) from None
+
+
+async def if_current(
+    context: ClusterContext, planning: Awaitable[Result], before_edit: FileText | None = None
+) -> Result:
+    """The result of `planning`, which changes nothing. It runs meanwhile, so that nobody waits
+    twice for a host that is down. Raises Outdated in place of any other error."""
+    task = asyncio.ensure_future(planning)
+    try:
+        await require_current(context, before_edit)
+        return await task
+    finally:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)

@@ -1,0 +1,71 @@
+"""Looks for old members on hosts that the cluster file no longer names."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.etcd.cluster_connection import CONNECT_SECONDS, time_to_connect
+from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.model.knowledge import Known
+from etcdpilot.observing.members.member_status import former_cluster_at
+from etcdpilot.workflows.context.machines import left_machines
+
+if TYPE_CHECKING:
+    from etcdpilot.model.spec.cluster import MemberSpec
+    from etcdpilot.model.state.observation import HostObservation
+    from etcdpilot.model.state.returned import ReturnedMember
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+HOST_SECONDS = 10.0
+
+
+async def answering_on_left_hosts(context: ClusterContext) -> tuple[ReturnedMember, ...]:
+    """Those that answer with a former cluster ID. Needs no login to a host."""
+    if not context.connection.former_ids:
+        return ()
+    machines = left_machines(context.wanted, context.state)
+    ways = {each.name: Endpoint.parse(each.advertise_client_urls[0]) for each in machines}
+    answers = await asyncio.gather(
+        *(former_cluster_at(way, context.connection) for way in ways.values())
+    )
+    return tuple(each.member(name) for name, each in zip(ways, answers, strict=True) if each)
+
+
+async def look_at_old_hosts(
+    context: ClusterContext, machines: tuple[MemberSpec, ...]
+) -> dict[MemberSpec, HostObservation]:
+    """Those of these machines that answer. Most are gone for good, so none is waited for long."""
+    from etcdpilot.model.spec.files import FileSpec, Text
+    from etcdpilot.observing.members.cluster import look
+
+    former = tuple(dict.fromkeys((*context.wanted.former, *machines)))
+    wanted = context.hosts.wanted = replace(context.wanted, former=former)
+
+    async def of(machine: MemberSpec) -> HostObservation | None:
+        way = Endpoint(machine.host, machine.ssh.port, secure=False)
+        if wanted.abilities.uses_ssh and await time_to_connect(way, CONNECT_SECONDS) is None:
+            return None
+        marker = FileSpec(machine.paths.marker, 0o600, "root", Text(""))
+        try:
+            async with asyncio.timeout(HOST_SECONDS):
+                host = await look(wanted, machine.name, (marker,), context.hosts)
+        except TimeoutError:
+            return None
+        return host.value if isinstance(host, Known) else None
+
+    hosts = await asyncio.gather(*map(of, machines))
+    return {machine: host for machine, host in zip(machines, hosts, strict=True) if host}
+
+
+async def include_returned_hosts(context: ClusterContext) -> None:
+    """Let the plan cover hosts that were left behind and are back with a former cluster ID."""
+    former_ids = context.connection.former_ids
+    if not former_ids or context.left_hosts_asked:
+        return
+    context.left_hosts_asked = True
+    hosts = await look_at_old_hosts(context, left_machines(context.wanted, context.state))
+    back = (machine for machine, host in hosts.items() if host.data.cluster_id in former_ids)
+    former = (*context.wanted.former, *back)
+    context.wanted = context.hosts.wanted = replace(context.wanted, former=former)

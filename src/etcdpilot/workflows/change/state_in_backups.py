@@ -1,0 +1,80 @@
+"""Keeps an encrypted copy of the state next to backups, for a machine that takes over."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from itertools import count
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from etcdpilot.backups.catalogue import list_backups, state_copies_of
+from etcdpilot.backups.interface import NAME, AlreadyThere, NotThere, SnapshotStore, StoredFile
+from etcdpilot.model.errors import Busy, EtcdpilotError
+from etcdpilot.model.store_errors import StateUnavailable
+from etcdpilot.observing.clock import SystemClock
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.lock import locked
+from etcdpilot.state.sealed_copy import seal_state
+from etcdpilot.workflows.change.cluster_lock import tell_on_stderr
+from etcdpilot.workflows.context.backup_stores import stores_of
+
+if TYPE_CHECKING:
+    from etcdpilot.libs.snapshot.values import Manifest
+    from etcdpilot.model.spec.cluster import ClusterSpec
+
+LARGEST = 64 * 2**20
+STORE_SECONDS = 20.0
+
+
+async def keep_state_copy(
+    wanted: ClusterSpec, root: Path, store: SnapshotStore, manifest: Manifest
+) -> str:
+    """Store an encrypted copy of the state directory next to a backup, if the cluster file has a
+    recovery key. Returns why there is none although there should be, or nothing."""
+    public = wanted.backup.recovery_key if wanted.backup else ""
+    state = StateFolder(root)
+    if not public or state.identity() is None:
+        return ""
+    try:
+        with locked(state, "backup save", SystemClock().now()):
+            copy = seal_state(state, public)
+    except Busy:
+        return "the state directory was not copied, because another command is changing it"
+    except StateUnavailable:
+        return "the state was not copied, because its store cannot be used"
+    await add_copy(store, manifest, copy)
+    return ""
+
+
+async def renew_state_copy(wanted: ClusterSpec, state: StateFolder) -> None:
+    """Add a copy to this cluster's newest backup, with the lock. A store that fails does not stop
+    the change."""
+    assert wanted.backup is not None
+    try:
+        for store in stores_of(wanted, state.root):
+            async with asyncio.timeout(STORE_SECONDS):
+                with suppress(NotThere):
+                    stored = await list_backups(store, wanted.name)
+                    if own := list(filter(stored.attribution.own.owns, stored.manifests)):
+                        copy = seal_state(state, wanted.backup.recovery_key)
+                        await add_copy(store, own[-1], copy)
+    except (EtcdpilotError, TimeoutError) as error:
+        why = error.what if isinstance(error, EtcdpilotError) else "The store does not answer."
+        tell_on_stderr(
+            f"The copy of the state in the backups is outdated now. {why} The next backup has a new one."
+        )
+
+
+async def add_copy(store: SnapshotStore, manifest: Manifest, copy: bytes) -> None:
+    """Store it under a new name, because an earlier copy may have keys that this state has lost."""
+    for number in count(len(await state_copies_of(store, manifest.name))):
+        name = f"{manifest.name}.v{number:04d}.state" if number else manifest.state_name
+        with suppress(AlreadyThere):
+            return await store.put(name, copy)
+
+
+def may_be_a_copy(file: StoredFile) -> bool:
+    """Others may be able to write to the store."""
+    is_named_so = file.name.endswith(".state") and NAME.fullmatch(file.name) is not None
+    return is_named_so and file.size <= LARGEST

@@ -1,0 +1,247 @@
+"""The state and the health of a cluster."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from etcdpilot.diagnosing.glance import at_a_glance
+from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.etcd.space import DEFAULT_QUOTA
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.status import Backups, Status
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.backups import LastCopy, interval_of
+from etcdpilot.model.state.operations import OpenOperation, OperationKind
+from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.observing.members.status import look_at_status
+from etcdpilot.observing.recorded_state import remember_identity
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import BACKUP_SIGNING, LAST_BACKUP, LAST_COPY, RECORDING
+from etcdpilot.state.schedules import missing_schedules, only_members_back_up
+from etcdpilot.workflows.change.returned_members import HOST_SECONDS, answering_on_left_hosts
+
+if TYPE_CHECKING:
+    from etcdpilot.model.reports.health import Health
+    from etcdpilot.model.spec.cluster import Roster
+    from etcdpilot.model.spec.managers import Manager
+    from etcdpilot.model.state.observation import HostObservation
+    from etcdpilot.model.state.rotation import Rotation
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+
+async def status_of_cluster(context: ClusterContext, *, with_hosts: bool = False) -> Status:
+    """The state of all members, in about a second even if some are down. `with_hosts`: also look at
+    the hosts of stopped members, which know whether they run."""
+    recorded = remember_identity(context.identity)
+    found, elsewhere = await asyncio.gather(
+        look_at_status(context.wanted.roster, context.connection, recorded),
+        answering_on_left_hosts(context),
+    )
+    found = replace(found, returned=(*found.returned, *elsewhere))
+    if with_hosts and (stopped := to_look_up(found, context)):
+        found = await with_hosts_of(stopped, found, context)
+    found = replace(with_quotas_of_file(found, context), backups=known_backups(context))
+    return at_a_glance(
+        found, context.clock.now(), managed=True, shown_manager=context.wanted.manager
+    )
+
+
+def with_quotas_of_file(status: Status, context: ClusterContext) -> Status:
+    """Before etcd 3.6, only the metrics have the quota, and they take too long for `status`."""
+    wanted = context.wanted
+    if not wanted.has_hosts or wanted.abilities.follows_manager:
+        return status
+    quotas = {each.name: each.quota or DEFAULT_QUOTA for each in wanted.members}
+    rows = (
+        replace(row, db_size_quota=row.db_size_quota or quotas.get(row.name))
+        if row.db_size
+        else row
+        for row in status.members
+    )
+    return replace(status, members=tuple(rows))
+
+
+def to_look_up(status: Status, context: ClusterContext) -> list[str]:
+    """Members that are not known to run, and whose machines answer at once."""
+    if status.inquiry is None or not context.wanted.has_hosts:
+        return []
+    standings, endpoints = status.inquiry.standings, context.connection.endpoints
+    return [
+        name
+        for name, signs in status.inquiry.signs.items()
+        if name in context.wanted.names and standings[name].is_gone and not signs.never_started
+        if signs.client_port.is_closed or (name in endpoints and endpoints[name].behind)
+    ]
+
+
+async def with_hosts_of(names: list[str], status: Status, context: ClusterContext) -> Status:
+    from etcdpilot.observing.members.cluster import look
+    from etcdpilot.observing.members.member_status import membership
+
+    async def host_of(name: str) -> Known[HostObservation] | Unknown:
+        try:
+            async with asyncio.timeout(HOST_SECONDS):
+                return await look(context.wanted, name, (), context.hosts)
+        except TimeoutError:
+            return Unknown("it did not answer in time")
+
+    assert status.observed is not None and status.inquiry is not None
+    hosts = tuple(zip(names, await asyncio.gather(*map(host_of, names)), strict=True))
+    recorded, roster = remember_identity(context.identity), context.wanted.roster
+    signs = dict(status.inquiry.signs)
+    for name, host in hosts:
+        if isinstance(host, Known):
+            signs[name] = replace(signs[name], has_process=host.value.runs)
+    now = membership(roster, status.observed, recorded, replace(status.inquiry, signs=signs))
+    return replace(
+        status,
+        members=tuple(replace(row, state=now.word_for(row.name)) for row in status.members),
+        inquiry=replace(status.inquiry, signs=signs),
+    )
+
+
+NEVER_COPIED = "No backup was copied to it from this machine yet."
+
+
+def known_backups(context: ClusterContext) -> Backups:
+    """From the state directory: asking the store would take too long for `status`."""
+    newest, backup = context.state.read(LAST_BACKUP), context.wanted.backup
+    age = context.clock.now() - newest.taken_at if newest else None
+    missing = tuple(missing_schedules(context.wanted, context.state))
+    if backup is None:
+        return Backups(newest, age, None, missing)
+    on_members = only_members_back_up(context.wanted, context.state)
+    every = interval_of(backup.on_members.schedule if on_members else backup.schedule)
+    copy = None
+    if backup.copy is not None:
+        copy = context.state.read(LAST_COPY)
+        if copy is None or copy.store != backup.copy.store:
+            copy = LastCopy(backup.copy.store, newest.taken_at if newest else None, NEVER_COPIED)
+    remote = tuple(each.store for each in backup.stores if each.is_remote)
+    unencrypted = () if backup.keys.encrypt_to else remote
+    own, signers = context.state.read(BACKUP_SIGNING), backup.keys.signed_by
+    is_unknown = own is not None and own.public not in signers
+    signers = (*signers, own.public) if own is not None and is_unknown else ()
+    recording = context.state.read(RECORDING) if backup.stream else None
+    by_operator = context.wanted.pods is not None and bool(context.wanted.pods.resource)
+    return Backups(
+        newest, age, every, missing, on_members, copy, unencrypted, signers, recording, by_operator
+    )
+
+
+async def health_of_cluster(context: ClusterContext) -> Health:
+    """Verify that every voter answers reads, that a write works, and that all members have the same
+    data."""
+    import secrets
+
+    from etcdpilot.applying.health import prove
+
+    health = await prove(
+        context.connection, nonce=secrets.token_hex(8), former=context.wanted.former_names
+    )
+    recorded = remember_identity(context.identity)
+    return await with_states(health, context.wanted.roster, context.connection, recorded)
+
+
+async def with_states(
+    health: Health, roster: Roster, connection: ClusterConnection, recorded: RecordedState
+) -> Health:
+    """A read that failed gets the state of its member. Members that cannot be reached one by one
+    fail no check, but are named."""
+    from etcdpilot.model.reports.health import Health, Proof, ProofOf
+
+    failed = any(each.what is ProofOf.READ and not each.holds for each in health.proofs)
+    if not failed and not any(each.is_entrance for each in connection.endpoints.values()):
+        return health
+    status = await look_at_status(roster, connection, recorded)
+    standings = status.inquiry.standings if status.inquiry else {}
+    rows = {row.name: row for row in status.members if row.name in standings}
+    apart = tuple(x for x, row in rows.items() if standings[x].is_out_of_reach and not row.errors)
+    reads = {each.where: each for each in health.proofs if each.what is ProofOf.READ}
+    for name, row in rows.items():
+        if name in apart:
+            reads.pop(name, None)
+        elif row.errors and not (name in reads and reads[name].holds):
+            reads[name] = Proof(ProofOf.READ, name, False, f"{row.state}: {row.errors[0]}")
+    others = [each for each in health.proofs if each.what is not ProofOf.READ]
+    if apart and len(rows) - len(apart) < 2:  # nothing was compared
+        others = [each for each in others if each.what is not ProofOf.SAME_DATA]
+    unchecked = (
+        f"a read from {listed(apart)}, and the data there: no direct connection from here.",
+        *(each.sentence for each in status.entrances),
+    )
+    return Health((*reads.values(), *others), (" ".join(unchecked),) if apart else ())
+
+
+NOTHING_RECORDED = RecordedState(token="", cluster_id="", member_ids=())
+
+
+async def status_of_external_cluster(config: ClientConfig, name: str = "") -> Status:
+    """The same for an external cluster. Without `name`, its ID is shown."""
+    from etcdpilot.workflows.context.external import open_members
+
+    async with open_members(config) as (found, connection):
+        status = await look_at_status(found.roster, connection, NOTHING_RECORDED)
+        shown = None if status.healthy else await manager_shown_at(status, connection)
+    status = replace(status, name=name or status.name)
+    return at_a_glance(status, datetime.now(UTC), installed=config.installed, shown_manager=shown)
+
+
+async def manager_shown_at(status: Status, connection: ClusterConnection) -> Manager | None:
+    """By the command line of a member that answers. The advice depends on it."""
+    from etcdpilot.model.spec.embedded_etcd import manager_shown_by
+    from etcdpilot.observing.members.member_status import ANSWER_SECONDS
+    from etcdpilot.observing.probes.metrics import read_arguments
+    from etcdpilot.observing.probes.pages import context_of, page, read_page
+    from etcdpilot.rendering.process_options import command_line_options
+
+    answers = status.observed.statuses if status.observed else ()
+    for name in [name for name, each in answers if isinstance(each, Known)][:1]:
+        way, context = connection.endpoints[name], context_of(connection)
+        words = read_page(await page(way, "/debug/vars", context, ANSWER_SECONDS), read_arguments)
+        if isinstance(words, Known):
+            return manager_shown_by(command_line_options(words.value))
+    return None
+
+
+async def health_of_external_cluster(config: ClientConfig) -> Health:
+    import secrets
+
+    from etcdpilot.applying.health import prove
+    from etcdpilot.workflows.context.external import open_members
+
+    async with open_members(config) as (found, connection):
+        health = await prove(connection, nonce=secrets.token_hex(8))
+        return await with_states(health, found.roster, connection, NOTHING_RECORDED)
+
+
+@dataclass(frozen=True, slots=True)
+class UnfinishedWork:
+    """What `status` reminds the user of."""
+
+    destruction: bool = False
+    rotation: Rotation | None = None
+    restore: OpenOperation | None = None  # or a recovery, once it has stopped the old cluster
+
+
+def unfinished_work(root: Path) -> UnfinishedWork:
+    state = StateFolder(root)
+    try:
+        return UnfinishedWork(state.is_being_destroyed, state.rotation(), begun_restore(state))
+    except SpecError:  # a damaged record: `pki status` and `doctor` report it
+        return UnfinishedWork()
+
+
+def begun_restore(state: StateFolder) -> OpenOperation | None:
+    operation = state.operation(OperationKind.RESTORE)
+    if operation is None:
+        return None
+    from etcdpilot.state.restores import begun
+
+    return operation if begun(state) else None

@@ -1,0 +1,1 @@
+"""Gives clients the endpoints and the credentials of a cluster."""

@@ -1,0 +1,92 @@
+"""What a client needs to use the cluster: its certificate, its user and its password."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.spec.users import ROOT
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import PASSWORDS
+from etcdpilot.state.users import password_of
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+
+if TYPE_CHECKING:
+    from etcdpilot.model.spec.cluster import ClusterSpec
+    from etcdpilot.model.spec.consumers import Program
+    from etcdpilot.rendering.consumers import ConsumerAccess
+
+
+def urls_for_clients(wanted: ClusterSpec) -> tuple[str, ...]:
+    """The Service stays the same when members in pods change."""
+    pods = wanted.pods
+    return (pods.client_url(wanted.name, wanted.encrypted),) if pods else wanted.client_urls
+
+
+def with_login(chosen: SelectedCluster, program: Program, access: ConsumerAccess) -> ConsumerAccess:
+    """With user and password, if the program needs them. They exist after the next `apply`."""
+    auth = chosen.wanted.auth
+    names = [each.etcd_user for each in chosen.wanted.consumers if each.program is program]
+    user = auth.user(names[0] if names else program.value) if auth else None
+    if user is None or not program.uses_http:
+        return access
+    password = password_of(StateFolder(chosen.state.absolute()), user)
+    return access if password is None else replace(access, user=user.name, password=password)
+
+
+def with_server_name(
+    chosen: SelectedCluster, program: Program, access: ConsumerAccess
+) -> ConsumerAccess:
+    """For APISIX. The cluster file tells the names only of certificates that etcdpilot issues."""
+    from etcdpilot.model.spec.consumers import Program
+    from etcdpilot.rendering.certificate_files import server_certificate
+    from etcdpilot.rendering.consumers import common_server_name, has_only_names
+
+    wanted = chosen.wanted
+    if (
+        program is not Program.APISIX
+        or not wanted.issues_certificates
+        or has_only_names(access.urls)
+    ):
+        return access
+    names = [server_certificate(wanted, member).dns_names for member in wanted.members]
+    return replace(access, server_name=common_server_name(names))
+
+
+def find_certificate(
+    chosen: SelectedCluster, program: Program
+) -> tuple[tuple[str, ...], tuple[Advice, ...]]:
+    """The paths of CA, certificate and key of a program, and what must be done to have them."""
+    from etcdpilot.model.spec.consumers import DEFAULTS
+    from etcdpilot.rendering.consumer_files import default_paths
+    from etcdpilot.state.clients import issued_clients
+
+    name = program.value
+    for consumer in chosen.wanted.consumers:
+        if consumer.program is program and consumer.secret is not None:
+            folder = DEFAULTS[program].certificates
+            paths = tuple(f"{folder}/{x.rpartition('/')[2]}" for x in default_paths(consumer))
+            return paths, (f"Mount the Secret {consumer.secret} at {folder}.",)
+        if consumer.program is program:
+            return default_paths(consumer), (
+                Command("apply") + f" writes these files on the hosts of {name}.",
+            )
+    for client in reversed(issued_clients(StateFolder(chosen.state.absolute()))):
+        if client.name == name:
+            place = f"{client.directory}/{name}"
+            return (f"{client.directory}/ca.crt", f"{place}.crt", f"{place}.key"), ()
+    directory = DEFAULTS[program].certificates
+    without_user = "--without-user" if program.uses_http else ""
+    needed = (
+        f"Create these files, and copy them to {directory} on the hosts of {name}:",
+        Remedy(Command("pki client {}", name).plus(without_user).option("--out", name)),
+    )
+    return (f"{directory}/ca.crt", f"{directory}/{name}.crt", f"{directory}/{name}.key"), needed
+
+
+def showing_root_password(chosen: SelectedCluster) -> Command | None:
+    """Without TLS, clients log in with the password that this prints, if the cluster has users."""
+    state, record = StateFolder(chosen.state), PASSWORDS[ROOT]
+    is_needed = not chosen.wanted.encrypted and state.read(record) is not None
+    return state.places.showing(record.name) if is_needed else None

@@ -1,0 +1,1 @@
+"""Opens what every use case needs: the cluster file, the state, hosts, members and stores."""

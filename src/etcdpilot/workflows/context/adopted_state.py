@@ -1,0 +1,274 @@
+"""Fills the state directory of an adopted cluster from its hosts, where nothing is changed."""
+
+from __future__ import annotations
+
+import asyncio
+import posixpath
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+
+from etcdpilot.applying.ca_signer import read as read_signer_file
+from etcdpilot.applying.certificates import new_operator
+from etcdpilot.drivers.registry import driver_of
+from etcdpilot.etcd.cluster_connection import TlsCredentials
+from etcdpilot.files.pem_files import clean_pem
+from etcdpilot.hosts.cluster_hosts import ClusterHosts
+from etcdpilot.hosts.ssh import SshHost
+from etcdpilot.libs.pem import mentions_key, periods, private_key
+from etcdpilot.model.errors import ClusterFailed, HostFailed, SpecError
+from etcdpilot.model.spec.certificates import CertificateSpec
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.logins import HostArgument
+from etcdpilot.model.spec.users import ROOT
+from etcdpilot.model.state.found import FoundMember
+from etcdpilot.model.state.last_run import LastRun
+from etcdpilot.model.state.observation import Marker
+from etcdpilot.observing.generations import read_generations
+from etcdpilot.observing.installed.adoptable_members import content_of, members_on, with_authority
+from etcdpilot.observing.lost_state import marker
+from etcdpilot.observing.recorded_state import operator
+from etcdpilot.rendering.certificate_files import client_authority
+from etcdpilot.state.directory import KeptPair, StateFolder
+from etcdpilot.state.records import (
+    AUTHORITIES,
+    CLIENT_CA,
+    GENERATION,
+    IDENTITY,
+    LAST_RUNS,
+    MACHINES,
+    NEW_OPERATOR,
+    Identity,
+)
+from etcdpilot.workflows.context.machines import document_of
+
+ABOUT_TO_EXPIRE = timedelta(days=1)
+
+
+async def fill_state(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHosts) -> None:
+    """Fill the state directory of an adopted cluster from its hosts. The records are only assumed,
+    the identity last: without it, they are fetched again.
+
+    Markers show that etcdpilot manages the cluster already. If it has replaced the identity or the
+    CA since, or the CA key has stayed on a former host, only the other state directory has them.
+    Then this one stays empty, and plans say so, as for a cluster that etcdpilot has built.
+    """
+    assert wanted.adopted is not None
+    markers = (await markers_of(wanted, hosts)).values()
+    if any(each.cluster_id not in ("", wanted.adopted.cluster_id) for each in markers):
+        return
+    try:
+        await assume_certificates(wanted, state, hosts)
+    except (ClusterFailed, HostFailed, SpecError):
+        if markers and wanted.issues_certificates:
+            return
+        raise
+    if wanted.version is not None:  # of the running members, which `adopt` has found
+        runs = {each.name: LastRun(wanted.version, each.paths.data) for each in wanted.members}
+        state.assume(LAST_RUNS, dict(sorted(runs.items())))
+    state.assume(MACHINES, tuple(map(document_of, wanted.members)))
+    newest = (await read_generations(wanted, hosts)).newest_of({wanted.adopted.cluster_id})
+    if newest is not None and not newest.has_passwords:  # all else was just read from the hosts
+        state.assume(GENERATION, newest)
+    ids = max((each.member_ids for each in markers), key=len, default=())
+    ids = ids or tuple(each for each in wanted.adopted.member_ids if each[0] in wanted.names)
+    state.assume(
+        IDENTITY, Identity(wanted.name, wanted.token, wanted.adopted.cluster_id, ids, True)
+    )
+
+
+async def markers_of(wanted: ClusterSpec, hosts: ClusterHosts) -> dict[str, Marker]:
+    """Of the members for which etcdpilot has installed its files, if their hosts answer."""
+
+    async def read(name: str) -> Marker | None:
+        with suppress(HostFailed, ValueError):
+            texts = (wanted.member(name).paths.marker,)
+            return marker(wanted, await driver_of(wanted, name, hosts).inspect(texts))
+        return None
+
+    names = [member.name for member in wanted.members]
+    found = await asyncio.gather(*map(read, names))
+    return {name: each for name, each in zip(names, found, strict=True) if each}
+
+
+async def assume_certificates(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHosts) -> None:
+    assert wanted.adopted is not None
+    if wanted.tls.issuer.borrows_operator or (wanted.encrypted and not wanted.adopted.ca_key):
+        await copy_certificate(wanted, state, hosts)
+    elif wanted.encrypted:
+        members = await encrypted_members(wanted, hosts)
+        trust, now = await best_trust(members), datetime.now().astimezone()
+        if periods(trust.ca)[0][1] <= now:  # its key is of no use, so a repair creates a new CA
+            assume_member(state, trust)
+            return
+        own = signing_pair(trust.ca, await ca_key_of(wanted, hosts))
+        if own is None:
+            raise SpecError(
+                f"{wanted.adopted.ca_key} is not the key of the CA of {wanted.name}.",
+                why=f"Its members trust the CA in {members[0][1].authority}.",
+                remedy="Correct adopted.ca-key in the cluster file.",
+            )
+        place = AUTHORITIES.pair(client_authority(wanted))
+        state.assume(place.key, own.key.encode())
+        state.assume(place.certificate, own.certificate.encode())
+        assume_operator(state, *new_operator(wanted, state, now))
+
+
+def assume_operator(state: StateFolder, pair: KeptPair, client_ca: str) -> None:
+    state.assume(CLIENT_CA, client_ca.encode())
+    state.assume(NEW_OPERATOR, (pair.certificate, pair.key))
+
+
+async def copy_certificate(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHosts) -> None:
+    """If somebody else issues the certificates, etcdpilot connects with that of a member."""
+    assume_member(state, await best_trust(await encrypted_members(wanted, hosts)))
+
+
+def assume_member(state: StateFolder, trust: TlsCredentials) -> None:
+    pair = KeptPair(trust.certificate.decode(), trust.key.decode())
+    assume_operator(state, pair, trust.ca.decode())
+
+
+async def renew_copy(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHosts) -> None:
+    if needs_new_copy(state):
+        with suppress(HostFailed, ClusterFailed):  # no host answers, or no member runs
+            await copy_certificate(wanted, state, hosts)
+
+
+def needs_new_copy(state: StateFolder) -> bool:
+    """Whether the copy of a member's certificate has expired or is about to, or an earlier release
+    has copied a key with it."""
+    own, pair = operator(state), state.operator()
+    return (
+        own is None
+        or pair is None
+        or own.not_after - datetime.now(UTC) < ABOUT_TO_EXPIRE
+        or mentions_key(pair.certificate.encode())
+    )
+
+
+async def encrypted_members(
+    wanted: ClusterSpec, hosts: ClusterHosts
+) -> list[tuple[SshHost, FoundMember]]:
+    """As they run or would start, on the hosts that can be reached."""
+    failures: list[str] = []
+
+    async def on(member: MemberSpec) -> list[tuple[SshHost, FoundMember]]:
+        try:
+            host = await hosts.ssh(member.name)
+            found = await members_on(host, HostArgument("", "", member.host, 0))
+            own = (x for x in found if x.data == member.paths.data and "cert-file" in x.options)
+            return [(host, await with_authority(host, each)) for each in own]
+        except HostFailed as failed:
+            failures.append(failed.what)
+            return []
+
+    if members := [x for each in await asyncio.gather(*map(on, wanted.members)) for x in each]:
+        return members
+    raise ClusterFailed(
+        f"No member of {wanted.name} was found on its hosts, so its certificates cannot be found.",
+        why="".join(failures[:1]),
+        remedy="If you have changed paths or units in the cluster file, set them back until the first change is done. "
+        "Otherwise start one member as it was started before. Then run this again.",
+    )
+
+
+async def ca_key_of(wanted: ClusterSpec, hosts: ClusterHosts) -> bytes:
+    adopted = wanted.adopted
+    assert adopted is not None
+    if adopted.ca_key_here:
+        return read_signer_file(adopted.ca_key, is_key=True).encode()
+    for member in wanted.members:
+        try:
+            host = await hosts.ssh(member.name)
+            return await content_of(host, adopted.ca_key)
+        except HostFailed:
+            continue
+    raise SpecError(
+        f"The key {adopted.ca_key} was not found on the hosts of {wanted.name}.",
+        remedy="Correct adopted.ca-key in the cluster file. Or set adopted.ca-key-file to a file on this machine.",
+    )
+
+
+async def trust_of(host: SshHost, member: FoundMember) -> TlsCredentials:
+    """The authorities of the cluster, and the certificate of a member, which etcd uses as a client
+    itself."""
+
+    async def read(path: str, *, is_key: bool = False) -> bytes:
+        return clean_pem(await content_of(host, path), f"{path} on {host.name}", is_key=is_key)
+
+    return TlsCredentials(
+        await read(member.authority),
+        await read(member.options["cert-file"]),
+        await read(member.options["key-file"], is_key=True),
+    )
+
+
+async def best_trust(members: Sequence[tuple[SshHost, FoundMember]]) -> TlsCredentials:
+    """The certificate that lasts longest: those of some hosts may be damaged, or have expired."""
+    found = await asyncio.gather(*(trust_of(*each) for each in members), return_exceptions=True)
+    if sound := [each for each in found if isinstance(each, TlsCredentials)]:
+        return max(sound, key=lambda each: periods(each.certificate)[0][1])
+    raise next(each for each in found if isinstance(each, BaseException))
+
+
+async def first_access(
+    members: Sequence[tuple[SshHost, FoundMember]], ca_key: str, now: datetime
+) -> tuple[TlsCredentials | None, str]:
+    """For `adopt`: how it connects, and the path of the CA key. With that key it is root, as
+    etcdpilot will be later. `ca_key`: a file on this machine, or empty."""
+    from etcdpilot.pki.authority import issue, load_authority
+
+    encrypted = [(host, member) for host, member in members if "cert-file" in member.options]
+    if not encrypted:
+        return None, ""
+    trust, trusted = await best_trust(encrypted), encrypted[0][1].authority
+    if ca_key:
+        own = signing_pair(trust.ca, read_signer_file(ca_key, is_key=True).encode())
+        if own is None:
+            raise SpecError(
+                f"{ca_key} is not the key of the cluster's CA.",
+                why=f"Its members trust the CA in {trusted}.",
+                remedy="Name the right file with --ca-key, or leave this option out.",
+            )
+    else:
+        ca_key, own = await find_ca_key([host for host, _ in encrypted], trusted, trust.ca)
+    if own is None or periods(trust.ca)[0][1] <= now:
+        return trust, ca_key
+    authority = load_authority(own.certificate.encode(), own.key.encode())
+    root = issue(authority, CertificateSpec.of_client(ROOT, lifetime=timedelta(hours=1)), now)
+    return TlsCredentials(trust.ca, root.certificate_pem, root.key_pem), ca_key
+
+
+async def find_ca_key(
+    hosts: Sequence[SshHost], trusted: str, authority: bytes
+) -> tuple[str, KeptPair | None]:
+    """The path of this authority's key, and the pair, if the key lies next to it on a host."""
+    folder, name = posixpath.split(trusted)
+    stem = name.rpartition(".")[0] or name
+    for ending in (f"{stem}-key.pem", f"{stem}.key", "ca-key.pem", "ca.key"):
+        for host in hosts:
+            path = f"{folder}/{ending}"
+            try:
+                key = await content_of(host, path)
+            except HostFailed:
+                continue
+            if pair := signing_pair(authority, key):
+                return path, pair
+    return "", None
+
+
+def signing_pair(authorities: bytes, key: bytes) -> KeptPair | None:
+    """The authority with its key. None if the key belongs to another one, or if there are several,
+    which etcdpilot could not all keep trusting."""
+    from etcdpilot.pki.certificate_parser import load_certificates, pem, read_certificates
+    from etcdpilot.pki.keys import load_key, public_key_digest
+
+    found = read_certificates(authorities)
+    try:
+        public = public_key_digest(load_key(key).public_key())
+    except SpecError:
+        return None
+    if [each.public_key for each in found] != [public]:
+        return None
+    return KeptPair(pem(load_certificates(authorities)[0]).decode(), private_key(key).decode())

@@ -1,0 +1,49 @@
+"""Opens the backup stores of a cluster, with its keys and logins."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from etcdpilot.model.spec.backups import StoreSpec
+from etcdpilot.state.directory import StateFolder
+
+if TYPE_CHECKING:
+    from etcdpilot.backups.interface import SnapshotStore
+    from etcdpilot.backups.keyring import Keyring
+    from etcdpilot.model.spec.cluster import ClusterSpec
+
+LOCAL_STORE = "backups"  # below the state directory
+
+
+def keyring_of(wanted: ClusterSpec, root: Path) -> Keyring:
+    from etcdpilot.backups.keyring import Keyring
+
+    return Keyring.of(wanted, StateFolder(root))
+
+
+def store_of(wanted: ClusterSpec, root: Path, url: str | None = None) -> SnapshotStore:
+    """The store of the cluster file, or the directory for backups in the state directory, with the
+    cluster's keys. `url`: another one, which has the settings that the cluster file gives it."""
+    known = wanted.backup.stores if wanted.backup else ()
+    if url is None:
+        url = (known[0].store if known else "") or str(root / LOCAL_STORE)
+    same = (each.options for each in known if each.store.rstrip("/") == url.rstrip("/"))
+    return open_with_login(StoreSpec(url, next(same, ())), wanted, root)
+
+
+def open_with_login(store: StoreSpec, wanted: ClusterSpec, root: Path) -> SnapshotStore:
+    from etcdpilot.backups.store_urls import open_store
+
+    options = dict(store.options)
+    if wanted.pods is not None and (secret := options.pop("secret", "")):
+        from etcdpilot.workflows.context.named_secrets import store_login
+
+        options |= store_login(wanted.pods, secret, root)
+    return open_store(store.store, options, keyring_of(wanted, root))
+
+
+def stores_of(wanted: ClusterSpec, root: Path) -> tuple[SnapshotStore, ...]:
+    """With the second store, if there is one."""
+    copy = wanted.backup.copy if wanted.backup else None
+    return (store_of(wanted, root), *((open_with_login(copy, wanted, root),) if copy else ()))

@@ -1,0 +1,282 @@
+"""Opens what every workflow needs: the state directory, the hosts and a connection to the
+members."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, cast
+
+from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.hosts.cluster_hosts import ClusterHosts, hosts_of, open_tunnels
+from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.errors import EtcdpilotError, Problem, SpecError
+from etcdpilot.model.spec.bootstrap import with_settled
+from etcdpilot.model.spec.cluster import ClientAccess, ClusterSpec, Discovery, MemberSpec
+from etcdpilot.model.spec.interfaces import unread, with_addresses
+from etcdpilot.model.state.installed import InstalledMember, manager_of
+from etcdpilot.model.state.operations import OperationKind
+from etcdpilot.observing.clock import Clock, SystemClock
+from etcdpilot.observing.recorded_state import open_connection
+from etcdpilot.state.directory import LockedState, StateFolder, state_home
+from etcdpilot.state.records import ADDRESSES, BOOTSTRAP, LAST_BACKUP, Identity
+from etcdpilot.workflows.context.machines import former_machines, with_kept_timers
+from etcdpilot.workflows.context.state_places import state_of
+
+if TYPE_CHECKING:
+    from etcdpilot.applying.host_lock import HeldLock
+    from etcdpilot.etcd.cluster_connection import ClientConfig
+    from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.state.locks import Holder
+    from etcdpilot.model.steps.steps import Step
+    from etcdpilot.state.journal import Journal
+
+
+# these warnings about a release are shown only when members are created with it
+RELEASE = "etcd.version"
+
+
+@dataclass(eq=False, repr=False)
+class ClusterContext:
+    """One cluster: its cluster file, state directory, hosts and members."""
+
+    wanted: ClusterSpec
+    state: StateFolder
+    hosts: ClusterHosts
+    connection: ClusterConnection
+    clock: Clock = field(default_factory=SystemClock)
+    warnings: tuple[Problem, ...] = ()
+    waived: frozenset[str] = frozenset()  # safety checks that the user has switched off by name
+    written: ClusterSpec | None = (
+        None  # as its file says it, before what was found out for its first start
+    )
+    done: list[Step] = field(default_factory=list)  # steps that this run has completed
+    waiting: Plan | None = None  # changes of the cluster file that `start` leaves to `apply`
+    lock: HeldLock | None = None  # while it is held
+    taken_over: Holder | None = None  # whose expired lock, until the journal says so
+    external_identity: Identity | None = None  # as its members report it
+    automatic: bool = False  # the change was started by `upkeep run`
+    left_hosts_asked: bool = False  # whether they are back, which is asked once
+    installed: tuple[
+        InstalledMember, ...
+    ] = ()  # members of an external cluster, where they are seen
+
+    @property
+    def identity(self) -> Identity:
+        """From the state directory, or new for a cluster that does not exist yet."""
+        return (
+            self.external_identity
+            or self.state.identity()
+            or new_identity(self.wanted, self.wanted.token)
+        )
+
+
+class LockedContext(ClusterContext):
+    """A cluster whose records may be written. Planners get a `ClusterContext`, so they cannot."""
+
+    state: LockedState
+
+
+def with_lock(context: ClusterContext, held: LockedState) -> LockedContext:
+    """The same object: its connection may be replaced, and is closed by whoever has opened it."""
+    context.state = held
+    return cast("LockedContext", context)
+
+
+@asynccontextmanager
+async def open_cluster(
+    wanted: ClusterSpec, state: StateFolder | Path, warnings: tuple[Problem, ...] = ()
+) -> AsyncIterator[ClusterContext]:
+    """Writes nothing: what it finds out is only assumed. Closes all connections at the end."""
+    state = state_of(wanted, state) if isinstance(state, Path) else state
+    assert state.places.is_shared or wanted.pods is None, "the folder was opened without `state_of`"
+    hosts = hosts_of(wanted)
+    try:
+        async with open_through(hosts, wanted, state, warnings) as context:
+            yield context
+    finally:
+        await hosts.close()
+
+
+@asynccontextmanager
+async def open_again(
+    before: LockedContext, wanted: ClusterSpec, warnings: tuple[Problem, ...]
+) -> AsyncIterator[LockedContext]:
+    """The cluster for the next stage of a change. It keeps the connections to the hosts, and with
+    them their lock."""
+    await before.connection.close()
+    async with open_through(before.hosts, wanted, before.state, warnings) as context:
+        context.lock = before.lock
+        context.connection.before_change = before.lock.confirm if before.lock else None
+        yield with_lock(context, before.state)
+
+
+@asynccontextmanager
+async def open_through(
+    hosts: ClusterHosts, wanted: ClusterSpec, state: StateFolder, warnings: tuple[Problem, ...]
+) -> AsyncIterator[ClusterContext]:
+    if not wanted.abilities.retires_in_file:
+        wanted = with_retired(wanted, state)
+    former: tuple[MemberSpec, ...]
+    before: tuple[MemberSpec, ...]
+    if wanted.abilities.follows_manager:
+        from etcdpilot.workflows.context.kubeadm_members import as_it_is_now
+
+        wanted = await as_it_is_now(wanted, state, hosts)
+        former, before = (), ()
+    else:
+        former, before = former_machines(wanted, state)
+    wanted = with_peers_of_chart(replace(wanted, former=former, before=before), state)
+    hosts.wanted = wanted = with_kept_timers(wanted, state)
+    written = await with_addresses_read(wanted, state, hosts)
+    hosts.wanted = wanted = with_settled(written, state.read(BOOTSTRAP))
+    if wanted.adopted is not None and state.identity() is None:
+        from etcdpilot.workflows.context.adopted_state import fill_state
+
+        await fill_state(wanted, state, hosts)
+    elif wanted.tls.issuer.borrows_operator and not wanted.abilities.follows_manager:
+        from etcdpilot.workflows.context.adopted_state import renew_copy
+
+        await renew_copy(wanted, state, hosts)
+    if wanted.adopted is not None and wanted.adopted.user:
+        from etcdpilot.state.adopted_login import assume_password
+
+        assume_password(state, wanted.adopted.user)
+    if wanted.pods is not None and wanted.tls.issuer.provided_files is not None:
+        from etcdpilot.workflows.context.named_secrets import copy_certificates
+
+        await copy_certificates(wanted)
+    await open_tunnels(hosts)
+    connection = open_connection(wanted, state, hosts.tunnels)
+    context = ClusterContext(wanted, state, hosts, connection, warnings=warnings, written=written)
+    try:
+        yield context
+    except EtcdpilotError as error:
+        error.advice = Remedy(wanted.manager.corrected(error.advice))
+        raise
+    finally:
+        await context.connection.close()
+
+
+def with_peers_of_chart(wanted: ClusterSpec, state: StateFolder) -> ClusterSpec:
+    """While `migrate` takes over a chart that has TLS only for clients, our peers use http too: its
+    members have no certificate to show them."""
+    old = (each.advertise_peer_urls[0] for each in wanted.former)
+    if not (wanted.pods and wanted.encrypted and any(url.startswith("http:") for url in old)):
+        return wanted
+    if state.operation(OperationKind.MOVE_IN) is None:
+        return wanted
+    from etcdpilot.planning.converge.encryption import with_plain_peers
+
+    return replace(wanted, members=tuple(map(with_plain_peers, wanted.members)), before=())
+
+
+def with_retired(wanted: ClusterSpec, state: StateFolder) -> ClusterSpec:
+    """With `retire` for the members that the open replacement names."""
+    operation = None
+    with suppress(SpecError):  # a damaged record: the commands that depend on it report that
+        operation = state.operation(OperationKind.REPLACEMENT)
+    old = {each.name: each.id for each in operation.members} if operation else {}
+    members = (replace(each, retire=old.get(each.name, "")) for each in wanted.members)
+    return replace(wanted, members=tuple(members))
+
+
+@asynccontextmanager
+async def open_external(
+    config: ClientConfig, name: str = "", root: Path | None = None
+) -> AsyncIterator[ClusterContext]:
+    """An external cluster. Its members come from etcd, and their hosts cannot be reached.
+
+    Its name and its state directory `root` come from a cluster file. Without one, both are named
+    after its ID.
+    """
+    from etcdpilot.model.spec.external import external_cluster
+    from etcdpilot.planning.commands.external import for_external_cluster
+    from etcdpilot.workflows.context.external import open_members
+
+    async with open_members(config) as (found, connection):
+        known = found.roster.cluster
+        access = ClientAccess(config.endpoints, user=config.user or "")
+        wanted = external_cluster(name or known, access, found.members)
+        ids = tuple((entry.name, entry.id) for entry in found.members)
+        context = ClusterContext(
+            wanted,
+            StateFolder(root or state_home() / "clusters" / known),
+            hosts_of(wanted),
+            connection,
+            external_identity=Identity(wanted.name, "", known, ids, formed=True),
+            installed=config.installed,
+        )
+        try:
+            yield context
+        except EtcdpilotError as error:
+            # Only a cluster file says where to look for the latest backup.
+            newest = None if name else context.state.read(LAST_BACKUP)
+            error.advice = for_external_cluster(
+                error.advice, manager_of(config.installed), newest.where if newest else ""
+            )
+            raise
+
+
+def keep_assumed(context: ClusterContext, command: str) -> None:
+    """For a command that changes no host, but whose result needs what it has found out. Takes the
+    lock for a moment, and only if there is something to record."""
+    if context.state.has_assumed:
+        from etcdpilot.state.lock import locked
+
+        with locked(context.state, command, context.clock.now()) as held:
+            held.keep_assumed()
+
+
+def fetch_credentials(wanted: ClusterSpec, root: Path, command: str) -> None:
+    """For a command that needs the certificates of etcdpilot as files. Those of an adopted cluster
+    are only on its hosts at first, and a copy of a member's certificate expires."""
+    if wanted.adopted is None:
+        return
+    state = StateFolder(root)
+    from etcdpilot.workflows.context.adopted_state import needs_new_copy
+
+    async def fetch() -> None:
+        async with open_cluster(wanted, state) as context:
+            keep_assumed(context, command)
+
+    if state.identity() is None or (wanted.tls.issuer.borrows_operator and needs_new_copy(state)):
+        asyncio.run(fetch())
+
+
+async def with_addresses_read(
+    wanted: ClusterSpec, state: StateFolder, hosts: ClusterHosts
+) -> ClusterSpec:
+    """Addresses of interfaces are read once and recorded, so that the URLs of members do not
+    change."""
+    wanted = with_addresses(wanted, state.read(ADDRESSES))
+    if missing := unread(wanted):
+        from etcdpilot.observing.starts.services import read_addresses
+
+        found = await read_addresses(missing, hosts)
+        wanted = with_addresses(wanted, found)
+        state.assume(ADDRESSES, {**state.read(ADDRESSES), **found})
+    return wanted
+
+
+def journal_of(context: LockedContext) -> Journal:
+    import secrets  # and in the functions that need it: `status` does not
+
+    from etcdpilot.state.journal import UPKEEP, Journal
+    from etcdpilot.state.lock import user
+
+    by = context.state.places.author(UPKEEP if context.automatic else user())
+    return Journal(context.state, run=secrets.token_hex(4), by=by)
+
+
+def new_identity(wanted: ClusterSpec, token: str) -> Identity:
+    """The IDs that etcd will give to a cluster that is started with this token."""
+    if isinstance(wanted.bootstrap, Discovery):
+        token = wanted.bootstrap.url or wanted.bootstrap.token
+    ids = {member.name: member_id(member.advertise_peer_urls, token) for member in wanted.members}
+    named = tuple((name, as_hex(value)) for name, value in ids.items())
+    return Identity(wanted.name, token, as_hex(cluster_id(ids.values())), named, formed=False)

@@ -1,0 +1,91 @@
+"""Reads a cluster file, and finds the binaries for members on this machine."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+from etcdpilot.clusterfile import cache
+from etcdpilot.files.permissions import is_trusted, require_trusted
+from etcdpilot.files.user_files import folder_of, read_text
+from etcdpilot.model.errors import Problem
+from etcdpilot.model.spec.cluster import ClusterSpec, Directory, FileText, Wheel
+
+
+def read_file(path: Path) -> tuple[ClusterSpec, tuple[Problem, ...]]:
+    """A cluster file and its warnings; SpecError with every problem."""
+    return interpret(read_text(path), path)
+
+
+def interpret(text: str, path: Path) -> tuple[ClusterSpec, tuple[Problem, ...]]:
+    """Parse the text of the cluster file at `path`. A text that is in the cache is not checked
+    again."""
+    from etcdpilot.clusterfile.build import build, warnings_of
+
+    folder = folder_of(path)
+    try:
+        resolved = cache.recall(text, folder) or {}
+        wanted, warnings = build(resolved), warnings_of(resolved)
+    except Exception:  # there is no entry, or it is damaged in any way
+        wanted = None
+    if wanted is None:
+        from etcdpilot.clusterfile.load import resolve
+
+        resolved = resolve(text, str(path), str(folder))
+        cache.keep(text, folder, resolved)
+        wanted, warnings = build(resolved), warnings_of(resolved)
+    return with_local_binaries(replace(wanted, file=FileText(str(path), text))), warnings
+
+
+def with_local_binaries(wanted: ClusterSpec) -> ClusterSpec:
+    """Add the directory of the programs for local members, which are downloaded if needed. Refused
+    if other users could change them."""
+    if not wanted.abilities.runs_binaries_in_place:
+        return wanted
+    if not isinstance(wanted.source, Directory):
+        wanted = with_downloaded_binaries(wanted)
+    require_own_places(wanted)
+    return wanted
+
+
+def with_downloaded_binaries(wanted: ClusterSpec) -> ClusterSpec:
+    from etcdpilot.releases.local_binaries import version_of
+
+    directory = binaries_of(wanted)
+    version = wanted.version or version_of(directory / "etcd")
+    placed = (
+        replace(each, paths=replace(each.paths, bin=str(directory))) for each in wanted.members
+    )
+    return replace(wanted, version=version, members=tuple(placed))
+
+
+def binaries_of(wanted: ClusterSpec) -> Path:
+    """The directory of the etcd for local members. An existing cluster keeps its release until the
+    cluster file names another one."""
+    from etcdpilot.releases.automatic import choose_etcd, from_wheel
+    from etcdpilot.releases.binaries import provide_now
+    from etcdpilot.releases.local_binaries import HERE
+    from etcdpilot.releases.timeouts import Patience
+    from etcdpilot.rendering.local_script import programs_in, script_path
+
+    if wanted.version is not None:
+        return provide_now(wanted.source, wanted.version, HERE)
+    if isinstance(wanted.source, Wheel):
+        return from_wheel(Patience()).directory
+    for member in wanted.members:
+        script = Path(script_path(member))
+        before = programs_in(script.read_text()) if is_trusted(script) else ""
+        if before and is_trusted(Path(before) / "etcd"):
+            return Path(before)
+    return choose_etcd().directory
+
+
+def require_own_places(wanted: ClusterSpec) -> None:
+    from etcdpilot.releases.local_binaries import require_trusted_programs
+
+    for programs in {member.paths.bin for member in wanted.members}:
+        require_trusted_programs(Path(programs))
+    for member in wanted.members:
+        require_trusted(Path(member.paths.config), "The member's directory")
+        require_trusted(Path(member.paths.data), "The data directory")
+        require_trusted(Path(member.paths.tls), "The directory of certificates")

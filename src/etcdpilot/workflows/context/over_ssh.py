@@ -1,0 +1,287 @@
+"""--host: finds the members of a cluster on hosts over SSH, and reaches etcd through these hosts.
+Nothing is written there, and nothing that is read there is written here."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import threading
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import Future
+from contextlib import ExitStack, contextmanager, suppress
+from importlib import import_module
+
+from etcdpilot.clusterfile.write import read_hosts
+from etcdpilot.etcd.cluster_connection import ClientConfig, TlsCredentials
+from etcdpilot.etcd.dialer import by_way_of
+from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.files.pem_files import clean_pem
+from etcdpilot.hosts.login import SSH_PORT, SshLogin
+from etcdpilot.hosts.remote_machine import RemoteMachine, SshThread
+from etcdpilot.libs import pem
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.addresses import is_own_machine
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import HostFailed, SpecError
+from etcdpilot.model.selection import HostsAsked
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster import HostKeys
+from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.observing.installed.consumers import FILES
+from etcdpilot.observing.installed.installations import MENTIONS, USUAL_FILES, find_etcds
+from etcdpilot.observing.installed.own_machine import (
+    access_at,
+    client_url,
+    endpoints_of,
+    members_at,
+    one_of_each_cluster,
+    serves,
+)
+from etcdpilot.observing.installed.routes import Address, Route, address_of, distinct_url, routes_to
+
+LATE_SECONDS = 5.0  # for the other hosts to accept the login, once one has answered
+PROBE_SECONDS = 1.0
+CLOSING_SECONDS = 2.0
+# Imported while the hosts answer, which takes about as long.
+NEEDED_NEXT = (
+    "etcdpilot.pki.certificate_parser",
+    "etcdpilot.etcd.client",
+    "etcdpilot.observing.members.evidence",
+)
+
+
+@dataclass(frozen=True, slots=True)
+class HostFindings:
+    """`forwards`: whether its sshd opens connections for us."""
+
+    machine: RemoteMachine
+    members: tuple[InstalledMember, ...]
+    credentials: Mapping[str, TlsCredentials]  # by the `where` of a member
+    forwards: bool
+
+
+@contextmanager
+def through_hosts(asked: HostsAsked, endpoints: tuple[str, ...] = ()) -> Iterator[ClientConfig]:
+    """Within the block, connections to etcd go through the hosts. `endpoints`: as the hosts see
+    them, in place of those that are found. HostFailed if no host can be read, SpecError if none has
+    an etcd."""
+    keys = HostKeys.ACCEPT_NEW if asked.accept_new else HostKeys.AS_CONFIGURED
+    logins = [
+        SshLogin(x.host, x.user, x.port or SSH_PORT, asked.identity, keys, has_file=False)
+        for x in read_hosts(asked.hosts)
+    ]
+    thread = SshThread()
+    machines = machines_of(logins, thread)
+    with ExitStack() as stack:
+        stack.callback(close, machines, thread)
+        looking = thread.begin(look_at_all(machines))
+        for module in NEEDED_NEXT:
+            import_module(module)
+        answers = looking.result()
+        seen = [each for each in answers if isinstance(each, HostFindings)]
+        failed = [each for each in answers if isinstance(each, HostFailed)]
+        members = chosen_members(seen, failed, endpoints)
+        stack.enter_context(by_way_of(SshRoutes(members, seen, thread)))
+        unread = [(each.host, each.why.splitlines()[0]) for each in failed]
+        unread += [(x.machine.name, "no etcd was found there.") for x in seen if not x.members]
+        yield ClientConfig(
+            endpoints or endpoints_for(members),
+            best_credentials(members, seen),
+            installed=members,
+            unread_hosts=tuple(unread),
+        )
+
+
+def machines_of(logins: Sequence[SshLogin], thread: SshThread) -> list[RemoteMachine]:
+    """Each has a name of its own, also behind a gateway that forwards one port to each."""
+
+    def name(login: SshLogin) -> str:
+        is_shared = sum(each.host == login.host for each in logins) > 1
+        return f"{login.host}:{login.port}" if is_shared else login.host
+
+    return [RemoteMachine(each, thread, MENTIONS.pattern, name(each)) for each in logins]
+
+
+def close(machines: Sequence[RemoteMachine], thread: SshThread) -> None:
+    async def close_all() -> None:
+        await asyncio.gather(*(each.close() for each in machines), return_exceptions=True)
+        others = asyncio.all_tasks() - {asyncio.current_task()}
+        for task in others:
+            task.cancel()
+        await asyncio.gather(*others, return_exceptions=True)
+
+    with suppress(TimeoutError):
+        thread.begin(close_all()).result(CLOSING_SECONDS)
+    thread.stop()
+
+
+async def look_at_all(machines: Sequence[RemoteMachine]) -> list[HostFindings | HostFailed]:
+    """A machine that is off must not delay the look at the others by a whole time limit."""
+    one_answered = asyncio.Event()
+
+    async def give_up_later() -> None:
+        await one_answered.wait()
+        await asyncio.sleep(LATE_SECONDS)
+
+    async def of(machine: RemoteMachine) -> HostFindings | HostFailed:
+        login = asyncio.ensure_future(machine.host.shell.open())
+        await asyncio.wait((login, late), return_when=asyncio.FIRST_COMPLETED)
+        if login.cancel():
+            why = "It did not answer in time."
+            return HostFailed(machine.name, f"{machine.name} cannot be reached.", why=why)
+        try:
+            login.result()
+            found = await look_at(machine)
+        except HostFailed as error:
+            return error
+        if found.members:
+            one_answered.set()
+        return found
+
+    late = asyncio.ensure_future(give_up_later())
+    try:
+        return list(await asyncio.gather(*map(of, machines)))
+    finally:
+        late.cancel()
+
+
+async def look_at(machine: RemoteMachine) -> HostFindings:
+    members, credentials = await asyncio.to_thread(read_files, machine)
+    if not members:
+        return HostFindings(machine, (), {}, forwards=False)
+    host, port = address_of(client_url(members[0]))
+    forwards = await machine.host.why_it_does_not_reach(host, port, PROBE_SECONDS) is not None
+    if not forwards and is_own_machine(host):
+        raise HostFailed(
+            machine.name,
+            f"The etcd of {machine.name} cannot be reached.",
+            why="It listens only on the loopback address, and sshd does not forward connections.",
+            remedy="Set `AllowTcpForwarding local` in its sshd_config, or run etcdpilot on that host.",
+        )
+    return HostFindings(machine, members, credentials, forwards)
+
+
+def read_files(
+    machine: RemoteMachine,
+) -> tuple[tuple[InstalledMember, ...], dict[str, TlsCredentials]]:
+    machine.expect((*USUAL_FILES, *FILES))
+    members, credentials = find_etcds(machine), {}
+    for member in members:
+        access = access_at((client_url(member),), member)
+        if access is not None and (access.cacert or access.cert):
+            ca, certificate = (read_pem(machine, each) for each in (access.cacert, access.cert))
+            key = read_pem(machine, access.key, is_key=True)
+            credentials[member.where] = TlsCredentials(
+                ca,
+                key and certificate,
+                certificate and key,
+                access.cacert,
+                access.cert,
+                machine.name,
+            )
+    return members, credentials
+
+
+def read_pem(machine: RemoteMachine, path: str, *, is_key: bool = False) -> bytes:
+    """Empty if it is damaged: another host may have a good one, and `doctor` reports it."""
+    try:
+        return clean_pem(machine.read(path), path, is_key=is_key) if path else b""
+    except SpecError:
+        return b""
+
+
+def chosen_members(
+    seen: Sequence[HostFindings], failed: Sequence[HostFailed], endpoints: tuple[str, ...]
+) -> tuple[InstalledMember, ...]:
+    members = tuple(member for each in seen for member in each.members)
+    if not members and failed:
+        raise failed[0]
+    if not members:
+        raise SpecError(
+            f"No etcd was found on {listed(tuple(each.machine.name for each in seen))}.",
+            why="Looked for systemd units that start etcd, and for the files of kubeadm, k3s, RKE2 and k0s.",
+            remedy=Remedy(
+                "If etcd is started in another way, name its client URLs:",
+                Command("doctor --endpoints URL"),
+            ),
+        )
+    if endpoints:
+        return members_at([Endpoint.parse(each) for each in endpoints], members) or members
+    for each in seen:
+        if len(clusters := one_of_each_cluster(each.members)) > 1:
+            raise SpecError(
+                f"{each.machine.name} has members of {len(clusters)} clusters.",
+                remedy=Remedy(
+                    "Choose one, with one more option:",
+                    *(f"    --endpoints {client_url(x)}    # {x.where}" for x in clusters),
+                ),
+            )
+    return members
+
+
+def endpoints_for(members: Sequence[InstalledMember]) -> tuple[str, ...]:
+    """The members that they were started with are asked only if none of them answers: these lists
+    may be old."""
+    own = tuple(dict.fromkeys(distinct_url(each, members) for each in members))
+    others = [url for each in members for url in endpoints_of(each)[1:] if url not in own]
+    if not others or members[0].manager.serves_only_its_node:
+        return own
+    if any(serves(Endpoint.parse(each), PROBE_SECONDS) for each in own):
+        return own
+    return tuple(dict.fromkeys((*own, *others)))
+
+
+def best_credentials(
+    members: Sequence[InstalledMember], seen: Sequence[HostFindings]
+) -> TlsCredentials | None:
+    """The client certificate that lasts longest: those of some hosts may have expired."""
+    found = [
+        each.credentials[member.where]
+        for each in seen
+        for member in members
+        if member.machine is each.machine and member.where in each.credentials
+    ]
+    whole = [each for each in found if each.certificate and each.ca]
+    best = max(whole, key=lambda each: pem.periods(each.certificate)[0][1], default=None)
+    return best or next(iter(found), None)
+
+
+class SshRoutes:
+    """The `Detour` through hosts. Addresses of no known member are reached from the first host.
+    If its sshd does not forward connections, they are reached from this machine."""
+
+    opening_seconds = 0.0
+
+    def __init__(
+        self, members: Sequence[InstalledMember], seen: Sequence[HostFindings], thread: SshThread
+    ) -> None:
+        self._routes, self._first, self._thread = (
+            routes_to(members),
+            members[0].machine.name,
+            thread,
+        )
+        self._forwarding = {each.machine.name: each.machine for each in seen if each.forwards}
+        self._ports: dict[Route, int] = {}
+        self._opening = threading.Lock()
+
+    def _route(self, host: str, port: int) -> Route:
+        return self._routes.get((host, port)) or Route(self._first, (host, port), (host, port))
+
+    def leads_to(self, host: str, port: int, *, for_http: bool = False) -> Address:
+        route = self._route(host, port)
+        return route.http if for_http and route.machine in self._forwarding else route.grpc
+
+    def socket_to(self, host: str, port: int, *, for_http: bool) -> Future[socket.socket] | None:
+        machine = self._forwarding.get(self._route(host, port).machine)
+        there = self.leads_to(host, port, for_http=for_http)
+        return self._thread.begin(machine.socket_to(*there)) if machine else None
+
+    def port_to(self, host: str, port: int) -> int | None:
+        route = self._route(host, port)
+        if route.machine not in self._forwarding:
+            return None
+        with self._opening:
+            if route not in self._ports:
+                tunnel = self._forwarding[route.machine].host.tunnel(*route.grpc)
+                self._ports[route] = self._thread.begin(tunnel).result()
+            return self._ports[route]

@@ -1,0 +1,51 @@
+"""The cluster that a command is about: its file, and its state directory."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import Problem, SpecError
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.places import RecordPlaces
+
+
+@dataclass(frozen=True, slots=True)
+class SelectedCluster:
+    """A cluster file with its contents and its state directory."""
+
+    file: Path
+    wanted: ClusterSpec
+    state: Path
+    warnings: tuple[Problem, ...]
+
+    @property
+    def places(self) -> RecordPlaces:
+        return StateFolder(self.state).places
+
+
+def require_records(chosen: SelectedCluster, impossible: str) -> None:
+    """Raise SpecError if this machine has not built the cluster. `impossible` says what cannot be
+    done without the records of it."""
+    built_here = chosen.wanted.has_hosts and chosen.wanted.adopted is None
+    if built_here and StateFolder(chosen.state).identity() is None:
+        raise SpecError(
+            impossible,
+            why=f"There are no records of {chosen.wanted.name} in {chosen.places.whole}.",
+            remedy=Remedy(
+                "To build the cluster:",
+                Command("apply"),
+                "If it exists, and was built from another directory or machine:",
+                Command("state import FILE"),
+            ),
+        )
+
+
+def need_credentials(chosen: SelectedCluster, command: str) -> None:
+    """See `fetch_credentials`. Other clusters are spared its imports."""
+    if chosen.wanted.adopted is not None:
+        from etcdpilot.workflows.context.cluster_context import fetch_credentials
+
+        fetch_credentials(chosen.wanted, chosen.state, command)

@@ -1,0 +1,88 @@
+"""Opens the shared state that a cluster file names, with the private keys of the user."""
+
+from __future__ import annotations
+
+import os
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING
+from urllib.parse import unquote, urlsplit
+
+from etcdpilot.files.user_files import read_text
+from etcdpilot.libs.envelope.keys import AgeIdentity, identities_in
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.inputs import DECRYPTION_KEY
+from etcdpilot.model.spec.given import IMPORTED
+from etcdpilot.model.spec.shared_state import KEYS_VARIABLE
+from etcdpilot.state.places import LAST_COPY_FILE
+from etcdpilot.state.record_copies import RecordCopies
+from etcdpilot.state.records import CLIENT_CA, IDENTITY, OPERATOR, PASSWORDS
+from etcdpilot.state.shared_store import DirectoryToShare, RecordVault
+from etcdpilot.state.shelf import DirectoryShelf, StateShelf
+from etcdpilot.state.store import RecordDirectory, keep_elsewhere, store_at
+from etcdpilot.state.vault import Vault
+
+if TYPE_CHECKING:
+    from etcdpilot.model.spec.backups import StoreSpec
+    from etcdpilot.model.spec.cluster import ClusterSpec
+
+# The identity marks a state directory. The others are read as files.
+COPIED = (
+    *(each.name for each in (IDENTITY, CLIENT_CA, *OPERATOR)),
+    *(f"{PASSWORDS.folder}/", f"{IMPORTED}/"),
+)
+
+
+def keep_in_store(wanted: ClusterSpec, root: Path) -> None:
+    settings, before = wanted.state, store_at(root)
+    assert settings is not None
+    if isinstance(before, RecordVault) and before.vault.settings == settings:
+        before.forget()  # it may hold the lock
+    elif settings.signed_by or (root / LAST_COPY_FILE).exists():
+        keep_elsewhere(root, records_of(wanted, root))
+    else:
+        keep_elsewhere(root, DirectoryToShare(root, settings.place.store))
+
+
+def records_of(wanted: ClusterSpec, root: Path) -> RecordVault:
+    """Asks nobody yet."""
+    assert wanted.state is not None
+    shelf = shelf_at(wanted.state.place, f"{wanted.name}.state")
+    copies = RecordCopies(RecordDirectory(root.absolute()), COPIED)
+    return RecordVault(Vault(wanted.name, wanted.state, shelf, copies, own_keys, tell), tell)
+
+
+def shelf_at(place: StoreSpec, folder: str) -> StateShelf:
+    if not place.is_remote:
+        return DirectoryShelf(Path(unquote(urlsplit(place.store).path)), folder)
+    from etcdpilot.backups.bucket_shelf import BucketShelf
+    from etcdpilot.backups.object_store import ObjectStore
+    from etcdpilot.backups.store_urls import open_store
+
+    store = open_store(place.store, dict(place.options))
+    assert isinstance(store, ObjectStore)
+    return BucketShelf.below(store, folder)
+
+
+def key_files() -> tuple[str, ...]:
+    """Those of --decrypt-with, which some commands have, and those of the variable."""
+    from etcdpilot.backups.keyring import KEY_FILES
+
+    named = os.environ.get(KEYS_VARIABLE, "").split(os.pathsep)
+    return tuple(filter(None, dict.fromkeys((*KEY_FILES.get(), *named))))
+
+
+def own_keys() -> list[AgeIdentity]:
+    found: list[AgeIdentity] = []
+    for file in key_files():
+        try:
+            found += identities_in(read_text(Path(file), DECRYPTION_KEY))
+        except ValueError as error:
+            raise SpecError(f"{file} cannot be used as a key.", why=str(error)) from None
+    return found
+
+
+def tell(text: str) -> None:
+    from etcdpilot.model.sentences import clean
+
+    print(clean(text), file=sys.stderr)

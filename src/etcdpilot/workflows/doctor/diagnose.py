@@ -1,0 +1,501 @@
+"""Finds out what is wrong with a cluster. Changes nothing."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Awaitable, Iterable, Iterator, Mapping
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from etcdpilot.diagnosing.cluster_state import quorum_of, standing
+from etcdpilot.diagnosing.data import different_data, different_revisions
+from etcdpilot.diagnosing.gaps import gaps
+from etcdpilot.diagnosing.rules import diagnose
+from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.evidence import DesiredState, HostEvidence
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.embedded_etcd import manager_shown_by
+from etcdpilot.model.spec.managers import Manager
+from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.model.state.observation import EtcdObservation
+from etcdpilot.model.state.operations import OperationKind
+from etcdpilot.model.state.returned import ReturnedMember
+from etcdpilot.observing.certificates.certificates_here import THIS_MACHINE
+from etcdpilot.observing.certificates.external_certificates import look_at_external_certificates
+from etcdpilot.observing.installed.consumers import (
+    consumers_in,
+    files_here,
+    files_on,
+    is_here,
+    probes_in,
+)
+from etcdpilot.observing.members.client_paths import admission_of
+from etcdpilot.observing.members.evidence import look_at_members
+from etcdpilot.observing.members.external import require_permission
+from etcdpilot.observing.members.member_status import first_inquiry, known_members, membership
+from etcdpilot.observing.probes.served_certificates import ports_of
+from etcdpilot.rendering.process_options import command_line_options
+from etcdpilot.workflows.change.failed_starts import with_installed_starts, with_managed_starts
+from etcdpilot.workflows.change.returned_members import (
+    HOST_SECONDS,
+    answering_on_left_hosts,
+    look_at_old_hosts,
+)
+from etcdpilot.workflows.change.separate_histories import is_in_doubt, with_copies
+from etcdpilot.workflows.context.external import open_endpoints
+from etcdpilot.workflows.context.machines import left_machines
+
+if TYPE_CHECKING:
+    from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
+    from etcdpilot.model.etcd.answers import MemberStatus
+    from etcdpilot.model.plans.plans import PlanningInput
+    from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
+    from etcdpilot.model.reports.pods import PodsEvidence
+    from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec, Roster
+    from etcdpilot.model.state.auth_differences import AuthDifferences
+    from etcdpilot.model.state.observation import HostObservation, Observation
+    from etcdpilot.model.state.recorded_state import RecordedState
+    from etcdpilot.observing.certificates.member_hosts import Hosts
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+CERTIFICATES_EVERY = timedelta(minutes=5)
+# Lines in a member's log about others that called it. They are not the reason why it stopped.
+ABOUT_OTHERS = re.compile("rejected connection|request cluster ID mismatch")
+FREE_BLOCKS = 'stat -f -c "%a %S" -- "$1"'
+RETURNED = "CLU-025"  # looked for each time, unlike the findings about certificates
+
+
+async def diagnose_external_cluster(
+    config: ClientConfig,
+    name: str = "",
+    earlier: Diagnosis | None = None,
+    *,
+    effort: Effort | None = None,
+    deep: bool = False,
+) -> Diagnosis:
+    """Of a cluster that is known by its endpoints."""
+    known = with_recent_certificates(earlier)
+    room = asyncio.ensure_future(room_on_hosts(config.installed))
+    pods = asyncio.ensure_future(config.pods()) if config.pods else None
+    async with open_endpoints(config) as connection:
+        effort = effort or effort_after(earlier)
+        evidence = await ask_members(connection, effort=effort)
+        if any(is_denied(each.status) for each in evidence.members):
+            await require_permission(connection)
+        if deep:
+            evidence = await look_deeper(evidence, connection)
+        admission = known.admission if known else await admission_of(evidence, connection)
+    if known is None:
+        ports, own = tuple(ports_of(evidence.members)), config.credentials
+        report = await look_at_external_certificates(
+            name, ports, own, evidence.now, config.installed
+        )
+        known = replace(
+            evidence,
+            findings=report.findings,
+            unseen_certificates=report.gaps,
+            certificates_at=evidence.now,
+        )
+    hosts = {x.machine.name: x.machine for x in config.installed if x.machine.is_remote}
+    here = [] if hosts else members_here(evidence)
+    files = {x: files_on(each) for x, each in hosts.items()} or {THIS_MACHINE: dict(files_here())}
+    evidence = replace(
+        evidence,
+        name=name or evidence.name,
+        findings=known.findings,
+        unseen_certificates=known.unseen_certificates,
+        certificates_at=known.certificates_at,
+        admission=admission,
+        installed=config.installed,
+        pods=await pods if pods else None,
+        shown_manager=manager_shown_by_members(evidence.members),
+        room=await room if hosts else tuple(room_of(here)),
+        consumers=tuple(x for place, each in files.items() for x in consumers_in(place, each)),
+        probes=tuple(x for at, each in files.items() if here or hosts for x in probes_in(at, each)),
+    )
+    evidence = await with_installed_starts(evidence, earlier)
+    if is_in_doubt(evidence):
+        async with open_endpoints(config) as connection:
+            evidence = await with_copies(evidence, connection)
+    found = diagnosis_of(evidence)
+    unread = (f"the host {host}: {why}" for host, why in config.unread_hosts)
+    return replace(found, unchecked=(*unread, *found.unchecked))
+
+
+def members_here(evidence: ClusterEvidence) -> list[MemberEvidence]:
+    entrances = {each.url for each in evidence.entrances}  # they may lead to another machine
+    return [
+        each
+        for each in evidence.members
+        if each.url.startswith("http") and is_here(Endpoint.parse(each.url).host)
+        if each.url not in entrances
+    ]
+
+
+async def ask_members(
+    connection: ClusterConnection,
+    roster: Roster | None = None,
+    *,
+    effort: Effort = Effort.BRIEF,
+) -> ClusterEvidence:
+    """Twice if their revisions differ: etcd does not read its revision and its log index at one
+    moment."""
+    found = await look_at_members(connection, roster, effort=effort)
+    if any(different_revisions(found)):
+        return await look_at_members(connection, roster, effort=effort)
+    return found
+
+
+async def look_deeper(evidence: ClusterEvidence, connection: ClusterConnection) -> ClusterEvidence:
+    from etcdpilot.workflows.doctor.deep_checks import with_keys
+
+    return await with_keys(evidence, connection)
+
+
+def manager_shown_by_members(members: Iterable[MemberEvidence]) -> Manager | None:
+    lines = (each.arguments.value for each in members if isinstance(each.arguments, Known))
+    return next(filter(None, (manager_shown_by(command_line_options(x)) for x in lines)), None)
+
+
+def is_denied(status: Known[MemberStatus] | Unknown) -> bool:
+    """The member may be well, and this user may not see it."""
+    return isinstance(status, Unknown) and "permission denied" in status.why
+
+
+def room_of(here: list[MemberEvidence]) -> Iterator[tuple[str, int]]:
+    """Free bytes on the disks of members that run on this machine, as far as they tell where their
+    data is."""
+    from shutil import disk_usage
+
+    for member in here:
+        if isinstance(member.arguments, Known):
+            data = Path(command_line_options(member.arguments.value).get("data-dir", "/nowhere"))
+            if data.is_dir():
+                yield member.name, disk_usage(data).free
+
+
+async def room_on_hosts(installed: Iterable[InstalledMember]) -> tuple[tuple[str, int], ...]:
+    """The same for members on the hosts of --host, unless they have no data directory."""
+
+    async def of(member: InstalledMember) -> tuple[tuple[str, int], ...]:
+        try:
+            said = await member.machine.run("measuring its disk", FREE_BLOCKS, member.data)
+            blocks, size = map(int, said.split())
+        except (HostFailed, ValueError):
+            return ()
+        return ((member.name, blocks * size),)
+
+    found = await asyncio.gather(*(of(each) for each in installed if each.machine.is_remote))
+    return tuple(pair for each in found for pair in each)
+
+
+async def diagnose_members(context: ClusterContext, *, effort: Effort = Effort.NONE) -> Diagnosis:
+    """What the members of a cluster file say, without a look at their hosts: quick, and without
+    logins."""
+    from etcdpilot.observing.recorded_state import remember_identity
+
+    evidence = await ask_members(context.connection, context.wanted.roster, effort=effort)
+    recorded = remember_identity(context.identity)
+    evidence = with_recorded_members(evidence, context.wanted.roster, recorded)
+    return diagnosis_of(replace(evidence, managed=True, shown_manager=context.wanted.manager))
+
+
+def with_recorded_members(
+    evidence: ClusterEvidence, roster: Roster, recorded: RecordedState
+) -> ClusterEvidence:
+    """Without a quorum, members that run may give no member list. The records tell who is in it."""
+    if isinstance(evidence.entries, Known) or not any(
+        standing(each, evidence).runs_in_vain for each in evidence.members
+    ):
+        return evidence
+    entries = known_members(roster, EtcdObservation(evidence.entries, ()), recorded)
+    members = (replace(each, entry=entries.get(each.name)) for each in evidence.members)
+    return replace(evidence, members=tuple(members))
+
+
+async def diagnose_cluster(
+    context: ClusterContext,
+    earlier: Diagnosis | None = None,
+    *,
+    effort: Effort | None = None,
+    deep: bool = False,
+) -> Diagnosis:
+    """Of the cluster of a cluster file, including its hosts and the state directory."""
+    from etcdpilot.model.plans.plans import PlanningInput
+    from etcdpilot.observing.certificates.member_hosts import look_at_hosts
+    from etcdpilot.observing.recorded_state import remember
+    from etcdpilot.platforms.member_files import all_files
+    from etcdpilot.rendering.schedule import kept_schedules
+    from etcdpilot.workflows.change.outdated_copies import find_outdatedness
+    from etcdpilot.workflows.change.planning_input import with_provided, with_users_observed
+
+    known = with_recent_certificates(earlier)
+    recorded = with_provided(context, remember(context.state, context.identity))
+    files = all_files(context.wanted, recorded)
+    schedules = kept_schedules(context.wanted, recorded)
+    asked = {name: (*each, *schedules.get(name, ())) for name, each in files.items()}
+    left = left_machines(context.wanted, context.state)
+    leaving = context.wanted.former if recorded.former_ids else ()
+    looking = asyncio.ensure_future(
+        look_at_hosts(context.wanted, asked, context.hosts, HOST_SECONDS)
+    )
+    pods = asyncio.ensure_future(pods_of_members(context.wanted))
+    of_kubeadm = asyncio.ensure_future(findings_about_kubeadm(context.wanted, known))
+    evidence, (certificates, unseen), old_hosts, elsewhere, hosts, outdated = await asyncio.gather(
+        ask_members(
+            context.connection, context.wanted.roster, effort=effort or effort_after(earlier)
+        ),
+        certificate_findings(context, known, looking),
+        look_at_old_hosts(context, (*leaving, *left)),
+        answering_on_left_hosts(context),
+        looking,
+        find_outdatedness(context, HOST_SECONDS),
+    )
+    observed = observation_of(context.wanted.roster, evidence, hosts, recorded)
+    inputs = PlanningInput(context.wanted, observed, recorded, evidence.now, files)
+    inputs = await with_users_observed(context, inputs)
+    found = [(name, host.value) for name, host in hosts if isinstance(host, Known)]
+    every_host = dict(found) | {machine.name: host for machine, host in old_hosts.items()}
+    texts = {name: {file.path: file.text for file in host.files} for name, host in found}
+    evidence = replace(
+        with_recorded_members(evidence, context.wanted.roster, recorded),
+        managed=True,
+        shown_manager=context.wanted.manager,
+        hosts=tuple(with_log(context.wanted, with_cause(name, host)) for name, host in hosts),
+        consumers=tuple(x for name, each in texts.items() for x in consumers_in(name, each)),
+        probes=tuple(x for name, each in texts.items() for x in probes_in(name, each)),
+        desired=replace(
+            desired_state(context, inputs),
+            auth=await compare_auth(context, inputs),
+            outdated=outdated,
+        ),
+        findings=(
+            *certificates,
+            *still_installed(old_hosts, context.wanted, recorded),
+            *await of_kubeadm,
+        ),
+        returned=returned_members((*evidence.returned, *elsewhere), every_host, recorded),
+        certificates_at=known.certificates_at if known else evidence.now,
+        unseen_certificates=unseen,
+        pods=await pods,
+    )
+    evidence = await with_managed_starts(evidence, context, earlier)
+    if is_in_doubt(evidence):
+        evidence = await with_copies(evidence, context.connection, context)
+    return diagnosis_of(await look_deeper(evidence, context.connection) if deep else evidence)
+
+
+async def pods_of_members(wanted: ClusterSpec) -> PodsEvidence | None:
+    if wanted.pods is None:
+        return None
+    from etcdpilot.hosts.cluster_hosts import kube_of
+    from etcdpilot.observing.pods.pod_reports import look_at_pods
+
+    return await look_at_pods(kube_of(wanted.pods), wanted.name, wanted.pods)
+
+
+async def findings_about_kubeadm(
+    wanted: ClusterSpec, known: ClusterEvidence | None
+) -> tuple[Finding, ...]:
+    """Looked for as seldom as those about certificates, with which they are kept."""
+    if known is not None or not any(each.is_static_pod for each in wanted.consumers):
+        return ()
+    from etcdpilot.workflows.change.kubeadm_config import look_for_findings
+
+    return await look_for_findings(wanted)
+
+
+def diagnosis_of(evidence: ClusterEvidence) -> Diagnosis:
+    return Diagnosis(evidence, quorum_of(evidence), diagnose(evidence), tuple(gaps(evidence)))
+
+
+def observation_of(
+    roster: Roster, evidence: ClusterEvidence, hosts: Hosts, recorded: RecordedState
+) -> Observation:
+    """As for a plan: a member counts as running if it answers a read."""
+    from etcdpilot.model.state.observation import Observation
+
+    statuses = tuple((each.name, agreed_status(each)) for each in evidence.members)
+    alarms = evidence.alarms.value if isinstance(evidence.alarms, Known) else ()
+    etcd = EtcdObservation(evidence.entries, statuses, alarms)
+    inquiry = first_inquiry(roster, etcd, recorded, hosts)
+    return Observation(hosts, etcd, membership(roster, etcd, recorded, inquiry))
+
+
+def agreed_status(member: MemberEvidence) -> Known[MemberStatus] | Unknown:
+    if member.is_voter and isinstance(member.read, Unknown):
+        return member.read
+    return member.status
+
+
+def with_log(wanted: ClusterSpec, host: HostEvidence) -> HostEvidence:
+    from etcdpilot.platforms.registry import platform_of
+
+    return replace(host, log=platform_of(wanted).log_command(wanted.machine(host.name)))
+
+
+def with_cause(name: str, host: Known[HostObservation] | Unknown) -> HostEvidence:
+    """Add the reason from the log if the member does not run."""
+    from etcdpilot.observing.starts.causes import (
+        Outlook,
+        etcds_own,
+        explained,
+        for_member,
+        words_of,
+    )
+
+    if isinstance(host, Unknown):
+        return HostEvidence(name, host)
+    host = Known(replace(host.value, files=()))  # some of them hold passwords
+    if host.value.process is not None:
+        return HostEvidence(name, host)
+    lines = etcds_own(host.value.service.log_tail)
+    about_it = [line for line in lines if not ABOUT_OTHERS.search(words_of(line))]
+    cause = explained(about_it)
+    if cause.outlook is Outlook.HIDES_ANOTHER:
+        return HostEvidence(name, host)
+    return HostEvidence(name, host, cause.sentence, for_member(cause.todo, name))
+
+
+def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredState:
+    from etcdpilot.planning.checks.data import lost_data
+    from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
+    from etcdpilot.planning.commands.apply import plan as apply_plan
+    from etcdpilot.planning.commands.open_operations import operation_refusals
+    from etcdpilot.planning.converge.new_cluster import hardware_shortcomings
+    from etcdpilot.releases.local_binaries import has_own_directory
+    from etcdpilot.state.journal import unfinished_step
+    from etcdpilot.state.restores import begun
+    from etcdpilot.state.runs import runs
+    from etcdpilot.workflows.change.open_operations import binding_operations
+    from etcdpilot.workflows.change.status import known_backups
+
+    unfinished = unfinished_step(context.state)
+    run = next(runs(context.state.root, 1), None)
+    is_changing = (run is not None and run.running) or context.state.store.holder() is not None
+    restore, problem = begun(context.state), context.state.store.problem()
+    binding = list(binding_operations(context.state, inputs.observed.membership))
+    destroying = [each for each in binding if each.kind is OperationKind.DESTROY]
+    moving_in = [each for each in binding if each.kind is OperationKind.MOVE_IN]
+    refusals = operation_refusals("apply", context.wanted.name, destroying or moving_in)
+    if refusals:
+        without: OptOuts = {"ownership": "`destroy` has removed some of the markers that show it."}
+        plan = plan_of(inputs, refusals=refusals, without=without)
+    else:
+        plan = apply_plan(inputs)
+    return DesiredState(
+        plan=plan,
+        exists=inputs.has_formed,
+        being_destroyed=bool(destroying),
+        restoring=restore.verb if restore else "",
+        zones=tuple((member.name, member.zone) for member in context.wanted.members),
+        lost=tuple(lost_data(inputs).items()) if inputs.has_formed else (),
+        hardware=tuple(hardware_shortcomings(context.wanted, inputs.observed)),
+        backups=known_backups(context),
+        needs_directory=has_own_directory(context.wanted),
+        interrupted="" if is_changing else unfinished,
+        is_changing=is_changing,
+        state_problem=(problem.what, problem.why, problem.advice) if problem else None,
+        gateway_users=tuple(x.title for x in context.wanted.consumers if x.program.uses_http),
+    )
+
+
+async def compare_auth(context: ClusterContext, inputs: PlanningInput) -> AuthDifferences | None:
+    from etcdpilot.model.spec.users import AuthObservation
+    from etcdpilot.model.state.auth_differences import auth_differences
+    from etcdpilot.observing.members.users import ask_whether_enabled, with_other_passwords
+    from etcdpilot.state.restores import last_restore
+
+    wanted, users, connection = context.wanted, inputs.observed.users, context.connection
+    if isinstance(users, Known):
+        others = await with_other_passwords(wanted, users.value, connection, context.state)
+        return auth_differences(wanted.auth, users.value, was_enabled=False, other_passwords=others)
+    if not inputs.observed.membership.quorum.holds:
+        return None
+    enabled = await ask_whether_enabled(connection)
+    if enabled is None or (wanted.auth is not None and wanted.auth.enabled == enabled):
+        return None
+    found, restore = AuthObservation(enabled), last_restore(context.state)
+    if (
+        restore is not None
+        and restore.source.auth_was_enabled != restore.source.auth_enabled == enabled
+    ):
+        return auth_differences(wanted.auth, found, was_enabled=not enabled)
+    differences = auth_differences(wanted.auth, found, was_enabled=False)
+    return differences and replace(differences, by_hand=wanted.auth is None)
+
+
+def returned_members(
+    answering: Iterable[ReturnedMember],
+    hosts: Mapping[str, HostObservation],
+    recorded: RecordedState,
+) -> tuple[ReturnedMember, ...]:
+    """Also those that do not answer, which only their data shows."""
+    by_name = {
+        name: ReturnedMember(name, host.data.cluster_id)
+        for name, host in hosts.items()
+        if host.data.cluster_id in recorded.former_ids
+    }
+    return tuple((by_name | {each.name: each for each in answering}).values())
+
+
+def still_installed(
+    hosts: Mapping[MemberSpec, HostObservation], wanted: ClusterSpec, recorded: RecordedState
+) -> tuple[Finding, ...]:
+    """Hosts that were off when their member left, and that still have its etcd. Those from before a
+    restore have a finding of their own."""
+    return tuple(
+        Finding(
+            RETURNED,
+            Severity.WARNING,
+            machine.host,
+            "The member on this host was removed from the cluster, but its etcd is still installed there.",
+            "This etcd may wait for the other members at every boot, and then the host does not finish its boot.",
+            Remedy("Remove it from this host:", Command("destroy --only-host {}", machine.host)),
+        )
+        for machine, host in hosts.items()
+        if machine not in wanted.former
+        and not isinstance(host.marker, Absent)
+        and host.data.cluster_id not in recorded.former_ids
+    )
+
+
+def effort_after(earlier: Diagnosis | None) -> Effort:
+    """Repeated looks read the keys as seldom as the certificates, or until a difference is gone."""
+    if earlier is None or any(different_data(earlier.evidence)):
+        return Effort.BRIEF
+    return Effort.NONE if with_recent_certificates(earlier) else Effort.BRIEF
+
+
+def with_recent_certificates(earlier: Diagnosis | None) -> ClusterEvidence | None:
+    """The earlier evidence, if certificates were looked at recently. Members write a line into
+    their logs each time."""
+    if earlier is None or earlier.evidence.certificates_at is None:
+        return None
+    is_recent = datetime.now(UTC) - earlier.evidence.certificates_at < CERTIFICATES_EVERY
+    return earlier.evidence if is_recent else None
+
+
+async def certificate_findings(
+    context: ClusterContext, known: ClusterEvidence | None, hosts: Awaitable[Hosts]
+) -> tuple[tuple[Finding, ...], tuple[str, ...]]:
+    """Those of `pki status`, and what it could not check. Hosts that did not answer are named
+    elsewhere."""
+    if known is not None:
+        findings = tuple(each for each in known.findings if each.rule != RETURNED)
+        return findings, known.unseen_certificates
+    from etcdpilot.workflows.pki import certificates
+
+    report = await certificates.report(context, hosts)
+    silent = {name for name, host in await hosts if isinstance(host, Unknown)}
+    unseen = tuple(each for each in report.unseen if each[0] not in silent)
+    return report.findings, replace(report, unseen=unseen).gaps

@@ -1,0 +1,71 @@
+"""Looks for the DNS records that a cluster needs, with the resolvers of its hosts."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.spec.cluster import ClusterSpec, Dns
+from etcdpilot.observing.names import look_at_names
+from etcdpilot.planning.checks.names import name_findings, peers_in_dns
+from etcdpilot.workflows.change import planning_input
+from etcdpilot.workflows.context import cluster_context
+
+if TYPE_CHECKING:
+    from etcdpilot.model.findings import Finding
+    from etcdpilot.model.reports.names import NamesObservation
+    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+
+
+async def check_records(
+    chosen: SelectedCluster, domain: str | None
+) -> tuple[NamesObservation, tuple[Finding, ...]]:
+
+    wanted = replace(chosen.wanted, bootstrap=domain_of(chosen.wanted, domain))
+    async with cluster_context.open_cluster(wanted, chosen.state, chosen.warnings) as context:
+        observed = await look_at_names(context.wanted, context.hosts)
+        return observed, (
+            *name_findings(context.wanted, observed),
+            *await planning_input.certificate_name_findings(context),
+        )
+
+
+async def wait_for(chosen: SelectedCluster, spec: ClusterSpec, name: str, seconds: float) -> None:
+
+    alone = replace(spec, members=(spec.member(name),))
+    async with cluster_context.open_cluster(
+        chosen.wanted, chosen.state, chosen.warnings
+    ) as context:
+        began = context.clock.monotonic()
+        # Ask the hosts of the other members: they must find the new one, and the name of its own
+        # host may not resolve yet.
+        while True:
+            observed = await look_at_names(alone, context.hosts, context.wanted.members)
+            if name in peers_in_dns(alone, observed) and all(
+                each.silent for each in observed.otherwise
+            ):
+                return
+            if context.clock.monotonic() - began > seconds:
+                raise Refused(
+                    f"The DNS records of {name} did not appear within {seconds:.0f} s.",
+                    why="The resolvers that the members' hosts use do not return them.",
+                    remedy=Remedy(
+                        "Run the same command again when they are there. To see what is missing:",
+                        Command("dns check"),
+                    ),
+                )
+            await context.clock.sleep(0.5)
+
+
+def domain_of(wanted: ClusterSpec, domain: str | None) -> Dns:
+    """The domain of the command line, else of the cluster file. Raises SpecError without either."""
+    if domain:
+        return Dns(domain, "")
+    if isinstance(wanted.bootstrap, Dns):
+        return wanted.bootstrap
+    raise SpecError(
+        "No DNS domain is set in the cluster file.",
+        remedy="Add it:\n    bootstrap: {dns: {domain: example.com}}\nor pass --domain example.com.",
+    )

@@ -1,0 +1,70 @@
+"""Reads the log of one member, on every platform. Changes nothing."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from typing import TYPE_CHECKING
+
+from etcdpilot.drivers.log_readers import ContainerLog, HostLog, LogReader
+from etcdpilot.drivers.registry import driver_of
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.reports.logs import LogLine, MemberLog
+from etcdpilot.model.sentences import listed
+from etcdpilot.observing.pods.pod_settings import PodSettings
+from etcdpilot.observing.starts.log_lines import lines_in
+from etcdpilot.workflows.change.failed_starts import question_about
+
+if TYPE_CHECKING:
+    from etcdpilot.model.state.installed import InstalledMember
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+
+async def read_log(
+    context: ClusterContext, member: str, *, lines: int = 100, previous: bool = False
+) -> MemberLog:
+    """`previous`: in a pod, of the container before this one."""
+    return await tail_of(reader_of(context, member), member, lines, previous=previous)
+
+
+async def tail_of(reader: LogReader, member: str, lines: int, *, previous: bool) -> MemberLog:
+    return MemberLog(member, reader.source, lines_in(await reader.tail(lines, previous=previous)))
+
+
+async def follow(reader: LogReader, lines: int) -> AsyncIterator[LogLine]:
+    async for piece in reader.follow(lines):
+        for line in lines_in(piece):
+            yield line
+
+
+def reader_of(context: ClusterContext, member: str) -> LogReader:
+    wanted = context.wanted
+    if not wanted.has_hosts:
+        return installed_reader(context.installed, member)
+    names = tuple(each.name for each in (*wanted.members, *wanted.former))
+    if member not in names:
+        why = f"Its members are {listed(names)}."
+        raise SpecError(f"{wanted.name} has no member {member}.", why=why)
+    return driver_of(wanted, member, context.hosts).log()
+
+
+def installed_reader(installed: Sequence[InstalledMember], member: str) -> LogReader:
+    """It needs no answer from etcd. A member can also be named by its host or its pod."""
+    named = [each for each in installed if each.name == member]
+    found = named or [each for each in installed if each.machine.name == member]
+    if not found:
+        names = tuple(each.name for each in installed)
+        raise SpecError(
+            f"The log of {member} cannot be read.",
+            why=f"Found only {listed(names)}." if names else "etcd's API does not serve logs.",
+            remedy=Remedy(
+                "Name the host of the member, or its StatefulSet:",
+                Command("logs {} --host HOST", member, selects=False),
+                Command("logs {} --pods NAMESPACE/NAME", member, selects=False),
+            ),
+        )
+    machine, asked = found[0].machine, question_about(found[0])
+    if isinstance(machine, PodSettings):
+        values = machine.values
+        return ContainerLog(values.api, values.namespace, machine.name, machine.container["name"])
+    return HostLog(machine.run, asked.log, asked.host)

@@ -1,0 +1,70 @@
+"""`recover password`: gives root the password in the state directory."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, Refused, SpecError
+from etcdpilot.model.spec.users import ROOT
+from etcdpilot.model.steps.user_steps import SetRootPassword
+from etcdpilot.observing.members.users import ask_whether_enabled, is_refused_as_root
+from etcdpilot.observing.recorded_state import remember
+from etcdpilot.planning.commands.root_password import ANYWAY, root_password_plan
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.users import password_record
+from etcdpilot.workflows.change.execute import Change, ChangeOutcome, Goal
+from etcdpilot.workflows.change.planning_input import look
+
+if TYPE_CHECKING:
+    from etcdpilot.etcd.cluster_connection import ClientConfig
+    from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+
+def password_recovery(*, may_interrupt: bool) -> Change:
+    async def plan(context: ClusterContext) -> Plan:
+        inputs = await look(context, remember(context.state, context.identity))
+        is_enabled = await ask_whether_enabled(context.connection) is not False
+        is_refused = is_enabled and await is_refused_as_root(context.connection)
+        return root_password_plan(
+            inputs, context.waived, is_enabled=is_enabled, is_refused=is_refused
+        )
+
+    waived = frozenset({ANYWAY} if may_interrupt else ())
+    return Change("recover password", plan=plan, waived=waived, goal=Goal.KEEP_HEALTHY)
+
+
+async def steps_by_hand(config: ClientConfig) -> EtcdpilotError:
+    """For an external cluster. A member whose host was read gives the most exact commands."""
+    from etcdpilot.diagnosing.by_hand import OneStart, new_root_password
+    from etcdpilot.workflows.doctor.diagnose import diagnose_external_cluster
+
+    diagnosis = await diagnose_external_cluster(config)
+    evidence = diagnosis.evidence
+    running = [each for each in evidence.members if each.answers or each.denied]
+    if not running:
+        return ClusterFailed(
+            "No member answers, and a password can only be set with a quorum.",
+            remedy=Remedy("To see the cause, and what to do:", Command("doctor")),
+        )
+    if evidence.auth_enabled is False:
+        return SpecError("Authentication is not enabled, so root needs no password.")
+    if evidence.pods is not None:
+        return Refused(
+            "etcdpilot cannot set the password of root in pods that it does not manage.",
+            why="A chart may have put a new random password into the Secret, while etcd has kept the first one.",
+            remedy="Look for the first one in earlier revisions of the release, and in the settings of the clients.",
+        )
+    member = max(running, key=lambda each: bool(OneStart.of(each, evidence).directory))
+    return Refused(
+        "The password of root can only be set on the host of a member, and etcdpilot does not manage the hosts.",
+        remedy=new_root_password(member, evidence),
+    )
+
+
+def place_of_new_password(outcome: ChangeOutcome, state: Path) -> str | None:
+    """None if no password was set."""
+    is_set = any(isinstance(each.step, SetRootPassword) for each in outcome.last.steps)
+    return StateFolder(state).places.of(password_record(ROOT).name) if is_set else None

@@ -1,0 +1,129 @@
+"""Gives `status` the verdict and the first remedy of `doctor`.
+
+`status` has no advice of its own. If its answers give cause, it runs the diagnosis. It does not if
+they are harmless, or if the only fault is a minority that lets every question time out: then some
+rules of `doctor` judge the answers that are there, so that nobody waits for those members twice.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.state.member_state import Port, Standing
+from etcdpilot.state.journal import unfinished_step
+from etcdpilot.workflows.change.status import (
+    status_of_cluster,
+    status_of_external_cluster,
+    unfinished_work,
+)
+from etcdpilot.workflows.doctor import status_certificates
+
+if TYPE_CHECKING:
+    from etcdpilot.etcd.cluster_connection import ClientConfig
+    from etcdpilot.model.reports.diagnosis import Diagnosis
+    from etcdpilot.model.reports.status import MemberRow, Status
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+# Gets a status that is not healthy, before the diagnosis begins.
+Meanwhile = Callable[["Status"], None]
+
+
+async def judged_cluster(context: ClusterContext, meanwhile: Meanwhile) -> Status:
+    status = await status_of_cluster(context, with_hosts=True)
+    if seems_misled(status, context):
+        from etcdpilot.workflows.change.outdated_copies import HINT_SECONDS, find_outdatedness
+
+        outdated = await find_outdatedness(context, HINT_SECONDS)
+        status = as_misled(status) if outdated is not None and outdated.misleads else status
+    work = unfinished_work(context.state.root)
+    is_interrupted = not status.is_missing and unfinished_step(context.state)
+    if not (work.destruction or work.restore or is_interrupted or gives_cause(status)):
+        status, is_due = await status_certificates.of_cluster(status, context)
+        if not is_due:
+            return status
+    from etcdpilot.model.etcd.comparison import Effort
+    from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
+
+    return await diagnosed(status, lambda: diagnose_cluster(context, effort=Effort.NONE), meanwhile)
+
+
+async def judged_external_cluster(config: ClientConfig, name: str, meanwhile: Meanwhile) -> Status:
+    status = await status_of_external_cluster(config, name)
+    has_logs = bool(config.installed) and not status.healthy
+    has_peers = any("," in each.options.get("initial-cluster", "") for each in config.installed)
+    is_alone = len(status.members) == 1 and (has_peers or len(config.urls) > 1)
+    if not (
+        has_logs or is_alone or gives_cause(status) or status_certificates.are_due(status, config)
+    ):
+        return status
+    from etcdpilot.model.etcd.comparison import Effort
+    from etcdpilot.workflows.doctor.diagnose import diagnose_external_cluster
+
+    return await diagnosed(
+        status, lambda: diagnose_external_cluster(config, name, effort=Effort.NONE), meanwhile
+    )
+
+
+def seems_misled(status: Status, context: ClusterContext) -> bool:
+    """Whether the members are not those of the cluster file, or listen and give this machine no
+    answer. Only then are the hosts asked whether this machine is outdated."""
+    if status.healthy or status.inquiry is None or status.observed is None:
+        return False
+    if not isinstance(status.observed.members, Known):
+        return any(each.client_port.accepts for each in status.inquiry.signs.values())
+    listed = {url for each in status.observed.members.value for url in each.peer_urls}
+    wanted = {url for each in context.wanted.members for url in each.advertise_peer_urls}
+    return listed != wanted or status.id != context.identity.cluster_id
+
+
+def as_misled(status: Status) -> Status:
+    unseen = Standing.UNSEEN.word
+    rows = (x if x.works else replace(x, state=unseen, works=None) for x in status.members)
+    return replace(status, members=tuple(rows), is_misled=True)
+
+
+def gives_cause(status: Status) -> bool:
+    if status.is_missing or status.is_misled:
+        return status.is_misled
+    if status.backups is not None and status.backups.overdue and status.backups.newest:
+        return True
+    if status.healthy:
+        return status.is_bad or answers_disagree(status)
+    if status.alarms or status.returned or not status.quorum.holds:
+        return True
+    failed = [row for row in status.members if not row.is_fine]
+    return not failed or not all(times_out(row, status) for row in failed)
+
+
+def answers_disagree(status: Status) -> bool:
+    """Tell whether members name different leaders, or different revisions for one log entry."""
+    statuses = status.observed.statuses if status.observed else ()
+    answers = [each.value for _, each in statuses if isinstance(each, Known)]
+    positions = {(x.raft_applied_index, x.revision) for x in answers if x.raft_applied_index}
+    return len({each.leader for each in answers}) > 1 or len(dict(positions)) < len(positions)
+
+
+def times_out(row: MemberRow, status: Status) -> bool:
+    """Whether it is a voter that hangs, or whose machine gives no answer."""
+    if status.inquiry is None or row.name not in status.inquiry.signs or not row.is_voter:
+        return False
+    signs = status.inquiry.signs[row.name]
+    if status.inquiry.standings[row.name] is Standing.SILENT and signs.peer_port is Port.RESPONDS:
+        return False  # it runs, and has a fault that can be found
+    is_silent = status.inquiry.standings[row.name] in (Standing.SILENT, Standing.HIDDEN)
+    return is_silent and signs.client_port in (Port.HANGS, Port.NO_CONNECTION)
+
+
+async def diagnosed(
+    status: Status, diagnose: Callable[[], Awaitable[Diagnosis]], meanwhile: Meanwhile
+) -> Status:
+    if not status.healthy:
+        meanwhile(status)
+    try:
+        return status.judged_by((await diagnose()).findings)
+    except EtcdpilotError as error:  # such as a damaged record that the members do not need
+        return replace(status, undiagnosed=error.what)

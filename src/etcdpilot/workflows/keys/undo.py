@@ -1,0 +1,230 @@
+"""Writes earlier values back, without overwriting what others have changed since they were shown.
+
+Each key has its own condition. That misses one case: a key that somebody creates and deletes
+again is missing as before. So a watch runs meanwhile, and such a key is left out, or deleted again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from dataclasses import dataclass, field, replace
+
+from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.errors import NotFound, Rejected, UnknownOutcome
+from etcdpilot.etcd.txn import Aspect, Delete, Get, If, Put, Txn
+from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.etcd.answers import EventType, RangeResult, TxnResult
+from etcdpilot.workflows.keys.differences import KeyDifference
+from etcdpilot.workflows.keys.writes import (
+    CALL_SECONDS,
+    MOST_BYTES,
+    PAUSE_SECONDS,
+    TOO_BIG,
+    TRIES,
+)
+
+# etcd allows 128 operations, and a nested transaction gets what the outer one leaves.
+MOST_KEYS = 100
+WATCH_SECONDS = 30.0
+
+
+@dataclass(frozen=True, slots=True)
+class Reversal:
+    """A key as it is now, and as it becomes again. None: it does not exist."""
+
+    key: bytes
+    now: KeyValue | None
+    earlier: KeyValue | None
+
+    @property
+    def difference(self) -> KeyDifference:
+        now, earlier = self.now, self.earlier
+        return KeyDifference(
+            self.key, now.value if now else None, earlier.value if earlier else None
+        )
+
+    @property
+    def lease(self) -> int:
+        return self.earlier.lease if self.earlier else 0
+
+
+@dataclass(frozen=True, slots=True)
+class UndoPlan:
+    """`revision`: at which the present keys were read. `expired`: keys whose lease has ended."""
+
+    prefix: bytes
+    revision: int
+    reversals: tuple[Reversal, ...]
+    expired: tuple[Reversal, ...]
+
+
+async def plan_undo(
+    client: CoreClient,
+    prefix: bytes,
+    earlier: AsyncIterator[KeyValue],
+    *,
+    only_missing: bool,
+    drop_leases: bool,
+) -> UndoPlan:
+    """`earlier`: in the order of bytes. Only the keys that differ stay in memory."""
+    revision = (await client.kv.range(prefix, prefix=True, count_only=True)).header.revision
+    is_alive = {0: True}
+    reversals, expired = [], []
+    async for each in side_by_side(client.kv.scan(prefix, revision=revision), earlier):
+        if (only_missing and each.now) or is_same(each.now, each.earlier):
+            continue
+        if each.lease not in is_alive:
+            is_alive[each.lease] = (await client.leases.time_to_live(each.lease)).ttl >= 0
+        if is_alive[each.lease] or each.earlier is None:
+            reversals.append(each)
+        elif each.now is not None and each.now.value == each.earlier.value:
+            continue  # its owner has written it again, with a new lease
+        elif drop_leases:
+            reversals.append(replace(each, earlier=replace(each.earlier, lease=0)))
+        else:
+            expired.append(each)
+    return UndoPlan(prefix, revision, tuple(reversals), tuple(expired))
+
+
+async def side_by_side(
+    present: AsyncIterator[KeyValue], earlier: AsyncIterator[KeyValue]
+) -> AsyncIterator[Reversal]:
+    new, old = await anext(present, None), await anext(earlier, None)
+    while new is not None or old is not None:
+        key = min(each.key for each in (new, old) if each is not None)
+        now = new if new is not None and new.key == key else None
+        then = old if old is not None and old.key == key else None
+        yield Reversal(key, now, then)
+        new = await anext(present, None) if now else new
+        old = await anext(earlier, None) if then else old
+
+
+def is_same(one: KeyValue | None, other: KeyValue | None) -> bool:
+    if one is None or other is None:
+        return one is other
+    return (one.value, one.lease) == (other.value, other.lease)
+
+
+@dataclass
+class KeyUndo:
+    """`kept`: keys that others have changed. `expired`: keys whose lease has ended meanwhile."""
+
+    client: CoreClient
+    plan: UndoPlan
+    progress: Callable[[int], None] = lambda done: None
+    undone: set[bytes] = field(default_factory=set)
+    kept: list[bytes] = field(default_factory=list)
+    expired: list[bytes] = field(default_factory=list)
+    _created: dict[bytes, int] = field(default_factory=dict)  # by this, with the revision
+    _deleted: dict[bytes, int] = field(default_factory=dict)  # the first deletion since the plan
+    _watched: int = 0
+    _most: int = MOST_KEYS
+
+    async def run(self, agree: Callable[[], Awaitable[None]]) -> None:
+        """`agree` raises an error unless the plan may be carried out."""
+        watching = asyncio.create_task(self._watch())
+        try:
+            await agree()
+            left = self.plan.reversals
+            at = 0
+            while at < len(left):
+                if watching.done():
+                    watching.result()
+                chunk = first_chunk(left[at : at + self._most])
+                await self._write(chunk)
+                at += len(chunk)
+                self.progress(at)
+            await self._delete_again(watching)
+        finally:
+            watching.cancel()
+            await asyncio.gather(watching, return_exceptions=True)
+
+    async def _watch(self) -> None:
+        missing = {each.key for each in self.plan.reversals if each.now is None}
+        if not missing:
+            return
+        start = self.plan.revision + 1
+        async with self.client.watch(self.plan.prefix, prefix=True, start_revision=start) as events:
+            async for event in events:
+                if event.type is EventType.DELETE and event.kv.key in missing:
+                    self._deleted.setdefault(event.kv.key, event.revision)
+                self._watched = event.revision
+
+    async def _write(self, chunk: Sequence[Reversal]) -> None:
+        self.kept += [each.key for each in chunk if each.key in self._deleted]
+        chunk = [each for each in chunk if each.key not in self._deleted]
+        if not chunk:
+            return
+        try:
+            answer = await self._transact([operation_of(each) for each in chunk])
+        except (Rejected, NotFound) as error:
+            is_too_big = any(words in error.text for words in TOO_BIG)
+            if len(chunk) == 1 and isinstance(error, NotFound):
+                self.expired.append(chunk[0].key)
+                return
+            if len(chunk) == 1 or not (is_too_big or isinstance(error, NotFound)):
+                raise
+            half = len(chunk) // 2
+            self._most = half if "operations" in error.text else self._most
+            await self._write(chunk[:half])
+            await self._write(chunk[half:])
+            return
+        for each, result in zip(chunk, answer.results, strict=True):
+            assert isinstance(result, TxnResult)
+            if result.succeeded and each.now is None:
+                self._created[each.key] = answer.header.revision
+            if result.succeeded or is_same(found_in(result), each.earlier):
+                self.undone.add(each.key)
+            else:
+                self.kept.append(each.key)
+
+    async def _transact(self, operations: Sequence[Txn]) -> TxnResult:
+        """The conditions make it safe to send them again."""
+        for _ in range(TRIES - 1):
+            try:
+                return await self.client.kv.txn((), operations, timeout=CALL_SECONDS)
+            except UnknownOutcome:
+                await asyncio.sleep(PAUSE_SECONDS)
+        return await self.client.kv.txn((), operations, timeout=CALL_SECONDS)
+
+    async def _delete_again(self, watching: asyncio.Task[None]) -> None:
+        """The keys whose deletion the watch has told only after they were written."""
+        end = asyncio.get_running_loop().time() + WATCH_SECONDS
+        last = max(self._created.values(), default=0)
+        while self._watched < last:
+            if watching.done():
+                watching.result()
+            if asyncio.get_running_loop().time() > end:
+                raise ClusterFailed("etcd's watch did not tell what others have changed meanwhile.")
+            await asyncio.sleep(0.01)
+        for key, revision in self._created.items():
+            if self._deleted.get(key, revision) < revision:
+                await self._transact([Txn((at_revision(key, revision),), (Delete(key),))])
+                self.undone.remove(key)
+                self.kept.append(key)
+
+
+def first_chunk(reversals: Sequence[Reversal]) -> Sequence[Reversal]:
+    size = 0
+    for count, each in enumerate(reversals):
+        size += 3 * len(each.key) + (len(each.earlier.value) if each.earlier else 0)
+        if count and size > MOST_BYTES:
+            return reversals[:count]
+    return reversals
+
+
+def at_revision(key: bytes, revision: int) -> If:
+    return If(key, Aspect.MOD_REVISION, "=", revision)
+
+
+def operation_of(reversal: Reversal) -> Txn:
+    key, now, earlier = reversal.key, reversal.now, reversal.earlier
+    write = Delete(key) if earlier is None else Put(key, earlier.value, earlier.lease)
+    return Txn((at_revision(key, now.mod_revision if now else 0),), (write,), (Get(key),))
+
+
+def found_in(result: TxnResult) -> KeyValue | None:
+    (read,) = result.results
+    return read.kvs[0] if isinstance(read, RangeResult) and read.kvs else None

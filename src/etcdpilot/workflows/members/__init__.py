@@ -1,0 +1,1 @@
+"""Adopts, adds, removes, restarts, upgrades and migrates members."""

@@ -1,0 +1,212 @@
+"""Plans that change the members of a cluster that somebody else runs. A member is called by its
+name, or by its ID as etcdctl shows it."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.managers import Manager
+from etcdpilot.model.spec.pod_manager import InPods
+from etcdpilot.model.state.installed import manager_of
+from etcdpilot.model.state.operations import OpenOperation, OperationKind, ReplacedMember
+from etcdpilot.model.steps.member_steps import AddLearner
+from etcdpilot.observing.recorded_state import remember_identity
+from etcdpilot.planning.commands import external_members as planning
+from etcdpilot.workflows.change import planning_input
+from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
+
+
+async def join(context: ClusterContext, name: str, host: str | None) -> Plan:
+    """A new member, or the next step of one that was added before."""
+    known = find(context, name)
+    if known is None:
+        require_own_way(context, Command("member add {}", name))
+    if host is None and known is None:
+        raise SpecError(
+            f"{name} needs a host.",
+            remedy=Remedy("Add it to the command:", Command("member add {} HOST", name)),
+        )
+    urls = (
+        known.advertise_peer_urls
+        if known and host is None
+        else peer_urls(context.wanted.members[0], host or "")
+    )
+    there = at_urls(context, urls)
+    if known is not None and known != there:
+        raise SpecError(
+            f"There is a member {name} already, at {known.advertise_peer_urls[0]}.",
+            remedy="Choose another name for the new member.",
+        )
+    if known is not None:
+        return planning.join_plan(await look(context), known.name, urls)
+    if there is not None and there.advertise_client_urls:
+        raise SpecError(
+            f"The member at {urls[0]} was started with the name {there.name}.",
+            remedy=Remedy("To go on with it:", Command("member add {}", there.name)),
+        )
+    context.wanted = context.hosts.wanted = planning.with_newcomer(context.wanted, name, urls)
+    return await joinable(planning.join_plan(await look(context), name, urls), context)
+
+
+def require_own_way(context: ClusterContext, command: Command) -> None:
+    """Refused if members must join through their manager."""
+    manager = manager_of(context.installed)
+    if (steps := manager.steps_for(command)) is not None:
+        raise Refused(
+            f"{manager.name} manages the members of this cluster.",
+            why=f"It would not start a member that was added from here, and no node could join through {manager.name} "
+            "until that member is removed.",
+            remedy=Remedy("Do this instead:", steps),
+        )
+
+
+async def substitute(context: ClusterContext, name: str, host: str | None) -> Plan:
+    """An empty member in place of one that is down."""
+    require_own_way(context, Command("member replace {}", name))
+    old = find(context, name)
+    if old is None:  # an interrupted run has removed it already
+        waiting = [each for each in context.wanted.members if not each.advertise_client_urls]
+        if host is None and len(waiting) == 1:
+            host = waiting[0].advertise_peer_urls[0]
+        host = host or next(
+            (each.peer_url for each in replaced(context) if each.name == name), None
+        )
+        if host is None:
+            error = unknown(context, name)
+            error.advice += Remedy(
+                f"\nIf {name} was removed already, add it again:",
+                Command("member add {} HOST", name),
+            )
+            raise error
+        return await join(context, name, host)
+    if old.name != name:  # the next run could not find it by its ID
+        raise SpecError(
+            f"{name} is the ID of {old.name}. `member replace` needs the name, because the new member gets it too.",
+            remedy=Remedy(
+                "Use the name:",
+                Command("member replace {} {}", old.name, [host] if host else []),
+            ),
+        )
+    urls = peer_urls(old, host) if host else old.advertise_peer_urls
+    both = tuple(dict.fromkeys((*old.advertise_peer_urls, *urls)))
+    context.wanted = context.hosts.wanted = planning.with_urls(context.wanted, old.name, both)
+    plan = planning.replace_plan(await look(context), old.name, urls)
+    return await joinable(with_comparison(plan, manager_of(context.installed), name), context)
+
+
+def with_comparison(plan: Plan, manager: Manager, name: str) -> Plan:
+    """Warn before the user agrees, because the volume of somebody else's pod was not read."""
+    if not isinstance(manager, InPods) or not plan.steps:
+        return plan
+    choice = "Go on only if you choose the history of the others instead. Keep the old data."
+    return replace(plan, warnings=(*plan.warnings, Remedy(manager.comparison(name), choice)))
+
+
+async def joinable(plan: Plan, context: ClusterContext) -> Plan:
+    """Refused if the member list has an outdated peer URL: the new member would look there."""
+    from etcdpilot.diagnosing.peer_urls import outdated_peer_urls
+    from etcdpilot.model.etcd.comparison import Effort
+    from etcdpilot.observing.members.evidence import look_at_members
+
+    if plan.refusals or not any(isinstance(each.step, AddLearner) for each in plan.steps):
+        return plan
+    evidence = await look_at_members(context.connection, effort=Effort.NONE)
+    refusals = (
+        Refusal(
+            f"No member can be added while the peer URL of {each.where} is outdated.",
+            f"{each.what} The new member would look for it at the old one.",
+            each.remedy,
+            each.rule,
+        )
+        for each in outdated_peer_urls(evidence)
+    )
+    return replace(plan, refusals=tuple(refusals))
+
+
+def note_replaced(context: LockedContext, name: str) -> None:
+    """Record its peer URL, which the next run needs if this one is interrupted."""
+    member = find(context, name)
+    if member is not None:
+        old_id = dict(context.identity.member_ids).get(member.name, "")
+        own = ReplacedMember(member.name, old_id, member.advertise_peer_urls[-1])
+        members = (*(each for each in replaced(context) if each.name != own.name), own)
+        arguments = ("member", "replace", own.name)
+        operation = OpenOperation(OperationKind.REPLACEMENT, arguments, members=members)
+        context.state.open_operation(operation)
+
+
+def replaced(context: ClusterContext) -> tuple[ReplacedMember, ...]:
+    operation = context.state.operation(OperationKind.REPLACEMENT)
+    return operation.members if operation else ()
+
+
+async def leave(context: ClusterContext, name: str) -> Plan:
+    return planning.leave_plan(await look(context), require(context, name).name)
+
+
+async def promote(context: ClusterContext) -> Plan:
+    return planning.promote_plan(await look(context))
+
+
+async def move(context: ClusterContext, name: str, host: str) -> Plan:
+    member = require(context, name)
+    inputs, urls = await look(context), peer_urls(member, host)
+    plan = planning.move_plan(inputs, member.name, urls)
+    if plan.refusals and await listens_at(urls, member.name, context):
+        return planning.move_plan(inputs, member.name, urls, listens_there=True)
+    return plan
+
+
+async def listens_at(urls: tuple[str, ...], name: str, context: ClusterContext) -> bool:
+    """Whether these URLs only correct an outdated entry of the member list."""
+    from etcdpilot.diagnosing.peer_urls import real_peer_url
+    from etcdpilot.model.etcd.comparison import Effort
+    from etcdpilot.observing.members.evidence import look_at_members
+
+    evidence = await look_at_members(context.connection, effort=Effort.NONE)
+    real = (real_peer_url(each, evidence) for each in evidence.members if each.name == name)
+    return any(str(url) in urls for url in real)
+
+
+async def look(context: ClusterContext) -> PlanningInput:
+    return await planning_input.look(context, remember_identity(context.identity))
+
+
+def find(context: ClusterContext, name: str) -> MemberSpec | None:
+    name = context.identity.name_of(name)
+    return next((each for each in context.wanted.members if each.name == name), None)
+
+
+def require(context: ClusterContext, name: str) -> MemberSpec:
+    found = find(context, name)
+    if found is None:
+        raise unknown(context, name)
+    return found
+
+
+def unknown(context: ClusterContext, name: str) -> SpecError:
+    return SpecError(
+        f"There is no member {name}.",
+        remedy=f"Members: {', '.join(sorted(context.wanted.names))}.",
+    )
+
+
+def at_urls(context: ClusterContext, urls: tuple[str, ...]) -> MemberSpec | None:
+    members = context.wanted.members
+    return next((each for each in members if set(each.advertise_peer_urls) & set(urls)), None)
+
+
+def peer_urls(like: MemberSpec, host: str) -> tuple[str, ...]:
+    """Of a URL, or of a name or address: then with the scheme and port of a member."""
+    if "://" in host:
+        try:
+            return (str(MemberUrl.parse(host)),)
+        except ValueError as error:
+            raise SpecError(f"{host} is not a peer URL.", why=f"{error}.") from error
+    other = MemberUrl.parse(like.advertise_peer_urls[0])
+    return (str(replace(other, host=host.strip("[]"))),)

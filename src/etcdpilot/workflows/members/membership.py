@@ -1,0 +1,326 @@
+"""Add, remove, replace and move members, by editing the cluster file and applying it. Where
+somebody else manages the hosts, only the member list is changed."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from etcdpilot.clusterfile.edit import add_member, move_member, remove_member, set_host, set_member
+from etcdpilot.files.user_files import read_text
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import HostFailed, SpecError
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.state.operations import OpenOperation, OperationKind, ReplacedMember
+from etcdpilot.planning.commands.external_members import leave_plan
+from etcdpilot.planning.converge.membership import ABSENT
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import MACHINES, OPERATIONS
+from etcdpilot.workflows.change import operations
+from etcdpilot.workflows.change.execute import Change, CurrentFile, Goal
+from etcdpilot.workflows.change.status import status_of_cluster
+from etcdpilot.workflows.context import cluster_context, cluster_file
+from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.context.machines import note_second_replacement
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.members import external_members
+
+if TYPE_CHECKING:
+    from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.workflows.change.execute import Planner
+    from etcdpilot.workflows.context.cluster_context import LockedContext
+
+
+def add(
+    name: str,
+    host: str | None,
+    client_port: int | None,
+    peer_port: int | None,
+    extra_names: tuple[str, ...] = (),
+) -> Change:
+    """A new member. It joins as a learner and is promoted once it has caught up."""
+
+    async def edit(file: CurrentFile) -> str:
+        return with_member(file, name, host, client_port, peer_port, extra_names)
+
+    return Change(
+        f"member add {name}", planner(partial(external_members.join, name=name, host=host)), edit
+    )
+
+
+def with_member(
+    file: CurrentFile,
+    name: str,
+    host: str | None,
+    client_port: int | None,
+    peer_port: int | None,
+    extra_names: tuple[str, ...] = (),
+) -> str:
+    """The cluster file with the new member, which an interrupted run may already have added."""
+    if host or client_port or peer_port:
+        require_chosen_hosts(file.wanted, Command("member add {}", name))
+    if name in file.wanted.names and host in (None, file.wanted.member(name).host):
+        return file.text
+    entry: dict[str, str | int | tuple[str, ...]] = {"name": name}
+    if file.wanted.abilities.picks_ports:
+        from etcdpilot.clusterfile.local_cluster import free_ports
+
+        free = (port for port in free_ports("127.0.0.1") if port not in (client_port, peer_port))
+        client_port = client_port or next(free)
+        peer_port = peer_port or next(free)
+    if host is None and file.wanted.abilities.needs_host:
+        raise SpecError(
+            f"{name} needs a host.",
+            remedy=Remedy("Add it to the command:", Command("member add {} HOST", name)),
+        )
+    if host is not None and file.wanted.abilities.needs_host:
+        entry["host"] = host
+    entry |= {
+        key: port for key, port in (("client-port", client_port), ("peer-port", peer_port)) if port
+    }
+    if extra_names:
+        entry["extra-names"] = extra_names
+    return add_member(file.text, entry, **file.place)
+
+
+def require_chosen_hosts(wanted: ClusterSpec, instead: Command) -> None:
+    if wanted.has_hosts and not wanted.abilities.has_shell:
+        raise SpecError(
+            f"The members of {wanted.name} run in pods, so their hosts and ports cannot be chosen.",
+            why="Kubernetes chooses the node, within `node-selector` and `zone` of the cluster file.",
+            remedy=Remedy("This starts a new member on a node that fits:", instead),
+        )
+
+
+def adding_again(wanted: ClusterSpec, name: str) -> Command | None:
+    """None if the user has given this member no extra names, which its removal would forget."""
+    member = next((each for each in wanted.members if each.name == name), None)
+    if member is None:
+        return None
+    implied = wanted.pods.implied_names(wanted.name, member.host) if wanted.pods else ()
+    names = [each for each in member.extra_names if each not in implied]
+    if not names:
+        return None
+    if wanted.pods:
+        return Command("member add {}", name).option("--extra-name", *names)
+    return Command("member add {} {}", name, member.host).option("--extra-name", *names)
+
+
+def remove(name: str) -> Change:
+    """The member leaves the cluster and the file. Its data is renamed, not deleted."""
+
+    async def edit(file: CurrentFile) -> str:
+        if name not in file.wanted.names and any(
+            machine.get("name") == name for machine in file.state.read(MACHINES)
+        ):
+            return file.text  # an interrupted run has removed it from the file already
+        return remove_member(file.text, name, **file.place)
+
+    return Change(
+        f"member remove {name}",
+        planner(partial(external_members.leave, name=name)),
+        edit,
+        waived=frozenset({ABSENT}),
+    )
+
+
+def dismiss(name: str) -> Change:
+    """The member only leaves the member list. Its host is left to its manager."""
+
+    async def plan(context: ClusterContext) -> Plan:
+        inputs = await external_members.look(context)
+        ids = {as_hex(entry.id): listed for listed, entry in inputs.entries.items()}
+        if name not in inputs.entries and name not in ids and name not in context.wanted.names:
+            raise external_members.unknown(context, name)
+        return leave_plan(inputs, ids.get(name, name))
+
+    return Change(f"member remove {name}", plan, goal=Goal.KEEP_HEALTHY)
+
+
+def replace(name: str, host: str | None, waived: frozenset[str]) -> Change:
+    """Replace a member whose machine or data is gone by an empty one."""
+
+    async def edit(file: CurrentFile) -> str:
+        if host:
+            require_chosen_hosts(file.wanted, Command("member replace {}", name))
+        old = await id_to_replace(name, file, host)
+        if not file.wanted.abilities.retires_in_file:
+            assume_replacement(name, old, file)
+            return file.text
+        text = file.text
+        if name in file.wanted.names:
+            note_second_replacement(file.wanted.member(name), host, old, file.state)
+        if old:
+            text = set_member(text, name, "retire", old, **file.place)
+        return set_host(text, name, host, **file.place) if host else text
+
+    def record(context: LockedContext) -> None:
+        if not context.wanted.has_hosts:
+            external_members.note_replaced(context, name)
+
+    plan = planner(partial(external_members.substitute, name=name, host=host))
+    return Change(f"member replace {name}", plan, edit, record=record, waived=waived)
+
+
+def assume_replacement(name: str, old: str, file: CurrentFile) -> None:
+    """In place of `retire` in the cluster file. It is recorded when the user has agreed."""
+    if not old or name not in file.wanted.names:
+        return
+    before = file.state.operation(OperationKind.REPLACEMENT)
+    others = tuple(each for each in before.members if each.name != name) if before else ()
+    member = ReplacedMember(name, old, file.wanted.member(name).advertise_peer_urls[0])
+    arguments = ("member", "replace", name)
+    operation = OpenOperation(OperationKind.REPLACEMENT, arguments, members=(*others, member))
+    rest = (each for each in file.state.operations() if each != before)
+    file.state.assume(OPERATIONS, (*rest, operation))
+
+
+async def id_to_replace(name: str, file: CurrentFile, host: str | None) -> str:
+    """The ID of the member, or of the one that an interrupted run was replacing. Empty if the
+    running cluster does not have the member."""
+    async with cluster_context.open_cluster(file.wanted, file.state) as context:
+        if host is None and name in file.wanted.names:
+            await require_host(name, context)
+        status = await status_of_cluster(context)
+    row = next((row for row in status.members if row.name == name), None)
+    state = row.state if row else "absent"
+    now = context.wanted.member(name) if name in file.wanted.names else None
+    if now and now.retire:
+        # The new member may vote already. Then only another host means that it is to be replaced.
+        is_repeated = state == "voting" and host in (None, now.host)
+        if is_repeated or not (row and row.is_voter):
+            return now.retire
+    if row and row.id and state != "absent":
+        return row.id
+    if name in file.wanted.names and any(each.state == "voting" for each in status.members):
+        return ""
+    raise SpecError(
+        f"{name} is not a member of {file.wanted.name}.",
+        remedy=Remedy("To see the members:", Command("member list")),
+    )
+
+
+async def require_host(name: str, context: ClusterContext) -> None:
+    """HostFailed if the new member could not start: the old one would be removed, and none would
+    take its place."""
+    try:
+        await context.hosts.reach(name)
+    except HostFailed as error:
+        raise HostFailed(
+            name,
+            f"The host of {name} cannot be reached, so no new member can start there.",
+            why=error.why or error.what,
+            remedy=Remedy(
+                "If the machine is gone for good, name another one:",
+                Command("member replace {} HOST", name),
+                "Otherwise start the host, and run:",
+                Command("apply"),
+            ),
+        ) from None
+
+
+def move(name: str, place: str) -> Change:
+    """Give a running member another address: first in the member list, then by a restart. `place`
+    is a host or a peer URL."""
+
+    async def edit(file: CurrentFile) -> str:
+        require_chosen_hosts(file.wanted, Command("member replace {}", name))
+        host, port = host_and_port(place)
+        is_known = name in file.wanted.names
+        if port is not None and is_known and port not in peer_ports(file.wanted.member(name)):
+            raise SpecError(
+                f"`member update` only changes the host of a member, but {place} has another port too.",
+                remedy=Remedy(
+                    f"Write `peer-port: {port}` for {name} in {file.path}, and run:",
+                    Command("apply"),
+                ),
+            )
+        return move_member(file.text, name, host, **file.place)
+
+    plan = planner(partial(external_members.move, name=name, host=place))
+    return Change(f"member update {name}", plan, edit)
+
+
+DEFAULT_PEER_PORT = 2380
+
+
+def name_of(name: str, chosen: SelectedCluster) -> str:
+    """The name of the member if `name` is its ID, as etcdctl prints it. Otherwise `name` itself."""
+    identity = StateFolder(chosen.state).identity()
+    if name in chosen.wanted.names or identity is None:
+        return name
+    return identity.name_of(name)
+
+
+def host_and_port(place: str) -> tuple[str, int | None]:
+    """Split HOST, which is a name, an address or a peer URL. Only URLs have a port."""
+    if "://" not in place:
+        return place, None
+    try:
+        url = MemberUrl.parse(place)
+    except ValueError as error:
+        raise SpecError(f"{place} is not a peer URL.", why=f"{error}.") from error
+    return url.host, url.port
+
+
+def peer_ports(member: MemberSpec) -> set[int]:
+    return {MemberUrl.parse(url).port for url in member.advertise_peer_urls}
+
+
+def is_address_or_domain(text: str) -> bool:
+    return "." in text or ":" in text
+
+
+def name_on(place: str, wanted: ClusterSpec) -> str:
+    """The name of the member on this host, which an interrupted run may have added; else the next
+    free one."""
+    from etcdpilot.workflows.members.migrate import next_name
+
+    host, _ = host_and_port(place)
+    there = (member.name for member in wanted.members if member.host == host)
+    return next(there, None) or next_name(wanted.names)
+
+
+def promote() -> Change:
+    return Change("member promote", planner(external_members.promote))
+
+
+def planner(without_hosts: Planner) -> Planner:
+    """The plan follows from the edited cluster file. An external cluster has no members in it."""
+
+    async def plan(context: ClusterContext) -> Plan:
+        return await (operations.plan if context.wanted.has_hosts else without_hosts)(context)
+
+    return plan
+
+
+def newcomer(
+    wanted: ClusterSpec, name: str, place: str | None
+) -> tuple[str, str | None, int | None]:
+    """Name, host and peer port, from what the user has typed: the name may be an address, and the
+    place a peer URL."""
+    is_new = place is None and name not in wanted.names
+    if is_new and wanted.abilities.needs_host and is_address_or_domain(name):
+        place, name = name, name_on(name, wanted)
+    if place is None:
+        return name, None, None
+    host, port = host_and_port(place)
+    return name, host, None if port == DEFAULT_PEER_PORT else port
+
+
+def cluster_with(
+    chosen: SelectedCluster,
+    name: str,
+    host: str | None,
+    client_port: int | None,
+    peer_port: int | None,
+) -> ClusterSpec:
+    """The cluster as it will be with the new member. Nothing is written."""
+    file = CurrentFile(
+        chosen.file, read_text(chosen.file), chosen.wanted, StateFolder(chosen.state)
+    )
+    return cluster_file.interpret(with_member(file, name, host, client_port, peer_port), file.path)[
+        0
+    ]

@@ -1,0 +1,219 @@
+"""Report, renew and rescue certificates, and issue them to clients."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from datetime import datetime
+from functools import partial
+from typing import TYPE_CHECKING
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
+from etcdpilot.observing.clock import SystemClock
+from etcdpilot.observing.recorded_state import operator, remember, remember_identity
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import IDENTITY, MACHINES
+from etcdpilot.state.restores import begun
+from etcdpilot.state.rotation import all_authorities
+from etcdpilot.workflows.change import planning_input
+from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.context.machines import machines_in
+from etcdpilot.workflows.context.selected_cluster import need_credentials
+
+if TYPE_CHECKING:
+    from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.reports.certificate_rows import CertificateReport
+    from etcdpilot.model.spec.cluster import ClusterSpec
+    from etcdpilot.model.state.recorded_state import IssuedClient
+    from etcdpilot.observing.certificates.member_hosts import Hosts
+    from etcdpilot.pki.client_options import ClientOptions
+    from etcdpilot.workflows.change.execute import Change, ChangeOutcome, NextStage
+    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+
+PORT_SECONDS = 3.0
+
+
+async def report(
+    context: ClusterContext, hosts: Awaitable[Hosts] | None = None
+) -> CertificateReport:
+    """All certificates: on this machine, on the hosts of members and consumers, and those that the
+    members show. `hosts`: a look at them that is under way."""
+    wanted, connection = context.wanted, context.connection
+    if not wanted.has_hosts:
+        from etcdpilot.observing.certificates.external_certificates import (
+            look_at_external_certificates,
+        )
+        from etcdpilot.observing.probes.served_certificates import ports_of_cluster
+
+        ports, own = tuple(ports_of_cluster(wanted, connection)), connection.credentials
+        now = context.clock.now()
+        return await look_at_external_certificates(
+            wanted.name, ports, own, now, context.installed, PORT_SECONDS
+        )
+    from etcdpilot.observing.certificates.cluster_certificates import look_at_certificates
+
+    recorded = remember(context.state, context.identity)
+    return await look_at_certificates(
+        wanted, context.state, context.hosts, connection, recorded, context.clock.now(), hosts
+    )
+
+
+async def renew(context: ClusterContext) -> Plan:
+    """The plan that issues all leaves again, without restarts."""
+    from etcdpilot.applying.clients import clients_here
+    from etcdpilot.planning.commands.rotation import renewal_plan
+
+    if context.wanted.tls.issuer.renews_on_hosts:
+        return await renew_on_nodes(context, everything=True)
+    clients = tuple(client for client, _ in clients_here(context.state))
+    return renewal_plan(await planning_input.look_at_whole_cluster(context), clients)
+
+
+async def renew_due(context: ClusterContext) -> Plan:
+    """The plan that renews the certificates that are about to expire, and changes nothing else."""
+    from etcdpilot.applying.clients import clients_here
+    from etcdpilot.planning.checks.certificates import is_running_out
+    from etcdpilot.planning.commands.rotation import due_renewals_plan
+
+    if context.wanted.tls.issuer.renews_on_hosts:
+        return await renew_on_nodes(context, everything=False)
+    now = context.clock.now()
+    here = clients_here(context.state)
+    clients = tuple(client for client, facts in here if is_running_out(facts, now))
+    return due_renewals_plan(await planning_input.look_at_whole_cluster(context), clients)
+
+
+async def renew_on_nodes(context: ClusterContext, *, everything: bool) -> Plan:
+    from etcdpilot.planning.commands.kubeadm import renewal_on_nodes_plan
+
+    inputs = await planning_input.look_at_whole_cluster(context)
+    return renewal_on_nodes_plan(inputs, everything=everything)
+
+
+def rescue(*, new_authority: bool) -> Change:
+    """Repair a cluster whose certificates have expired, or whose CA keys are lost.
+
+    If the operator's certificate has expired, a first stage renews only that: with a valid one, the
+    cluster may turn out to be healthy. The consumers follow once the members answer.
+    """
+
+    def stage(*, new_authority: bool = False, then: NextStage | None = None) -> Change:
+        from etcdpilot.workflows.change.execute import Change, Goal  # not for `pki status`
+
+        plan = partial(plan_rescue, new_authority=new_authority)
+        return Change("pki rescue", plan=plan, goal=Goal.KEEP_HEALTHY, then=then)
+
+    async def members(context: ClusterContext, before: ChangeOutcome) -> Change | None:
+        if [type(step) for step in context.done] == [IssueOperatorCertificate]:
+            return stage(then=consumers)
+        return await consumers(context, before)
+
+    async def consumers(context: ClusterContext, before: ChangeOutcome) -> Change | None:
+        return stage() if before.steps and context.wanted.consumers else None
+
+    return stage(new_authority=new_authority, then=members)
+
+
+async def plan_rescue(context: ClusterContext, *, new_authority: bool) -> Plan:
+    from etcdpilot.planning.commands.rescue import rescue_plan
+
+    if context.wanted.tls.issuer.renews_on_hosts:
+        from etcdpilot.planning.commands.kubeadm import rescue_on_nodes_plan
+
+        inputs = await planning_input.look(context, planning_input.record_identity(context))
+        return rescue_on_nodes_plan(inputs, new_authority=new_authority, goes_on=bool(context.done))
+    await recover_identity(context)
+    inputs = await planning_input.look_with_consumers(
+        context, planning_input.record_identity(context)
+    )
+    return rescue_plan(inputs, new_authority=new_authority)
+
+
+def is_lost(context: ClusterContext) -> bool:
+    """Whether the state directory has no authorities, so that the members cannot be asked."""
+    wanted = context.wanted
+    needs_keys = wanted.encrypted and not wanted.tls.issuer.renews_on_hosts
+    return needs_keys and not context.state.authorities()
+
+
+async def recover_identity(context: ClusterContext) -> None:
+    """If the state directory is lost, read the identity of the cluster from its hosts. Not during
+    a restore: they may still have that of the old cluster."""
+    if not is_lost(context) or begun(context.state):
+        return
+    from etcdpilot.observing.lost_state import identity_of_hosts
+
+    inputs = await planning_input.look(context, remember_identity(context.identity))
+    if found := identity_of_hosts(context.wanted, inputs.observed):
+        context.state.assume(IDENTITY, found)
+
+
+def has_run_without_tls(wanted: ClusterSpec, state: StateFolder) -> bool:
+    """Whether the cluster is about to change from http to https. Its clients need certificates
+    before the first member changes."""
+    urls = [url for each in machines_in(MACHINES, state) for url in each.advertise_peer_urls]
+    has_run = bool(urls) and all(url.startswith("http://") for url in urls)
+    has_authorities = bool(all_authorities(state))  # perhaps without their keys
+    return has_run and not has_authorities and wanted.issues_certificates
+
+
+def issue_client(chosen: SelectedCluster, options: ClientOptions) -> IssuedClient:
+    """Issue a certificate for a client. No host is changed, so the hosts are not locked."""
+    from etcdpilot.applying import clients
+    from etcdpilot.applying.certificates import make_missing
+    from etcdpilot.planning.checks.certificates import authority_names
+    from etcdpilot.state.journal import Journal
+    from etcdpilot.state.lock import locked, user
+
+    wanted, clock = chosen.wanted, SystemClock()
+    need_credentials(chosen, "pki client")
+    with locked(StateFolder(chosen.state), "pki client", clock.now()) as held:
+        if has_run_without_tls(wanted, held):
+            make_missing(authority_names(wanted), wanted, held, clock.now())
+        issued = clients.issue_client(wanted, held, options, clock.now())
+        words = f"issue a client certificate {options.name} for {issued.common_name}, {issued.fingerprint}"
+        Journal(held, run="client", by=held.places.author(user())).write("done", words, clock.now())
+    return issued
+
+
+def with_new_certificates(clients: Sequence[IssuedClient]) -> list[str]:
+    return [
+        "New certificates were written into these directories. If a client runs on another machine, copy its files there:",
+        *(f"    {client.name}: {client.directory}" for client in clients),
+    ]
+
+
+RESTART = (
+    "Patroni reads its certificate files again by itself. Restart kube-apiserver, flannel, CoreDNS, and other programs that "
+    "read them only when they start.",
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Renewed:
+    valid_until: datetime | None
+    clients: tuple[IssuedClient, ...]
+    left_out: tuple[IssuedClient, ...]  # their files are not where they were written
+
+
+def renewal(show: Callable[[Renewed], None] = lambda renewed: None) -> Change:
+    """Issue all leaves again, without restarts."""
+    from etcdpilot.state.clients import issued_clients
+    from etcdpilot.workflows.change.execute import Change, Goal  # not for `pki status`
+
+    before: list[IssuedClient] = []
+
+    async def plan(context: ClusterContext) -> Plan:
+        if not context.done:
+            before[:] = issued_clients(context.state)
+        return await renew(context)
+
+    async def compare(context: ClusterContext, outcome: ChangeOutcome) -> None:
+        old = {each.fingerprint for each in before}
+        new = tuple(each for each in issued_clients(context.state) if each.fingerprint not in old)
+        places = {(each.name, each.directory) for each in new}
+        others = tuple(each for each in before if (each.name, each.directory) not in places)
+        own = operator(context.state)
+        show(Renewed(own.not_after if own else None, new, others))
+
+    return Change("pki renew", plan=plan, goal=Goal.KEEP_HEALTHY, then=compare)

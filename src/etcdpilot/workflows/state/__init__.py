@@ -1,0 +1,1 @@
+"""Shares, exports, imports and takes over the state of a cluster."""

@@ -1,0 +1,233 @@
+"""Before a machine takes over with an outdated state: what the hosts can tell replaces its records,
+and keys and passwords that the cluster does not accept any more are put aside. So its next plan
+takes nothing back."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.etcd.errors import Denied
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.errors import ClusterFailed, HostFailed, Outdated, Refused, SpecError
+from etcdpilot.model.sentences import listed, quoted
+from etcdpilot.model.spec.users import ROOT, operator_user
+from etcdpilot.model.state.generations import LOGINS as LOGINS_PART
+from etcdpilot.model.state.operations import OperationKind
+from etcdpilot.observing.generations import read_generations
+from etcdpilot.observing.lost_state import identity_of_hosts, marker
+from etcdpilot.observing.recorded_state import open_connection, remember_identity
+from etcdpilot.planning.checks.outdated import outdated_file
+from etcdpilot.state import records
+from etcdpilot.state.export import move_records
+from etcdpilot.state.generations import digests_of_parts
+from etcdpilot.state.restores import note_former
+from etcdpilot.state.users import digest_of, note_login, password_of, password_record
+from etcdpilot.workflows.change import planning_input
+from etcdpilot.workflows.change.outdated_copies import cluster_ids_of, latest, needed_edits
+from etcdpilot.workflows.context.machines import document_of
+
+if TYPE_CHECKING:
+    from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+    from etcdpilot.model.state.generations import Generation
+    from etcdpilot.model.state.observation import Observation
+    from etcdpilot.state.directory import LockedState
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+# Of those in an outdated copy, a later change has finished these.
+PASSING = (OperationKind.FIRST_START, OperationKind.REPLACEMENT, OperationKind.RESTORE)
+
+
+async def catch_up(
+    context: ClusterContext, state: LockedState, tell: Callable[[Advice], None]
+) -> None:
+    """Refused if the cluster file is outdated, or the hosts have another cluster."""
+    wanted, own = context.wanted, state.read(records.GENERATION)
+    if state.identity() is None or not context.identity.formed:
+        await assume_identity(context)
+    on_hosts = await read_generations(wanted, context.hosts)
+    newest = latest(state, on_hosts)
+    file, applied = wanted.file, newest.file if newest else None
+    if file and applied and (edits := needed_edits(context, file, applied)):
+        found = outdated_file(file.name, applied, edits, can_revert=False)
+        raise Outdated(found.what, why=found.why, remedy=found.remedy)
+    state.keep_assumed()
+    parts = digests_of_parts(state)
+    is_current = newest is not None and (newest == own or newest.parts == parts)
+    if is_current or not wanted.abilities.records_generation:
+        return
+    ids = set(cluster_ids_of(state))
+    if on_hosts.newest_of(ids) is None and any(on_hosts.found.values()):
+        raise of_another_cluster(wanted.name)
+    observed = (await planning_input.look(context, remember_identity(context.identity))).observed
+    has_its_cas = await keep_trusted_authorities(context, state, tell)
+    if newest is not None or has_its_cas:
+        take_identity(context, state, observed, newest)
+    if newest is not None:
+        take_machines(context, state, observed)
+        for kind in PASSING if newest.parts else ():
+            state.close_operation(kind)
+    if newest is None or newest.parts.get(LOGINS_PART) != parts[LOGINS_PART]:
+        await keep_accepted_passwords(context, state, tell)
+
+
+async def assume_identity(context: ClusterContext) -> None:
+    """For a state that has none."""
+    inputs = await planning_input.look(context, remember_identity(context.identity))
+    if identity := identity_of_hosts(context.wanted, inputs.observed):
+        context.state.assume(records.IDENTITY, identity)
+    elif context.state.identity() is None:
+        raise SpecError(
+            f"Neither this machine nor the hosts have the identity of {context.wanted.name}.",
+            why="It was not created yet, or its hosts have different ones.",
+            remedy=Remedy("To see which:", Command("plan")),
+        )
+
+
+def of_another_cluster(name: str) -> Refused:
+    return Refused(
+        f"This state belongs to another cluster named {name} than the one on the hosts.",
+        why="That one was created anew. It was not restored from the cluster of this state.",
+        remedy=Remedy("Import the state that it was created with:", Command("state import FILE")),
+    )
+
+
+def take_identity(
+    context: ClusterContext, state: LockedState, observed: Observation, newest: Generation | None
+) -> None:
+    """The token and the IDs, which a restore or a recovery has replaced. Hosts that have missed it
+    still have earlier ones."""
+    wanted, before = context.wanted, context.identity
+    former = {
+        x.cluster_id: x for x in (*state.read(records.FORMER), *(newest.former if newest else ()))
+    }
+    markers = {name: marker(wanted, host) for name, host in observed.reachable.items()}
+    ids = {name: each.cluster_id for name, each in markers.items() if each and each.cluster_id}
+    counted = Counter(each for each in ids.values() if each not in former)
+    present = max(counted, key=lambda x: (x != before.cluster_id, counted[x]), default="")
+    hosts = tuple(each for each in observed.hosts if ids.get(each[0]) == present)
+    if identity := identity_of_hosts(wanted, replace(observed, hosts=hosts)):
+        state.write(records.FORMER, tuple(former.values()))
+        if identity.cluster_id != before.cluster_id:
+            note_former(state, before, context.clock.now().isoformat())
+        if newest is not None or identity.cluster_id != before.cluster_id:
+            state.write(records.IDENTITY, identity)
+
+
+def take_machines(context: ClusterContext, state: LockedState, observed: Observation) -> None:
+    """Members may run elsewhere by now, and with another release."""
+    wanted, voters = context.wanted, dict(context.identity.member_ids)
+    markers = {name: marker(wanted, host) for name, host in observed.reachable.items()}
+    known = {each["name"]: each for each in state.read(records.MACHINES) if each["name"] in voters}
+    for member in wanted.members:
+        is_there = markers.get(member.name) is not None or member.name not in markers
+        if member.name in voters and is_there and not member.retire:
+            known[member.name] = document_of(member)
+    state.write(records.MACHINES, tuple(known.values()))
+    state.write(records.LAST_RUNS, {})
+
+
+async def trusted_by_members(wanted: ClusterSpec, *, with_peers: bool = False) -> tuple[bytes, ...]:
+    """What each host that can be reached has as the CAs of clients, and perhaps of peers.
+    HostFailed if none can be. Empty without TLS."""
+    from etcdpilot.drivers.registry import driver_of
+    from etcdpilot.hosts.cluster_hosts import hosts_of
+    from etcdpilot.rendering.process_options import running_options
+
+    if not wanted.encrypted:
+        return ()
+    hosts = hosts_of(wanted)
+
+    async def read(member: MemberSpec) -> bytes:
+        driver = driver_of(wanted, member.name, hosts)
+        paths = wanted.certificate_paths(member)
+        clients, peers = paths.client_ca, paths.peer_ca
+        if wanted.adopted is not None and (process := (await driver.inspect()).process):
+            options = running_options(process)  # it may still have the files that it came with
+            clients = options.get("trusted-ca-file", clients)
+            peers = options.get("peer-trusted-ca-file", clients)
+        return await driver.read(clients) + (await driver.read(peers) if with_peers else b"")
+
+    try:
+        found = await asyncio.gather(*map(read, wanted.members), return_exceptions=True)
+    finally:
+        await hosts.close()
+    files = tuple(each for each in found if isinstance(each, bytes))
+    if not files:
+        failed = next((each for each in found if isinstance(each, HostFailed)), None)
+        raise failed or SpecError(
+            f"No host has the CA of {wanted.name}.",
+            why="So it cannot be checked whether a copy of the state directory belongs to this cluster.",
+            remedy=Remedy("Create new CAs:", Command("pki rescue --new-ca")),
+        )
+    return files
+
+
+async def keep_trusted_authorities(
+    context: ClusterContext, state: LockedState, tell: Callable[[Advice], None]
+) -> bool:
+    """False if they were put aside. A plan would install retired CAs again."""
+    wanted = context.wanted
+    if not wanted.encrypted or not state.authorities():
+        return True
+    try:
+        files = await trusted_by_members(wanted, with_peers=True)
+    except SpecError:  # no host has a CA, so there is no newer one
+        return True
+    pairs = (state.authority(name) for name in state.authorities())
+    own = [each.certificate.encode().partition(b"-----END")[0] for each in pairs if each]
+    if 2 * sum(all(each in file for each in own) for file in files) > len(files):
+        return True
+    families = (records.AUTHORITIES, records.NEXT_AUTHORITIES)
+    names = [family[name].name for family in families for name in state.names(family)]
+    others = (records.CLIENT_CA, *records.OPERATOR)
+    folder = move_records(state, (*names, *(each.name for each in others)), "before-take-over")
+    state.close_operation(OperationKind.ROTATION)
+    tell(
+        Remedy(
+            f"The members do not trust the CAs of this state any more. They are in {folder} now.",
+            "Create new ones. Every client then needs a new certificate:",
+            Command("pki rescue --new-ca"),
+        )
+    )
+    return False
+
+
+async def keep_accepted_passwords(
+    context: ClusterContext, state: LockedState, tell: Callable[[Advice], None]
+) -> None:
+    """No password is set again. Those that the cluster rejects are put aside, because consumers
+    would get them."""
+    wanted = context.wanted
+    if wanted.auth is None:
+        return
+    rejected = []
+    connection = open_connection(wanted, state, context.hosts.tunnels)
+    try:
+        for user in (operator_user(wanted.encrypted), *wanted.auth.users):
+            if (password := password_of(state, user)) is None or user.password_file:
+                continue
+            note_login(state, user.name, digest_of(context.identity.cluster_id, password))
+            try:
+                if password and await connection.listening():
+                    await connection.client().auth.check_password(user.name, password)
+            except ClusterFailed as error:
+                rejected += [user.name] if isinstance(error, Denied) else []
+    finally:
+        await connection.close()
+    for name in rejected:
+        note_login(state, name, "")
+    names = (password_record(name).name for name in rejected)
+    if folder := move_records(state, names, "before-take-over"):
+        needs_root = ROOT in rejected and not wanted.encrypted
+        tell(
+            Remedy(
+                f"The password of {listed(tuple(map(quoted, rejected)))} was changed after this copy was made, "
+                f"and stays as it is. The old one is in {folder} now.",
+                "etcdpilot needs that of root. To set a new one:" if needs_root else "",
+                Command("recover password") if needs_root else "",
+            )
+        )

@@ -1,0 +1,91 @@
+"""Exports and imports the state directory, and makes the key for its copies in backups."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from etcdpilot.files.atomic_writes import write_private
+from etcdpilot.files.user_files import read_bytes, read_password, read_text
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.inputs import DECRYPTION_KEY, STATE_EXPORT
+from etcdpilot.state import sealed_copy
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.export import export_state, import_state, opened_export
+from etcdpilot.state.lock import locked
+from etcdpilot.workflows.context.selected_cluster import need_credentials
+
+if TYPE_CHECKING:
+    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+
+SHORTEST = 16
+
+
+def long_enough(said: str) -> str:
+    """The public key lets others test guesses."""
+    if len(said) < SHORTEST:
+        raise SpecError(
+            f"The passphrase has fewer than {SHORTEST} characters.",
+            remedy="Choose a longer one, such as five random words.",
+        )
+    return said
+
+
+def export_to(chosen: SelectedCluster, path: Path, passphrase: Callable[[], str]) -> None:
+    if path.exists():
+        raise SpecError(
+            f"{path} is already there.",
+            remedy="Choose another file name. Exports are never overwritten.",
+        )
+    need_credentials(chosen, "state export")
+    sealed = export_state(StateFolder(chosen.state), passphrase())
+    try:
+        write_private(path, sealed)
+    except OSError as error:
+        raise SpecError(f"{path} cannot be written.", why=f"{error.strerror}.") from error
+
+
+def import_from(chosen: SelectedCluster, source: str, passphrase: Callable[[], str]) -> Path | None:
+    """Returns where the earlier files are now, if there were any."""
+    sealed = read_bytes(Path(source), STATE_EXPORT)
+    files = opened_export(sealed, passphrase(), source)
+    with locked(StateFolder(chosen.state), "state import", datetime.now(UTC)) as state:
+        return import_state(state, chosen.wanted.name, files, source)
+
+
+def new_recovery_key(path: Path | None, passphrase: Callable[[], str]) -> str:
+    """Write the private key to `path`, or else derive it from a passphrase. Returns the public
+    key."""
+    if path is None:
+        return sealed_copy.key_of_passphrase(long_enough(passphrase()))[1]
+    if path.exists():
+        raise SpecError(f"{path} is already there.", remedy="Choose another file name.")
+    private, public = sealed_copy.new_key()
+    write_private(path, private.encode())
+    return public
+
+
+def recovery_secret(public: str, key: str | None, passphrase: Callable[[], str]) -> str:
+    """The passphrase or the private key that belongs to a public recovery key."""
+    if sealed_copy.needs_passphrase(public):
+        return passphrase()
+    if key is None:
+        raise SpecError(
+            "The private recovery key is missing.",
+            remedy=Remedy(
+                "Name its file:", Command("state take-over --decrypt-with FILE", again=True)
+            ),
+        )
+    if not sealed_copy.is_for_age(public):
+        return read_password(Path(key)).strip()
+    from etcdpilot.libs.envelope.keys import identities_in
+
+    text = read_text(Path(key), DECRYPTION_KEY)
+    try:
+        identities_in(text)
+    except ValueError as error:
+        raise SpecError(f"{key} is not a recovery key.", why=str(error)) from None
+    return text

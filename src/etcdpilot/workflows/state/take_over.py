@@ -1,0 +1,200 @@
+"""Takes over the management of a cluster on another machine."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from etcdpilot.backups.catalogue import list_backups
+from etcdpilot.backups.interface import read_all
+from etcdpilot.backups.lineage import REQUESTED, Attribution, Lineage, timeline_of
+from etcdpilot.model.advice import Advice, Command, Remedy, mention
+from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.spec.users import ROOT
+from etcdpilot.observing.clock import SystemClock
+from etcdpilot.state.controller import begin_generation
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.export import import_state
+from etcdpilot.state.lock import locked
+from etcdpilot.state.places import RecordPlaces
+from etcdpilot.state.record_types import file_record
+from etcdpilot.state.records import CONTROLLER, GENERATION, IDENTITY
+from etcdpilot.state.sealed_copy import generation_of, open_copy, private_key_for
+from etcdpilot.workflows.change.cluster_lock import hosts_locked, keep_findings
+from etcdpilot.workflows.change.state_in_backups import LARGEST, may_be_a_copy, renew_state_copy
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
+from etcdpilot.workflows.state.records_from_hosts import catch_up, trusted_by_members
+
+if TYPE_CHECKING:
+    from etcdpilot.backups.interface import SnapshotStore
+    from etcdpilot.model.spec.cluster import ClusterSpec
+
+COMMAND = "state take-over"
+AT_ONCE = 8
+
+
+async def fetch_state(
+    wanted: ClusterSpec, root: Path, store: SnapshotStore, secret: Callable[[str], str]
+) -> str:
+    """Bring the newest copy of the state directory here, and return its name. `claim` follows.
+
+    `secret` returns the key or the passphrase for a public key.
+    """
+    public = wanted.backup.recovery_key if wanted.backup else ""
+    present = StateFolder(root)
+    if present.places.is_shared and present.read(file_record(IDENTITY.name)):
+        raise nothing_to_take_over(present.places)
+    if not public:
+        raise SpecError(
+            "The cluster file has no recovery key, so the backups contain no copy of the state directory.",
+            remedy=Remedy(
+                f"If you have a file that {mention('state export')} wrote:",
+                Command("state import FILE"),
+                "To take over with the state that is here:",
+                Command("state take-over --this-copy"),
+            ),
+        )
+    copies = await stored_copies(store, wanted.name)
+    private = private_key_for(public, secret(public))
+    operator = ROOT if wanted.tls.issuer.issues_here else ""
+    trusted = await trusted_by_members(wanted)
+    if REQUESTED.get() or not trusted:
+        copies = await of_one_lineage(copies, store, wanted.name)
+    name, found = newest_of_cluster(copies, private, trusted, operator)
+    with locked(StateFolder(root), COMMAND, SystemClock().now()) as state:
+        import_state(state, wanted.name, found, name)
+    return name
+
+
+async def of_one_lineage(
+    copies: list[tuple[str, bytes]], store: SnapshotStore, cluster: str
+) -> list[tuple[str, bytes]]:
+    """Leave out the copies of other clusters. The state here may be outdated, so it is ignored."""
+    stems = {name.removesuffix(".state").partition(".v0")[0] for name, _ in copies}
+    manifests = [x for x in (await list_backups(store, cluster)).manifests if x.name in stems]
+    attribution = Attribution.of(Lineage(), manifests)
+    selected = {timeline_of(each) for each in manifests if attribution.selects_backup(each)}
+    attribution.require_one(selected, map(timeline_of, manifests), store.url)
+    foreign = tuple(each.name for each in manifests if timeline_of(each) not in selected)
+    return [(name, copy) for name, copy in copies if not name.startswith(foreign)]
+
+
+def nothing_to_take_over(places: RecordPlaces) -> Refused:
+    return Refused(
+        f"There is nothing to take over: the state is in {places.whole}.",
+        why="Every machine with access to it manages the cluster. A copy may be older.",
+        remedy=Remedy("To see the cluster:", Command("status")),
+    )
+
+
+def require_own_copy(chosen: SelectedCluster) -> None:
+    if chosen.wanted.issues_certificates:  # otherwise the hosts can tell what is needed
+        require_records(chosen, "There is no state on this machine to take over with.")
+    if chosen.wanted.pods is not None:
+        raise nothing_to_take_over(chosen.places)
+
+
+async def stored_copies(store: SnapshotStore, cluster: str) -> list[tuple[str, bytes]]:
+    """Names and contents."""
+    gate = asyncio.Semaphore(AT_ONCE)
+
+    async def read(name: str) -> tuple[str, bytes]:
+        async with gate:
+            return name, await read_all(store, name, LARGEST)
+
+    names = [each.name for each in await store.list(f"{cluster}/") if may_be_a_copy(each)]
+    copies = await asyncio.gather(*map(read, names))
+    if not copies:
+        raise SpecError(
+            f"There is no copy of the state directory of {cluster} in {store.url}.",
+            why="Backups contain one only if `backup: {recovery-key: …}` was in the cluster file when they were taken.",
+        )
+    return copies
+
+
+def newest_of_cluster(
+    copies: Sequence[tuple[str, bytes]],
+    private: str,
+    trusted: Sequence[bytes] = (),
+    operator: str = "",
+) -> tuple[str, dict[str, bytes]]:
+    """The newest copy of the last machine that managed this cluster: one that was replaced may have
+    gone on taking backups. Others may be damaged, or for an earlier key.
+    SpecError if there is none.
+
+    `trusted`: the authorities on each host. `operator`: the common name of etcdpilot, or empty.
+    """
+    problem: SpecError | None = None
+    ranked = (
+        (generation_of(copy, private), time_of(copy, private), name, copy) for name, copy in copies
+    )
+    for *_, name, copy in sorted(ranked, reverse=True):
+        try:
+            found = open_copy(copy, private, name)
+            if not trusted or is_accepted(found, trusted, operator):
+                return name, found
+            raise SpecError(
+                f"{name} does not belong to this cluster: its members do not accept the certificate in it.",
+                why="Somebody else may have written it, or the CAs were replaced after it was made.",
+                remedy=Remedy(
+                    "If there is no other copy, create new CAs:",
+                    Command("pki rescue --new-ca"),
+                ),
+            )
+        except SpecError as error:
+            problem = problem or error
+    assert problem is not None
+    raise problem
+
+
+def time_of(copy: bytes, private: str) -> float:
+    """Of the last change that it knows. An outdated machine may have taken the newest backup."""
+    try:
+        content = open_copy(copy, private, "").get(GENERATION.name)
+    except SpecError:
+        return 0
+    generation = GENERATION.value_of(content, RecordPlaces(Path()))
+    return generation.made.at.timestamp() if generation else 0
+
+
+def is_accepted(found: Mapping[str, bytes], trusted: Sequence[bytes], operator: str) -> bool:
+    """Whether most members accept the certificate of etcdpilot in this copy.
+
+    The recovery key is public. With it and write access to the store, an attacker can make a copy
+    that contains other authorities.
+    """
+    from etcdpilot.pki.certificate_parser import chain, key_matches, read_certificate
+
+    certificate, key = found.get("client.crt"), found.get("client.key")
+    if not certificate or not key or not key_matches(key, certificate):
+        return False
+    if operator and read_certificate(certificate).common_name != operator:
+        return False
+    return 2 * sum(bool(chain(certificate, each)) for each in trusted) > len(trusted)
+
+
+async def claim(wanted: ClusterSpec, root: Path, tell: Callable[[Advice], None]) -> None:
+    """From now on this machine manages the cluster, with the state that it has, however old that
+    is. `tell` gets what that state lacks. Raises what the lock on the hosts raises.
+
+    The state is made the newest one before the hosts are locked. If most of them are lost, a
+    recovery from this machine is not refused then.
+    """
+    from etcdpilot.observing.generations import read_generations
+    from etcdpilot.workflows.change.generations import publish, supersede
+    from etcdpilot.workflows.context.cluster_context import open_cluster
+
+    clock = SystemClock()
+    with locked(StateFolder(root), COMMAND, clock.now()) as state:
+        async with open_cluster(wanted, state) as opened:
+            await catch_up(opened, state, tell)
+            begin_generation(state, state.read(CONTROLLER).generation, clock.now())
+            supersede(state, await read_generations(opened.wanted, opened.hosts), clock.now())
+            async with hosts_locked(opened, state) as context:
+                keep_findings(context)
+                on_hosts = await read_generations(context.wanted, context.hosts)
+                await publish(context, supersede(state, on_hosts, clock.now()), on_hosts)
+        if wanted.backup is not None and wanted.backup.recovery_key:
+            await renew_state_copy(wanted, state)  # a third machine would continue from here

@@ -1,0 +1,267 @@
+"""Installs a systemd timer on this machine, after checking everything that could keep it from
+running."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import pwd
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from etcdpilot import __version__
+from etcdpilot.applying.client_files import make_directory_for
+from etcdpilot.files.atomic_writes import find_owner, write_private
+from etcdpilot.files.permissions import is_trusted
+from etcdpilot.files.sudo import existing_part
+from etcdpilot.libs.durable_files import make_directory, sync
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import HostFailed, SpecError
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.releases.local_binaries import programs_on_path
+from etcdpilot.rendering.env_file import env_quoted
+from etcdpilot.rendering.schedule import Job, service_text, timer_text
+from etcdpilot.state.schedules import BOOTED
+from etcdpilot.workflows.timers.store_access import store_variables
+
+HERE = "this machine"
+UNITS = Path("/etc/systemd/system")
+SECRETS = Path("/etc/etcdpilot")
+RUNTIME, RUNTIME_UNITS = Path("/run/etcdpilot"), Path("/run/systemd/system")
+SECONDS = 30
+CHECK_SECONDS = 180
+# What a user may have set for etcdpilot, and a timer does not get from this environment.
+SETTINGS = (
+    "ETCDPILOT_ARCHIVE",
+    "ETCDPILOT_CA_PASSPHRASE_FILE",
+    "ETCDPILOT_SAFE_DIRECTORIES",
+    "HTTPS_PROXY",
+    "NO_PROXY",
+    "SSL_CERT_FILE",
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Installed:
+    """The written files, and the state of the timer."""
+
+    timer: str
+    files: tuple[str, ...]
+    next: str
+
+
+def own_command() -> str:
+    """The path of the command etcdpilot. SpecError if it is missing, or another version."""
+    beside = Path(sys.executable).with_name("etcdpilot")
+    others = filter(is_trusted, programs_on_path("etcdpilot"))
+    found = str(beside if os.access(beside, os.X_OK) else next(others, ""))
+    if not found:
+        raise SpecError(
+            "The command etcdpilot was not found, so a timer cannot start it.",
+            remedy="Install it. In the directory with its source, run:\n    pipx install .",
+        )
+    done = subprocess.run(
+        [found, "version"], capture_output=True, text=True, timeout=SECONDS, check=False
+    )
+    if done.returncode or __version__ not in done.stdout:
+        raise SpecError(
+            f"{found} is another etcdpilot than the one that runs now.",
+            why=(done.stderr or done.stdout).strip()[:300]
+            or f"It failed with exit code {done.returncode}.",
+            remedy="Install this version. In the directory with its source, run:\n    pipx install --force .",
+        )
+    return found
+
+
+def owner_of(state: Path) -> str:
+    """The user of the timer: the owner of the state directory, or of the directory in which it will
+    be created; empty for root."""
+    number = existing_part(state).stat().st_uid
+    try:
+        return pwd.getpwuid(number).pw_name if number else ""
+    except KeyError:  # systemd accepts numbers too
+        return str(number)
+
+
+def with_environment(
+    job: Job, environment: Mapping[str, str], wanted: ClusterSpec
+) -> tuple[Job, dict[str, str]]:
+    """The job, and the variables that its service needs. They go into a file that only root can
+    read, because they may contain keys, or the password of a proxy or an archive."""
+    secrets = {name: environment[name] for name in SETTINGS if environment.get(name)}
+    secrets |= store_variables(wanted, environment)
+    if secrets:
+        job = replace(job, environment_file=str(SECRETS / f"{job.unit}.env"))
+    return job, secrets
+
+
+def environment_text(secrets: Mapping[str, str]) -> str:
+    """A file for EnvironmentFile=. SpecError if it cannot contain a value."""
+    lines = []
+    for name, value in secrets.items():
+        try:
+            lines.append(f"{name}={env_quoted(value)}\n")
+        except ValueError:
+            raise SpecError(
+                f"{name} contains a control character, which systemd does not accept."
+            ) from None
+    return "".join(lines)
+
+
+def has_systemd() -> bool:
+    return BOOTED.is_dir() and shutil.which("systemctl") is not None
+
+
+def require_systemd(command: Command, *, on_hosts: bool = False) -> None:
+    """`command`: the one that installs the timer. `on_hosts`: the hosts of the members can have
+    timers instead."""
+    if not has_systemd():
+        members = Remedy("Or let the members take the backups:", command.plus("--on-members"))
+        raise SpecError(
+            "This machine does not run systemd, so a timer cannot be installed.",
+            why=f"{BOOTED} is missing.",
+            remedy=Remedy(
+                "Print a line for cron instead:",
+                command.plus("--cron"),
+                members if on_hosts else None,
+            ),
+        )
+
+
+def make_writable(job: Job) -> None:
+    """Create the directories that the service may write to, such as the backup store: systemd lets
+    it write only to those that exist."""
+    owner = None if job.user in ("", "root") else find_owner(job.user)
+    for folder in job.writable:
+        make_directory_for(Path(folder), owner)
+
+
+async def install(job: Job, secrets: Mapping[str, str]) -> Installed:
+    """Check the units with systemd-analyze, write them, and start the timer."""
+    return await asyncio.to_thread(_install, job, secrets)
+
+
+def _install(job: Job, secrets: Mapping[str, str]) -> Installed:
+    texts = {f"{job.unit}.service": service_text(job)}
+    texts |= {} if job.runs_always else {f"{job.unit}.timer": timer_text(job)}
+    written = []
+    try:
+        if secrets:
+            make_directory(SECRETS)
+            write_private(Path(job.environment_file), environment_text(secrets).encode())
+            written.append(job.environment_file)
+        require_sound(texts)
+        for name, text in texts.items():
+            write_private(UNITS / name, text.encode(), 0o644)
+            written.append(str(UNITS / name))
+        if not secrets:  # only now, because the old service does not start without its file
+            (SECRETS / f"{job.unit}.env").unlink(missing_ok=True)
+    except OSError as error:
+        why = f"{error.filename}: {error.strerror}"
+        raise HostFailed(HERE, "The timer could not be written.", why=why) from None
+    timer = list(texts)[-1]  # or the service that has none
+    systemctl("daemon-reload")
+    systemctl("enable", "--quiet", timer)
+    for folder in (*UNITS.glob("*.wants"), UNITS):
+        sync(folder)
+    systemctl("restart", timer)
+    return Installed(timer, tuple(written), "" if job.runs_always else next_run(timer))
+
+
+async def try_in_unit(job: Job, secrets: Mapping[str, str], *words: str) -> str:
+    """Run the command of the job with additional `words` as its service would run it: as its user,
+    with its environment and its restrictions. Returns what it printed; HostFailed if it failed."""
+    return await asyncio.to_thread(_try_in_unit, job, secrets, words)
+
+
+def _try_in_unit(job: Job, secrets: Mapping[str, str], words: tuple[str, ...]) -> str:
+    unit = f"{job.unit}-check.service"
+    place, output = RUNTIME_UNITS / unit, RUNTIME / f"{unit}.output"
+    passing = RUNTIME / f"{unit}.env"
+    try:
+        RUNTIME.mkdir(mode=0o700, exist_ok=True)
+        RUNTIME_UNITS.mkdir(parents=True, exist_ok=True)
+        output.unlink(missing_ok=True)
+        write_private(passing, environment_text(secrets).encode())
+        trial = replace(
+            job, unit=unit, command=(*job.command, *words), environment_file=str(passing)
+        )
+        printing = f"StandardOutput=file:{output}\nStandardError=file:{output}\n"
+        write_private(place, (service_text(trial) + printing).encode(), 0o644)
+        systemctl("daemon-reload")
+        told = subprocess.run(
+            ["systemctl", "start", unit],
+            capture_output=True,
+            text=True,
+            timeout=CHECK_SECONDS,
+            check=False,
+        )
+        said = output.read_text(errors="replace").strip() if output.exists() else ""
+        if told.returncode:
+            why = said or told.stderr.strip()[:500]
+            raise HostFailed(HERE, "The timer would not work.", why=why)
+        return said
+    finally:
+        for path in (place, output, passing):
+            path.unlink(missing_ok=True)
+        subprocess.run(["systemctl", "reset-failed", unit], capture_output=True, check=False)
+        systemctl("daemon-reload")
+
+
+def require_sound(texts: Mapping[str, str]) -> None:
+    """HostFailed with the errors of `systemd-analyze verify`, if that is installed."""
+    analyze = shutil.which("systemd-analyze")
+    if analyze is None:
+        return
+    with tempfile.TemporaryDirectory(prefix="etcdpilot-") as folder:
+        for name, text in texts.items():
+            (Path(folder) / name).write_text(text)
+        names = [str(Path(folder) / name) for name in texts]
+        done = subprocess.run(
+            [analyze, "verify", *names],
+            capture_output=True,
+            text=True,
+            timeout=SECONDS,
+            check=False,
+            cwd=folder,
+        )
+        # It also reports other units of this machine.
+        ours = [line for line in done.stderr.splitlines() if any(name in line for name in texts)]
+        if done.returncode and ours:
+            raise HostFailed(HERE, "systemd rejected the timer.", why="\n".join(ours[:6]))
+
+
+def systemctl(*words: str) -> str:
+    done = subprocess.run(
+        ["systemctl", *words], capture_output=True, text=True, timeout=SECONDS, check=False
+    )
+    if done.returncode:
+        raise HostFailed(HERE, f"systemctl {words[0]} failed.", why=done.stderr.strip()[:500])
+    return done.stdout
+
+
+def next_run(timer: str) -> str:
+    """When it runs next, as systemd prints it, or empty."""
+    return systemctl("show", "--value", "-p", "NextElapseUSecRealtime", timer).strip()
+
+
+async def remove(unit: str) -> tuple[str, ...]:
+    """Stop the timer, or the service that has none. Returns its files, which are deleted."""
+    return await asyncio.to_thread(_remove, unit)
+
+
+def _remove(unit: str) -> tuple[str, ...]:
+    places = (UNITS / f"{unit}.timer", UNITS / f"{unit}.service", SECRETS / f"{unit}.env")
+    there = tuple(str(place) for place in places if place.exists())
+    if enabled := next((each.name for each in places[:2] if each.exists()), ""):
+        systemctl("disable", "--quiet", "--now", enabled)
+    for place in there:
+        Path(place).unlink()
+    if there:
+        systemctl("daemon-reload")
+    return there
