@@ -20,7 +20,7 @@ repos:
         pass_filenames: false
       - id: documentation
         name: documentation
-        entry: .venv/bin/python -m pytest -q tests/unit/test_documentation.py
+        entry: .venv/bin/python -m pytest -q tests/unit/project/test_documentation.py
         language: system
         files: \.md$|^src/etcdpilot/(cli|features|clusterfile)/
         pass_filenames: false

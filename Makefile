@@ -147,7 +147,7 @@ check: $(STAMP)         ## check style, types, and the rules about imports
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports --no-cache
-	$(BIN)/python -m pytest -q tests/unit/test_platform_seam.py
+	$(BIN)/python -m pytest -q tests/unit/project/test_platform_seam.py
 
 format: $(STAMP)        ## correct the style of the code
 	$(BIN)/ruff check --fix .

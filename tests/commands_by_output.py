@@ -83,7 +83,7 @@ SIMULATED = {
     "version": ("version",),
 }
 
-# tests/local/test_json_output.py runs these with a real etcd.
+# tests/local/cli/test_json_output.py runs these with a real etcd.
 LOCAL = {
     "backup diff": "latest latest",
     "backup drill": "",

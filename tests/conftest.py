@@ -53,14 +53,14 @@ QUICK_TESTS = (
 )
 # These read the whole source, fuzz, or test the tests. `make test-all` runs them.
 SLOW_UNIT_TESTS = (
-    "tests/unit/test_architecture.py",
-    "tests/unit/test_benchmarks.py",
-    "tests/unit/test_changing.py::test_a_planner_with_a_deliberate_defect",
-    "tests/unit/test_conventions.py",
-    "tests/unit/test_fuzzing.py",
-    "tests/unit/test_platform_seam.py",
-    "tests/unit/test_suggested_commands.py",
-    "tests/unit/test_terms.py",
+    "tests/unit/project/test_architecture.py",
+    "tests/unit/project/test_benchmarks.py",
+    "tests/unit/planning/test_existing_cluster.py::test_a_planner_with_a_deliberate_defect",
+    "tests/unit/cli/test_conventions.py",
+    "tests/unit/project/test_fuzzing.py",
+    "tests/unit/project/test_platform_seam.py",
+    "tests/unit/project/test_suggested_commands.py",
+    "tests/unit/project/test_terms.py",
 )
 
 

@@ -6,8 +6,8 @@ import shutil
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from tests.local.pki.test_certificates import NAMES, Certified
 from tests.local.restoring import Restoring
-from tests.local.test_certificates import NAMES, Certified
 
 
 @dataclass(frozen=True)

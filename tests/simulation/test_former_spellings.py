@@ -1,5 +1,5 @@
 """What a script of an earlier release types does the same as the present spelling. That each of
-its options still exists is checked in tests/unit/test_released_interfaces.py."""
+its options still exists is checked in tests/unit/project/test_released_interfaces.py."""
 
 import pytest
 

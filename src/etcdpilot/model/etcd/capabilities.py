@@ -1,6 +1,6 @@
 """What older releases of etcd cannot do. Which options they have is in `etcd_option_table.py`.
 
-Source: etcd's changelogs. tests/local/test_old_releases.py asks the real releases.
+Source: etcd's changelogs. tests/local/releases/test_old_releases.py asks the real releases.
 """
 
 from __future__ import annotations

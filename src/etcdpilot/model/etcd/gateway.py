@@ -1,6 +1,6 @@
 """etcd's HTTP gateway, which translates JSON into gRPC. Patroni and APISIX use only this.
 
-The facts were measured with etcd 3.1 to 3.7; tests/local/test_client_paths.py repeats that.
+The facts were measured with etcd 3.1 to 3.7; tests/local/doctor/test_client_paths.py repeats that.
 """
 
 from __future__ import annotations

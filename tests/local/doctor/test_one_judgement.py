@@ -1,0 +1,33 @@
+"""`status` does not wait for a diagnosis while a member hangs. Its remedy is still that of
+`doctor`. tests/simulation/test_one_judgement.py has the other faults."""
+
+import os
+import signal
+
+import pytest
+
+from tests.local.doctor.test_entrances import healthy, run, until
+
+pytestmark = [pytest.mark.local, pytest.mark.timeout(240), pytest.mark.asyncio]
+
+
+async def test_while_a_member_hangs_status_and_doctor_give_the_same_remedy(folder):
+    await run(folder, "up", "--no-tls")
+    rows = (await healthy(folder))["members"]
+    follower = next(row["name"] for row in rows if not row["is_leader"])
+    other = next(row for row in rows if row["name"] != follower)
+    os.kill(folder.members()[follower], signal.SIGSTOP)
+    for selection in ((), ("--endpoints", other["client_urls"][0])):
+        by_status = await until(
+            folder, ("status", *selection), lambda x: is_it(x["worst"], follower)
+        )
+        by_doctor = await until(
+            folder,
+            ("doctor", *selection),
+            lambda x: is_it(next(iter(x["findings"]), None), follower),
+        )
+        assert by_status["worst"]["remedy"] == by_doctor["findings"][0]["remedy"]
+
+
+def is_it(finding, member):
+    return finding is not None and (finding["rule"], finding["where"]) == ("CLU-004", member)

@@ -1,0 +1,183 @@
+"""The steps that are printed for k3s, RKE2, k0s and charts."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from dataclasses import replace
+
+import pytest
+
+from etcdpilot.diagnosing.rules import diagnose
+from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rke2
+from etcdpilot.model.spec.managers import PLAIN, AdoptedKubeadm, Kubeadm
+from etcdpilot.model.spec.pod_manager import InPods, MemberVolume
+from etcdpilot.model.state.old_chart import KEEP_NAMES
+from etcdpilot.observing.installed.installations import find_etcds
+from etcdpilot.observing.pods.old_charts import look_at_chart, synced_by
+from etcdpilot.observing.pods.pod_volumes import member_volumes
+from etcdpilot.workflows.members.external_members import with_comparison
+from tests.kubernetes.pods import charts
+from tests.unit.observing.test_installations import RANCHER, service
+from tests.unit.observing.test_pods_of_others import Stored, settings
+from tests.unit.planning.test_chart_migration import halfway, planned
+from tests.unit.pod_evidence import CRASHED, failing
+from tests.unit.rancher_servers import Server, follow
+
+VOLUME = MemberVolume("m2", "m2", "disk-m2", "/data", "image", "{}")
+CHART = InPods(workload="statefulset/m", joins_itself=True, volumes=(VOLUME,))
+NO_STEPS = {"copying", "with_caveat", "through_adoption", "comparison"}
+
+
+def all_steps(manager):
+    """Find them by their type, so that a new one is checked too."""
+    for name, attribute in inspect.getmembers(type(manager)):
+        annotations = getattr(getattr(attribute, "fget", attribute), "__annotations__", {})
+        if annotations.get("return") == "Remedy" and name not in NO_STEPS and name[0] != "_":
+            steps = getattr(manager, name)
+            yield (
+                name,
+                steps(("m2",) if name == "rejoining" else "m2") if callable(steps) else steps,
+            )
+    yield "of a rule", manager.corrected(Remedy(manager.stop, manager.resume))
+
+
+@pytest.mark.parametrize("manager", [K3s(), Rke2(), K0s(), CHART], ids=lambda each: each.name)
+def test_steps_that_never_ran_say_so_link_to_the_maker_and_begin_with_a_copy(manager):
+    only_ours = {"rescue", "restoring", "recovery"} if manager is CHART else {"rescue"}
+    checked = {name: steps for name, steps in all_steps(manager) if name not in only_ours}
+    assert len(checked) >= 10
+    for name, steps in checked.items():
+        assert str(steps).count("never run") == 1, name
+        assert "https://" in str(steps).splitlines()[0], name
+        assert steps.commands[0].verb == "backup save", name
+
+
+@pytest.mark.parametrize("manager", [PLAIN, Kubeadm(), AdoptedKubeadm(), InPods()])
+def test_managers_that_run_in_tests_have_no_caveat(manager):
+    assert [name for name, steps in all_steps(manager) if "never run" in steps] == []
+
+
+@pytest.fixture(params=["k3s", "rke2"])
+def rancher(request, tmp_path):
+    flags = "-d /k --node-ip 10.0.0.2 --secrets-encryption --server https://a:HUSH@b -t HUSH"
+    unit = service(f"/bin/{request.param} server {flags} --etcd-s3-secret-key=HUSH --future HUSH")
+    files = {
+        f"etc/systemd/system/{request.param}.service": unit,
+        "k/server/db/etcd/config": RANCHER,
+    }
+    for path, text in files.items():
+        (tmp_path / path).parent.mkdir(parents=True)
+        (tmp_path / path).write_text(text)
+    return find_etcds(LocalMachine(str(tmp_path)))[0].manager
+
+
+@pytest.mark.parametrize("steps", ["recovery", "restoring"])
+def test_a_reset_on_a_server_that_has_joined_leaves_one_cluster(rancher, steps):
+    first = Server("10.0.0.1")
+    second, third = Server("10.0.0.2", first), Server("10.0.0.3", first)
+    follow(getattr(rancher, steps), second, [first, third])
+    assert {(each.history, each.runs) for each in (first, second, third)} == {("reset", True)}
+
+
+def test_the_first_server_joins_again_after_its_removal(rancher):
+    first = Server("10.0.0.1", history="damaged")
+    follow(rancher.after_removal("n1"), Server("10.0.0.2", first), [first])
+    assert (first.history, first.runs) == ("old", True)
+
+
+def test_the_flags_of_the_unit_are_passed_on_without_secrets(rancher):
+    assert "--secrets-encryption=true" in rancher.recovery and "--future" in rancher.recovery
+    assert "HUSH" not in str([rancher, *all_steps(rancher)])
+
+
+def test_the_steps_name_their_preconditions():
+    assert "before you install" in K3s().joining
+    assert "peerAddress" in K0s().joining and "release archive" in K0s().restoring
+    assert "k0s reset --data-dir /k" in K0s(data="/k").after_removal("a")
+    assert "initialClusterState: existing" in CHART.joining
+
+
+@pytest.mark.parametrize("state", ["", "new", "existing"])
+def test_a_replacement_fits_the_chart_and_keeps_the_volume(state):
+    steps = str(replace(CHART, cluster_state=state).replacement("m2"))
+    before = steps[: steps.index("&& kubectl -n default delete pvc disk-m2")]
+    assert "Retain" in before and "backup show m2.db" in before
+    assert ("member remove m2" in before) == bool(state)
+    assert ("STATE=existing" in before) == (state == "new")
+
+
+@pytest.mark.parametrize("is_older", [True, False], ids=["older claim", "member not found"])
+def test_doctor_gives_up_nothing_of_a_pod_that_may_have_a_separate_history(is_older):
+    manager = replace(CHART, volumes=(replace(VOLUME, is_older=is_older),))
+    crashed = replace(CRASHED, is_stranger=not is_older)
+    findings = diagnose(failing(crashed, shown_manager=manager))
+    assert "separate history" in findings[0].what and "backup show m2.db" in findings[0].remedy
+    assert not [each for each in findings if "delete pvc" in each.remedy]
+
+
+@pytest.mark.parametrize(("days", "older"), [("122", ["a"]), ("112", []), ("111", [])])
+def test_a_claim_is_older_if_a_quorum_came_after_it(days, older):
+    container = {"args": ["--data-dir=/v/d"], "volumeMounts": [{"name": "v", "mountPath": "/v"}]}
+    volumes = [{"name": "v", "persistentVolumeClaim": {"claimName": name}} for name in "abc"]
+    pods = [settings(None, [each], **container) for each in volumes]
+    claims = [
+        {"metadata": {"name": name, "creationTimestamp": f"2025-01-0{day}T00:00:00Z"}}
+        for name, day in zip("abc", days, strict=True)
+    ]
+    assert [each.claim for each in member_volumes(pods, claims) if each.is_older] == older
+
+
+def test_a_plan_for_a_pod_without_a_script_warns_of_a_separate_history(tmp_path):
+    plan = planned(tmp_path)
+    warned = with_comparison(plan, replace(CHART, joins_itself=False), "m2")
+    assert "backup show m2.db" in warned.warnings[-1]
+    assert with_comparison(plan, PLAIN, "m2") == plan
+
+
+class InstalledChart(Stored):
+    """A release of Bitnami's chart, and the ConfigMap of a client with this endpoint."""
+
+    def __init__(self, release, endpoint, annotations):
+        container = {"env": [{"name": "ETCD_ON_K8S", "value": "yes"}]}
+        self.stateful_set = charts.stateful_set("etcd", {"app": "a"}, 3, container, [])
+        labels = {"helm.sh/chart": f"etcd-{release}"}
+        self.stateful_set["metadata"].update(
+            namespace="apps", labels=labels, annotations=annotations
+        )
+        self.others = [
+            charts.service("etcd-headless", {"app": "a"}, headless=True),
+            charts.document("ConfigMap", "client", data={"endpoint": endpoint}),
+        ]
+
+    async def get(self, kind, namespace, name):
+        return self.stateful_set
+
+    async def list(self, kind, namespace):
+        return [each for each in self.others if each["kind"] == kind.name]
+
+
+@pytest.mark.parametrize(
+    ("release", "endpoint", "annotations", "aliases"),
+    [
+        ("12.0.18", "etcd", {}, {""}),
+        ("12.0.18", "etcd-0.etcd-headless", {}, set()),
+        ("12.0.18", "etcd-0.etcd-headless", {KEEP_NAMES: "true"}, {"etcd-headless"}),
+        ("8.12.0", "etcd-0.etcd-headless", {}, {"etcd-headless"}),
+    ],
+)
+def test_the_names_that_the_upgrade_hook_uses_are_kept_only_on_request(
+    tmp_path, release, endpoint, annotations, aliases
+):
+    api = InstalledChart(release, endpoint, annotations)
+    plan = planned(tmp_path, asyncio.run(look_at_chart(api, halfway(tmp_path).wanted, "etcd")))
+    assert {each.step.headless for each in plan.steps} == aliases
+    assert "preUpgradeJob.enabled: false" in str(plan.warnings if aliases else plan.refusals)
+
+
+def test_argo_cd_before_3_is_told_from_helm():
+    about = {"labels": {"app.kubernetes.io/instance": "a"}}
+    assert "Argo CD" in synced_by({"metadata": about})
+    assert not synced_by({"metadata": about | {"annotations": {"meta.helm.sh/release-name": "a"}}})

@@ -1,0 +1,168 @@
+"""What the pages of the dashboard say about a cluster."""
+
+from __future__ import annotations
+
+import json
+import re
+import time
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from urllib.parse import quote
+
+import pytest
+
+from etcdpilot.features.dashboard.clusters import WatchedCluster
+from etcdpilot.features.dashboard.findings import finding_cards
+from etcdpilot.features.dashboard.health import verdict
+from etcdpilot.features.dashboard.key_tree import Level
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.codes import EXPLANATIONS
+from etcdpilot.model.errors import Problem, SpecError
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence
+from etcdpilot.model.state.membership import Quorum
+from etcdpilot.observing.members.status import with_lag
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.runs import RunRecord
+from tests.unit.features.dashboard import test_dashboard
+from tests.unit.features.dashboard.test_dashboard import NAMES, PLACES, Browser, status
+
+browser, cluster = test_dashboard.browser, test_dashboard.cluster  # fixtures
+
+
+async def test_the_health_is_in_the_header_and_the_title_of_every_page(
+    browser: Browser, cluster: WatchedCluster
+) -> None:
+    cluster.status = status(("etcd-1", "etcd-2"), None)
+    for place in (*PLACES, "key?key=a", "nothing"):
+        head = (await browser.get(f"/c/prod/{place}")).text.partition("<main")[0]
+        assert "<title>✕ No quorum · " in head and "No quorum" in head.partition("<header")[2]
+        update = json.loads((await browser.get(f"/c/prod/{place}", **{"x-parts": "yes"})).text)
+        assert update["health"] == "✕ No quorum" and "No quorum" in update["parts"][0][2]
+
+
+@pytest.mark.parametrize(
+    ("place", "tab"),
+    [("key?key=a", "Keys"), ("backup?name=a", "Backups"), ("member?name=etcd-0", "Members")],
+)
+async def test_a_page_below_another_marks_its_tab(browser: Browser, place: str, tab: str) -> None:
+    assert f'aria-current="page">{tab}</a>' in (await browser.get(f"/c/prod/{place}")).text
+
+
+def test_members_that_cannot_be_reached_are_not_said_to_have_lost_their_quorum(
+    cluster: WatchedCluster,
+) -> None:
+    cluster.status = replace(status(), quorum=Quorum(3, 0, unseen=3))
+    assert verdict(cluster).word == "Unreachable" and "writes" not in verdict(cluster).sentence
+
+
+async def test_findings_from_before_the_members_changed_are_not_shown(
+    browser: Browser, cluster: WatchedCluster
+) -> None:
+    cluster.status = status(("etcd-2",))
+    finding = Finding(
+        "CLU-004", Severity.ERROR, "etcd-2", "It is down.", remedy=Remedy(Command("apply"))
+    )
+    evidence = ClusterEvidence(
+        name="prod", now=datetime.now(UTC), members=(), entries=NOT_ASKED, alarms=NOT_ASKED
+    )
+    cluster.diagnosis = Diagnosis(evidence, Quorum(3, 2), (finding,))
+    cluster._diagnosed = cluster._members(), time.time()
+    assert (
+        "<code>etcdpilot apply</code>"
+        in (await browser.get("/")).text.partition("Members</caption>")[0]
+    )
+    cluster.status = status()
+    assert "CLU-004" not in (await browser.get("/")).text and verdict(cluster).kind == "work"
+
+
+def test_findings_with_the_same_code_share_a_card_that_explains_it(cluster: WatchedCluster) -> None:
+    found = [Finding("DISK-002", Severity.WARNING, x, "Slow.", "Why.", "Do this.") for x in NAMES]
+    cards = finding_cards(found, cluster, changes=False)
+    assert cards.count("<h3") == cards.count("Do this.") == cards.count("Slow.") == 1
+    assert all(f"member?name={name}" in cards for name in NAMES)
+    assert EXPLANATIONS["DISK-002"].title in cards and "explain" not in cards
+
+
+async def test_a_database_at_three_percent_of_its_quota_does_not_look_full(
+    browser: Browser, cluster: WatchedCluster
+) -> None:
+    used = round(0.03 * 2**31)
+    rows = [replace(row, db_size=used, db_size_in_use=used) for row in status().members]
+    cluster.status = replace(status(), members=tuple(rows))
+    for place in ("", "members", "space"):
+        page = (await browser.get(f"/c/prod/{place}")).text
+        assert re.findall(r'width="([\d.]+)%" height="100%" class="used', page) == ["3.0"] * 3
+
+
+async def test_the_leader_is_never_behind(browser: Browser, cluster: WatchedCluster) -> None:
+    rows = [
+        replace(row, applied_index=x)
+        for row, x in zip(status().members, (100, 101, 90), strict=True)
+    ]
+    cluster.status = replace(status(), members=with_lag(tuple(rows), "etcd-0"))
+    page = (await browser.get("/c/prod/members")).text
+    assert re.findall(r'"Lag"[^>]*><div>(\d+)', page) == ["0", "0", "10"]
+
+
+async def test_the_overview_has_numbers_and_times_for_programs(browser: Browser) -> None:
+    found = json.loads((await browser.get("/c/prod/overview.json")).text)
+    assert (found["failures_tolerated"], found["db_size"], found["quota"]) == (1, 2**20, 2**31)
+    assert datetime.fromisoformat(found["certificate_expires_at"]) > datetime.now(UTC)
+    assert found["numbers"]["Failures tolerated"] == "1" and found["last_backup_at"] is None
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "hours=0",
+        "hours=99999999999999999",
+        "minutes=²",
+        "from=x",
+        "from=9999-01-01",
+        "from=0001-01-02",
+        "until=0001-01-02",
+        "until=latest&skip=999",
+        "from=1m&until=2m",
+    ],
+)
+async def test_odd_periods_give_a_page_or_a_clear_error(browser: Browser, query: str) -> None:
+    page = await browser.get(f"/c/prod/timeline?{quote(query, safe='=&')}")
+    assert page.status in (200, 400) and "Internal error" not in page.text
+
+
+async def test_a_new_timeline_lists_the_plans_from_before_its_history(
+    browser: Browser, cluster: WatchedCluster
+) -> None:
+    state = StateFolder(cluster.root)
+    state.store.make()
+    record = RunRecord(state, "restart", lambda: datetime.now(UTC) - timedelta(hours=5))
+    record.begin(Plan("prod", test_dashboard.WELL, ()))
+    record.end(None)
+    for query, kinds in (("", ["plan"]), ("?hours=1", [])):
+        events = json.loads((await browser.get(f"/c/prod/timeline.json{query}")).text)
+        assert [each["kind"] for each in events] == kinds
+
+
+@pytest.mark.parametrize("place", ["", "members"])
+async def test_a_page_says_what_is_wrong_with_the_cluster_file(
+    browser: Browser, cluster: WatchedCluster, place: str
+) -> None:
+    problem = Problem("cluster.yaml", 9, 1, "<b>", "there is no such key")
+    cluster.problem = SpecError("cluster.yaml has one problem.", problems=(problem,))
+    page = (await browser.get(f"/c/prod/{place}")).text
+    assert "cluster.yaml:9:1 &lt;b&gt; — there is no such key" in page
+
+
+async def test_keys_that_are_listed_without_quorum_are_said_to_be_a_members_copy(
+    browser: Browser, cluster: WatchedCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def answer(*_asked: object, **_options: object) -> Level:
+        return Level((), b"")
+
+    monkeypatch.setattr("etcdpilot.features.dashboard.layout.Visit.ask_etcd", answer)
+    assert "may be outdated" not in (await browser.get("/c/prod/keys")).text
+    cluster.status = status(("etcd-1", "etcd-2"), None)
+    assert "may be outdated" in (await browser.get("/c/prod/keys")).text

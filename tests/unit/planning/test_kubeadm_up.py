@@ -1,0 +1,26 @@
+"""`up` after `down` on the nodes of kubeadm, if its first run was interrupted."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.state.nodes import CONTROL_PLANE
+from etcdpilot.model.steps.node_steps import StartControlPlane
+from etcdpilot.planning.commands.up import start_plan
+from tests.unit.planning.test_kubeadm import NAMES, inputs_of, node, steps_of
+
+PARKED = node(active=(), parked=CONTROL_PLANE, api_runs=False)
+
+
+def test_the_control_planes_start_although_all_members_run():
+    assert steps_of(start_plan(inputs_of(PARKED, PARKED, PARKED))) == [StartControlPlane(NAMES)]
+    assert steps_of(start_plan(inputs_of(node(), node(), node()))) == []
+
+
+def test_the_control_planes_of_running_members_start_with_that_of_the_last_one():
+    inputs = inputs_of(PARKED, PARKED, PARKED)
+    states = {"n1": MemberState.VOTING, "n2": MemberState.VOTING, "n3": MemberState.DOWN}
+    observed = replace(inputs.observed, membership=Membership.from_states(states))
+    started, last = steps_of(start_plan(replace(inputs, observed=observed)))[-2:]
+    assert (started.members, last) == (("n3",), StartControlPlane(NAMES))

@@ -1,0 +1,277 @@
+"""The code matches ARCHITECTURE.md, each feature can be deleted, and a command imports only the
+packages that it needs."""
+
+from __future__ import annotations
+
+import ast
+import functools
+import importlib
+import re
+import shutil
+import subprocess
+import sys
+import typing
+from collections import Counter
+from pathlib import Path
+
+import click
+import grimp
+import pytest
+from click.testing import CliRunner
+
+import etcdpilot
+from etcdpilot.cli.main import VERBS
+from etcdpilot.model.steps.steps import Step
+from tests.extent import LONG
+from tests.paths import ROOT
+
+PACKAGE = Path(etcdpilot.__file__).parent
+ARCHITECTURE = (ROOT / "ARCHITECTURE.md").read_text()
+
+
+def test_the_architecture_names_every_package():
+    named = set(re.findall(r"^\| `(\w+)/` \|", ARCHITECTURE, re.MULTILINE))
+    assert named == {path.parent.name for path in PACKAGE.glob("*/__init__.py")}
+
+
+def test_every_file_that_the_architecture_names_exists():
+    named = re.findall(r"`((?:\w+/)+\w+\.(?:py|md))`", ARCHITECTURE)
+    assert len(named) > 20
+    for path in named:
+        assert (PACKAGE / path).exists() or (ROOT / path).exists(), path
+
+
+def named_in_architecture() -> list[str]:
+    dotted = re.findall(r"`((?:\w+\.)+\w+)`", ARCHITECTURE)
+    return sorted(
+        {name for name in dotted if not name.endswith((".py", ".md", ".toml", ".yaml", ".json"))}
+    )
+
+
+@pytest.mark.parametrize("name", named_in_architecture())
+def test_every_function_that_the_architecture_names_exists(name: str):
+    """`name` is `package.module.thing` or `package.thing`."""
+    module, _, thing = f"etcdpilot.{name}".rpartition(".")
+    assert hasattr(importlib.import_module(module), thing), f"{name} is named in ARCHITECTURE.md"
+
+
+def test_the_architecture_names_functions():
+    assert len(named_in_architecture()) >= 8
+
+
+FEATURES = sorted(path.parent.name for path in (PACKAGE / "features").glob("*/__init__.py"))
+
+
+# `make check` already refuses imports of features, so a few of them are enough here. With
+# ETCDPILOT_LONG=1, the test deletes each of them.
+@pytest.mark.parametrize("feature", FEATURES[:: 1 if LONG else 8])
+def test_etcdpilot_works_without_any_single_feature(feature: str, tmp_path: Path):
+    """The test deletes the folder of the feature and its line in cli/main.py. All other modules can
+    still be imported, and all other commands show their help."""
+    package = tmp_path / "etcdpilot"
+    shutil.copytree(PACKAGE, package)
+    shutil.rmtree(package / "features" / feature)
+    commands = package / "cli" / "main.py"
+    text = re.sub(
+        rf'^ +"\w+": \(\s*"features\.{feature}\.command",.*?\),\n',
+        "",
+        commands.read_text(),
+        flags=re.M | re.S,
+    )
+    commands.write_text(text)
+    assert f"features.{feature}." not in text
+    program = (
+        "import importlib, pkgutil, etcdpilot\n"
+        "for each in pkgutil.walk_packages(etcdpilot.__path__, 'etcdpilot.'):\n"
+        "    if not each.name.endswith('__main__'): importlib.import_module(each.name)\n"
+        "from click.testing import CliRunner\nfrom etcdpilot.cli.main import VERBS, main\n"
+        "for verb in VERBS: assert CliRunner().invoke(main, [verb, '--help']).exit_code == 0, verb\n"
+    )
+    done = subprocess.run(
+        [sys.executable, "-c", program], cwd=tmp_path, capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, done.stderr
+
+
+def test_every_command_has_help():
+    for verb, (module, name, line) in VERBS.items():
+        command = getattr(importlib.import_module(f"etcdpilot.{module}"), name)
+        assert command.help, verb
+        assert line.endswith("."), verb
+
+
+def test_every_file_in_cli_is_named_after_its_command():
+    """A subcommand is in the file of its group, or in its own file in the folder of the group."""
+    files = {"cli", "cli.main"}
+    for verb, (module, name, _) in VERBS.items():
+        if module.startswith("features."):
+            continue
+        assert module == f"cli.{verb}"
+        files.add(module)
+        command = getattr(importlib.import_module(f"etcdpilot.{module}"), name)
+        for word, each in getattr(command, "commands", {}).items():
+            home = each.callback.__module__.removeprefix("etcdpilot.")
+            if home.startswith("cli."):
+                assert home.rstrip("_") in (module, f"{module}.{word.replace('-', '_')}"), word
+                files.add(home)
+    for path in (PACKAGE / "cli").rglob("*.py"):
+        module = ".".join(path.relative_to(PACKAGE).with_suffix("").parts)
+        assert module.removesuffix(".__init__") in files, f"{path} has no command"
+
+
+def test_every_file_in_applying_is_reached_from_the_steps():
+    """What a command does outside a plan belongs in workflows/."""
+    graph = grimp.build_graph("etcdpilot", cache_dir=None)
+    entries = {"etcdpilot.applying.engine", "etcdpilot.applying.executor"}
+    reached = entries.union(*map(graph.find_upstream_modules, entries))
+    assert graph.find_children("etcdpilot.applying") - reached == set()
+
+
+def test_no_line_of_help_is_truncated():
+    for verb, (module, name, _) in VERBS.items():
+        command = getattr(importlib.import_module(f"etcdpilot.{module}"), name)
+        if isinstance(command, click.Group):
+            shown = CliRunner().invoke(command, ["--help"]).output
+            assert set(command.commands) and "..." not in shown.replace("[ARGS]...", ""), verb
+
+
+HEAVY = (
+    "grpc",
+    "asyncssh",
+    "pydantic",
+    "cryptography",
+    "yaml",
+    "ruamel",
+    "dns",
+    "rich",
+    "asyncio",
+    "google.protobuf",
+)
+
+
+@pytest.mark.parametrize("words", [["--help"], ["version"]], ids=" ".join)
+def test_help_and_version_import_nothing_heavy(words: list[str]):
+    assert heavy_after(*words) == []
+
+
+def test_changes_of_a_local_cluster_import_nothing_for_ssh():
+    loading = "import sys, etcdpilot.cli.up, etcdpilot.applying.executor"
+    subprocess.run(
+        [sys.executable, "-c", f"{loading}; sys.exit('asyncssh' in sys.modules)"], check=True
+    )
+
+
+def heavy_after(*words: str) -> list[str]:
+    program = (
+        "import sys\nfrom etcdpilot.cli import main\n"
+        f"try: main.main({words!r}, standalone_mode=False)\nexcept SystemExit: pass\n"
+        f"print([name for name in {HEAVY!r} if name in sys.modules], file=sys.stderr)"
+    )
+    done = subprocess.run(
+        [sys.executable, "-c", program], capture_output=True, text=True, check=True
+    )
+    return list(eval(done.stderr.splitlines()[-1]))  # noqa: S307 - a list that the line above printed
+
+
+def test_source_files_are_short():
+    """Generated code and tables may be longer."""
+    for path in PACKAGE.rglob("*.py"):
+        if path.name != "etcd_pb2.py" and "table" not in path.name:
+            assert len(path.read_text().splitlines()) <= 600, path
+
+
+def test_no_test_asserts_a_raft_term():
+    """A member without a quorum starts elections and increases the term, so its value cannot be
+    predicted."""
+    for path in (ROOT / "tests").rglob("*.py"):
+        if path != Path(__file__):
+            assert not re.search(r"raft_term.*==|RAFT TERM.*==", path.read_text()), path
+
+
+def test_the_first_steps_of_a_new_cluster_do_not_wait_for_the_import_of_grpc():
+    """It is imported while the members start."""
+    modules = "etcdpilot.workflows.change.execute, etcdpilot.applying.executor"
+    program = f"import sys, {modules}; sys.exit('grpc' in sys.modules)"
+    subprocess.run([sys.executable, "-c", program], check=True)
+
+
+@functools.cache
+def calls_in_source() -> list[tuple[str, str, ast.Call]]:
+    """Each with its file, and the name of what it calls."""
+    return [
+        (path.relative_to(PACKAGE).as_posix(), ast.unparse(node.func).rpartition(".")[2], node)
+        for path in PACKAGE.rglob("*.py")
+        for node in ast.walk(ast.parse(path.read_text()))
+        if isinstance(node, ast.Call)
+    ]
+
+
+def test_only_plan_of_makes_a_plan_or_decides_on_its_steps():
+    """Saved plans are only compared: their steps are read, or their secrets are left out."""
+    making, changing = set(), set()
+    for file, called, call in calls_in_source():
+        if called == "Plan" or (called == "decode" and "Plan" in map(ast.unparse, call.args)):
+            making.add(Path(file).name)
+        if called == "replace" and any(each.arg == "steps" for each in call.keywords):
+            changing.add(Path(file).name)
+    assert making == {"general_checks.py", "saved_plans.py"}
+    assert changing == {"saved_plans.py", "first_release.py"}
+
+
+def test_kinds_of_steps_are_grouped_only_by_their_traits():
+    """A list of classes would not be completed when a step is added."""
+    kinds = {kind.__name__ for kind in typing.get_args(Step)}
+    for path in PACKAGE.rglob("*.py"):
+        if path.name.endswith("steps.py") or "Upkeep = " in path.read_text():
+            continue  # they define the closed set
+        for node in ast.walk(ast.parse(path.read_text())):
+            if isinstance(node, ast.Assign):
+                group = node.value
+            elif isinstance(node, ast.Call) and ast.unparse(node.func) == "isinstance":
+                group = node.args[1]
+            else:
+                continue
+            if isinstance(group, ast.Tuple | ast.BinOp):
+                named = set(re.split(r"[(), |]+", ast.unparse(group)))
+                listed = named & kinds if named - {""} <= kinds else ()
+                assert len(listed) < 2, f"{path}:{node.lineno}"
+
+
+def test_only_one_module_knows_how_the_role_of_a_member_is_written():
+    """Others could find the suffix by giving an empty name, or by reading a text that is not
+    stored."""
+    for path in PACKAGE.rglob("*.py"):
+        if path.name != "member_refs.py":
+            written = r"""[}"'] ?\((old|before)\)|former \{.*\} on \{|MemberRole\.\w+\.value"""
+            assert not re.search(written, path.read_text()), path
+    readers = set()
+    for file, called, call in calls_in_source():
+        if called in ("retired", "earlier", "MemberRef") and Path(file).name != "member_refs.py":
+            assert not isinstance(call.args[0], ast.Constant), file
+        if called == "read_member":
+            readers.add(Path(file).name)
+    assert readers <= {"codec.py", "marker.py", "recorded_state.py"}
+
+
+def test_only_the_cluster_file_knows_which_source_of_certificates_a_cluster_has():
+    """Of the planners, only the checks of the user's files ask for these files."""
+    for path in PACKAGE.rglob("*.py"):
+        place, text = path.relative_to(PACKAGE).parts, path.read_text()
+        if place[0] == "clusterfile" or path.name == "issuers.py":
+            continue
+        assert not re.search(
+            r"\b(own|given|installed)_issuer\b|\bIssuer\(|tls\.issuer [=!]=", text
+        ), path
+        if place[0] in ("planning", "diagnosing") and path.name != "given.py":
+            assert not re.search(r"\.provided_(files|authority)", text), path
+
+
+def test_no_two_classes_have_the_same_name():
+    """A search for the name finds one class, and the codec tags stored values with it."""
+    names = Counter(
+        node.name
+        for path in PACKAGE.rglob("*.py")
+        for node in ast.parse(path.read_text()).body
+        if isinstance(node, ast.ClassDef)
+    )
+    assert [name for name, times in names.items() if times > 1] == []

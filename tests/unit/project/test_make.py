@@ -1,0 +1,61 @@
+"""What `make` does with a Python that is too old. The Pythons are scripts of the test."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.paths import ROOT
+
+PROJECT = ROOT
+OLD = '#!/bin/sh\ntest "$1" = --version && echo Python 3.9.18\n'
+NEW = """#!/bin/sh
+test "$2" = venv || exit 0
+test "$3" = --clear && rm -r .venv
+mkdir -p .venv/bin
+test -e .venv/bin/python || cp "$0" .venv/bin/python
+"""
+
+pytestmark = pytest.mark.skipif(not shutil.which("make"), reason="needs make")
+
+
+def write_program(path: Path, text: str) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(text)
+    path.chmod(0o755)
+
+
+@pytest.fixture
+def clone(tmp_path) -> Path:
+    for name in ("Makefile", "pyproject.toml", "requirements"):
+        (tmp_path / name).symlink_to(PROJECT / name)
+    write_program(tmp_path / "bin/python3", OLD)
+    for name in ("make", "rm", "mkdir", "cp", "touch", "echo"):
+        (tmp_path / "bin" / name).symlink_to(shutil.which(name))
+    return tmp_path
+
+
+def run(clone: Path, line: str) -> subprocess.CompletedProcess[str]:
+    path = {"PATH": str(clone / "bin")}
+    return subprocess.run(line.split(), cwd=clone, env=path, capture_output=True, text=True)
+
+
+@pytest.mark.parametrize("target", ["up", "test", "check", "lock"])
+def test_an_old_python_is_named_before_anything_is_installed(clone, target):
+    done = run(clone, f"make {target}")
+    assert done.returncode != 0
+    assert "needs Python 3.11 or newer, but python3 is Python 3.9.18" in done.stderr
+    assert f"Then run: make {target} PYTHON=python3.11" in done.stderr
+    assert not list(clone.glob(".*venv"))
+
+
+def test_the_suggested_command_replaces_an_environment_of_the_old_python(clone):
+    write_program(clone / "bin/python3.12", NEW)
+    for name in ("bin/python", "bin/pip", "pyvenv.cfg"):
+        write_program(clone / ".venv" / name, OLD)
+    suggested = run(clone, "make test").stderr.partition("Run: ")[2].splitlines()[0]
+    assert run(clone, suggested).returncode == 0
+    assert (clone / ".venv/bin/python").read_text() == NEW

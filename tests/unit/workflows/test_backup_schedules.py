@@ -1,0 +1,471 @@
+"""Schedules for backups, on the members and on this machine, and the list of backups."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import nullcontext
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import AsyncMock
+
+import pytest
+from click.testing import CliRunner, Result
+
+from etcdpilot.backups import host_snapshots
+from etcdpilot.backups.catalogue import manifest_bytes
+from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.host_snapshots import HostSnapshot, NotKept, find, not_collected, why_overdue
+from etcdpilot.backups.save import Saved
+from etcdpilot.backups.verification import snapshot_named
+from etcdpilot.cli.backup.verify import verify_all
+from etcdpilot.cli.main import main
+from etcdpilot.console.backups import fitting
+from etcdpilot.console.status import backups_text
+from etcdpilot.hosts.snapshots import Listed
+from etcdpilot.libs.snapshot.values import Expected, RetentionPolicy
+from etcdpilot.model.errors import Busy, HostFailed, SpecError
+from etcdpilot.model.etcd.v2_api import V2Store
+from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.spec.backups import BackupSpec, LastBackup, OnMembers
+from etcdpilot.model.spec.users import AuthSpec
+from etcdpilot.model.state.membership import Membership
+from etcdpilot.model.state.observation import EtcdObservation, Observation
+from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.steps.steps import FreeHosts, WriteFiles
+from etcdpilot.model.steps.timer_steps import StartTimers
+from etcdpilot.model.steps.user_steps import EnableAuthentication
+from etcdpilot.observing.recorded_state import newest_backup
+from etcdpilot.planning.converge.schedule import schedule_plan
+from etcdpilot.rendering.schedule import enabled_timer, on_members
+from etcdpilot.state import schedules
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.last_backup import note_backup
+from etcdpilot.state.lock import locked
+from etcdpilot.state.records import IDENTITY, LAST_BACKUP, SCHEDULES, Identity, NotedSchedules
+from etcdpilot.state.restores import note_former
+from etcdpilot.state.schedules import (
+    missing_schedules,
+    note_cron_line,
+    note_members,
+    note_scheduled_run,
+)
+from etcdpilot.workflows.backup.backup_schedule import collect
+from etcdpilot.workflows.backup.backups import Pruned
+from etcdpilot.workflows.change import state_in_backups
+from etcdpilot.workflows.change.status import known_backups
+from etcdpilot.workflows.timers import systemd_timer
+from tests.doubles.simulated_cluster import SimulatedCluster
+from tests.doubles.simulated_host import SimulatedHost
+from tests.states import writing
+from tests.unit.backups.test_snapshot_values import MANIFEST
+from tests.unit.clusters import cluster, member, planning_input
+
+NOW = datetime(2026, 3, 1, tzinfo=UTC)
+NOTHING = Observation((), EtcdObservation(Unknown("it was not asked"), ()), Membership())
+DAY = timedelta(days=1)
+NOT_ALLOWED = "The members are not allowed to take snapshots."
+
+
+def refusals(*, client_file: str, access_control: bool) -> dict[str, str]:
+    spec = cluster(
+        backup=BackupSpec("", on_members=OnMembers(scheduled=True)),
+        tls={"client_file": client_file},
+    )
+    inputs = planning_input(spec, NOTHING, RecordedState("t0k3n", "", ()))
+    plan = schedule_plan(inputs, access_control=access_control)
+    return {each.what: each.remedy for each in plan.refusals}
+
+
+def test_members_without_permission_to_take_snapshots_get_no_schedule() -> None:
+    remedy = refusals(client_file="", access_control=True)[NOT_ALLOWED]
+    assert "client-file: client" in remedy and "etcdpilot backup schedule\n" not in remedy
+    assert NOT_ALLOWED not in refusals(client_file="client", access_control=True)
+    assert NOT_ALLOWED not in refusals(client_file="", access_control=False)
+
+
+def test_the_list_of_backups_fits_into_a_narrow_terminal() -> None:
+    name = "etcd/20261217T191118Z-10-2b0a4eb0"
+    head = ("taken at", "revision", "keys", "size", "member", "etcd", "restored", "name")
+    rows = [("2026-12-17 19:11:18", "10", "5", "20.0 KiB", "etcd-0", "3.6.17", "never", name)]
+    narrow = fitting(head, rows, 80).splitlines()
+    assert all(len(line) <= 80 for line in narrow) and narrow[1].endswith(f"never     {name}")
+    assert "2026-12-17 19:11:18" in fitting(head, rows, 120)
+
+
+def test_a_missing_snapshot_is_reported_after_twice_the_interval() -> None:
+    def newest(age: timedelta) -> tuple[HostSnapshot, ...]:
+        return (HostSnapshot("etcd-0", "/var/backups/etcd", "x.db", "", 0, NOW - age),)
+
+    assert why_overdue(newest(3 * DAY), DAY, NOW).startswith(
+        "its newest snapshot is from 2026-02-26"
+    )
+    assert not why_overdue(newest(2 * DAY), DAY, NOW)
+    assert not why_overdue((), DAY, NOW), "the first one may not be due yet"
+
+
+def test_a_backup_by_hand_does_not_keep_older_snapshots_from_being_collected() -> None:
+    found = HostSnapshot("etcd-1", "/var/backups/etcd", "x.db", "", 0, MANIFEST.taken_at - DAY)
+    assert not_collected((found,), (MANIFEST,), NOW) == (found,)
+    collected = replace(MANIFEST, endpoint="/var/backups/etcd/y.db")
+    assert not_collected((found,), (collected,), NOW) == ()
+
+
+def test_a_wrong_clock_does_not_end_the_collection_of_snapshots() -> None:
+    found = HostSnapshot("etcd-1", "/var/backups/etcd", "x.db", "", 0, NOW - DAY)
+    wrong = replace(MANIFEST, endpoint="/var/backups/etcd/y.db", taken_at=NOW + 1000 * DAY)
+    assert not_collected((found,), (wrong,), NOW) == (found,)
+
+
+async def test_the_newest_backup_is_not_one_with_a_date_in_the_future(tmp_path: Path) -> None:
+    wrong = replace(MANIFEST, taken_at=datetime.now(UTC) + 1000 * DAY)
+    store, state = DirectoryStore(tmp_path / "store"), StateFolder(tmp_path / "state")
+    for each in (MANIFEST, wrong):
+        await store.put(each.snapshot_name, b"x" * 10)
+        await store.put(each.manifest_name, manifest_bytes(replace(each, size=10)))
+        note_backup(state, LastBackup(each.name, "", 1, each.taken_at, NOW))
+    async with snapshot_named("latest", store, "prod") as found:
+        assert found.name == MANIFEST.name
+    note_backup(state, LastBackup(MANIFEST.name, "", 1, MANIFEST.taken_at, NOW))
+    assert (last := state.read(LAST_BACKUP)) and last.name == MANIFEST.name
+
+
+async def test_verifying_all_backups_reports_incomplete_ones(tmp_path: Path) -> None:
+    store = DirectoryStore(tmp_path)
+    await store.put(MANIFEST.snapshot_name, b"the beginning")
+    await store.put(MANIFEST.manifest_name, manifest_bytes(MANIFEST))
+    await store.put("prod/other.json", b"{")
+    finder: Any = SimpleNamespace(where=SimpleNamespace(store=store, cluster="prod"))
+    found = dict(await verify_all(finder, (), Expected(), live=False))
+    assert found.keys() == {MANIFEST.manifest_name, "prod/other.json"}
+    assert not any(verdict.sound for verdict in found.values())
+
+
+def test_a_restore_drill_does_not_make_a_backup_newer(tmp_path: Path) -> None:
+    """Otherwise, commands that need a recent backup would take none."""
+    state = StateFolder(tmp_path)
+    manifest = state.backups / MANIFEST.manifest_name
+    manifest.parent.mkdir(parents=True)
+    manifest.touch()
+    (manifest.parent / "by-hand.json").touch()
+    assert newest_backup(state) == MANIFEST.taken_at.replace(microsecond=0)
+
+
+def test_two_clusters_on_the_same_hosts_have_their_own_snapshots() -> None:
+    places = {on_members(replace(cluster(), name=name)).directory for name in ("one", "two")}
+    assert places == {"/var/backups/etcd/one", "/var/backups/etcd/two"}
+
+
+async def test_a_member_has_only_the_snapshots_with_exactly_its_name() -> None:
+    names = ("etcd-1-20260301T000000Z.db", "etcd-20260301T000000Z.db")
+    host: Any = SimpleNamespace(snapshots=AsyncMock(return_value=[("", 0, name) for name in names]))
+    found = await find(replace(member(0), name="etcd"), host, "/var/backups/etcd")
+    assert [each.name for each in found] == ["etcd-20260301T000000Z.db"]
+
+
+async def test_collected_backups_contain_the_state_directory_and_may_be_older_than_a_restore(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    names = ("etcd-0-20260301T000000Z.db", "etcd-0-20260302T000000Z.db")
+    host = SimpleNamespace(snapshots=AsyncMock(return_value=[("", 0, name) for name in names]))
+    state = StateFolder(tmp_path)
+    note_former(writing(state), Identity("", "old", "a", (), True), "2026-03-01T12:00:00+00:00")
+    writing(state).write(IDENTITY, Identity("", "new", "b", (), True))
+    context: Any = SimpleNamespace(
+        wanted=cluster(member(0)),
+        hosts=SimpleNamespace(host=AsyncMock(return_value=host)),
+        state=state,
+        connection=None,
+        clock=SimpleNamespace(now=lambda: datetime(2026, 3, 2, 1, tzinfo=UTC)),
+    )
+    collect_one = AsyncMock(return_value=Saved(MANIFEST, ""))
+    monkeypatch.setattr(host_snapshots, "collect_one", collect_one)
+    monkeypatch.setattr(state_in_backups, "keep_state_copy", AsyncMock(return_value="no copy"))
+    monkeypatch.setattr(
+        "etcdpilot.etcd.v2_api.v2_store_of", AsyncMock(return_value=V2Store.HAS_KEYS)
+    )
+    found = [each async for each in collect(context, DirectoryStore(tmp_path / "store"))]
+    assert all("v2 keys" in each.warnings[0] for each in found if isinstance(each, Saved))
+    assert [each.notes for each in found if isinstance(each, Saved)] == [("no copy",)] * 2
+    expected = [(call.args[4], call.kwargs["is_present"]) for call in collect_one.call_args_list]
+    assert expected == [(0xA, False), (0xB, True)]
+
+
+async def test_after_a_failed_transfer_newer_snapshots_of_the_member_are_not_collected(
+    tmp_path: Path,
+) -> None:
+    """Only snapshots that are newer than the last collected one are fetched."""
+    asked = []
+
+    class Hosts:
+        async def host(self, _: str) -> Hosts:
+            return self
+
+        async def snapshots(self, _: str) -> list[Listed]:
+            return [("", 0, f"etcd-0-2026030{day}T000000Z.db") for day in (1, 2)]
+
+        async def fetch(self, path: str, _: object) -> None:
+            asked.append(Path(path).name)
+            raise HostFailed("etcd-0", "The connection was lost.")
+
+    context: Any = SimpleNamespace(
+        wanted=cluster(member(0)),
+        hosts=Hosts(),
+        state=StateFolder(tmp_path),
+        connection=None,
+        clock=SimpleNamespace(now=lambda: datetime(2026, 3, 2, 1, tzinfo=UTC)),
+    )
+    (failed, *_) = [each async for each in collect(context, DirectoryStore(tmp_path / "store"))]
+    assert isinstance(failed, NotKept) and "was lost" in failed.why
+    assert asked == ["etcd-0-20260301T000000Z.db"]
+
+
+def apply(simulated: SimulatedCluster) -> list[str]:
+    """Carry out the plan, and return its steps."""
+    plan = simulated.plan()
+    assert not plan.refusals, plan.refusals
+
+    async def run() -> None:
+        for each in plan.steps:
+            async for _ in simulated.execute(each.step):
+                pass
+
+    asyncio.run(run())
+    return [str(each.step) for each in plan.steps]
+
+
+def with_timers() -> SimulatedCluster:
+    """Three members that take backups on a schedule, as after `backup schedule --on-members`."""
+    spec = cluster(backup=BackupSpec("", on_members=OnMembers(scheduled=True)))
+    simulated = SimulatedCluster(spec)
+    apply(simulated)
+    assert apply(simulated) == [], "`backup schedule` has not installed the schedule yet"
+    simulated.recorded = replace(simulated.recorded, members_back_up=True)
+    assert apply(simulated) == [
+        "write backup.sh, etcd-backup.service and etcd-backup.timer on etcd-0, etcd-1 and etcd-2, "
+        "because members take backups on a schedule",
+        "start etcd-backup.timer on etcd-0, etcd-1 and etcd-2",
+    ]
+    assert apply(simulated) == []
+    return simulated
+
+
+def test_a_new_member_takes_backups_like_the_others() -> None:
+    simulated = with_timers()
+    simulated.wanted = replace(simulated.wanted, members=(*simulated.wanted.members, member(3)))
+    simulated.hosts["etcd-3"] = SimulatedHost()
+    assert apply(simulated)[-1] == "start etcd-backup.timer on etcd-3"
+    assert "backup" not in str(apply(simulated))
+
+
+def test_a_member_that_leaves_takes_no_more_backups() -> None:
+    simulated = with_timers()
+    *staying, leaving = simulated.wanted.members
+    simulated.wanted = replace(simulated.wanted, members=tuple(staying), former=(leaving,))
+    apply(simulated)
+    assert any(isinstance(step, FreeHosts) for step in simulated.taken)
+    assert not [path for path in simulated.hosts["etcd-2"].files if "backup" in path]
+    assert "backup" not in str(apply(simulated))
+
+
+def test_a_timer_that_somebody_has_disabled_is_started_again() -> None:
+    simulated = with_timers()
+    del simulated.hosts["etcd-1"].files[enabled_timer(simulated.wanted.member("etcd-1"))]
+    assert apply(simulated) == ["start etcd-backup.timer on etcd-1"]
+
+
+def test_backups_use_the_certificate_of_root_before_only_root_may_take_them() -> None:
+    simulated = with_timers()
+    tls = replace(simulated.wanted.tls, client_file="client")
+    simulated.wanted = replace(simulated.wanted, tls=tls, auth=AuthSpec(True, (), ()))
+    steps = [each.step for each in simulated.plan().steps]
+    (written,) = (
+        place
+        for place, step in enumerate(steps)
+        if isinstance(step, WriteFiles) and "etcd-backup.service" in str(step)
+    )
+    (enabled,) = (n for n, step in enumerate(steps) if isinstance(step, EnableAuthentication))
+    assert written < enabled and not any(isinstance(step, StartTimers) for step in steps)
+
+
+def test_a_line_for_cron_is_repeated_until_it_has_started_a_run(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(schedules, "BOOTED", tmp_path)
+    wanted, state = cluster(backup=BackupSpec("", scheduled=True)), StateFolder(tmp_path)
+    line = "5 3 * * * etcdpilot backup save --scheduled"
+
+    def reminders() -> list[str]:
+        return [str(each.command) for each in missing_schedules(wanted, state)]
+
+    note_scheduled_run(state)
+    assert reminders() == ["etcdpilot backup schedule"]
+    note_cron_line(state, line)
+    (reminder,) = reminders()
+    assert reminder.startswith("crontab -e\n") and reminder.endswith(f"\n    {line}")
+    note_backup(state, LastBackup("by hand", "", 1, NOW, NOW))
+    assert reminders() == [reminder]
+    note_scheduled_run(state)
+    assert reminders() == []
+    note_cron_line(state, line)
+    assert reminders() == [], "the line is in the crontab already"
+    note_cron_line(state, "")
+    assert reminders() == ["etcdpilot backup schedule"]
+
+
+def test_a_line_for_cron_that_was_never_used_is_forgotten_once_members_take_backups(
+    tmp_path: Path,
+) -> None:
+    state = StateFolder(tmp_path)
+    note_cron_line(state, "5 3 * * * etcdpilot backup save --scheduled")
+    note_members(state, scheduled=True)
+    note_members(state, scheduled=False)
+    assert state.read(SCHEDULES) == NotedSchedules()
+
+
+def test_no_schedule_is_missing_while_members_take_the_backups(tmp_path: Path) -> None:
+    wanted, state = cluster(backup=BackupSpec("", scheduled=True)), StateFolder(tmp_path)
+    context = SimpleNamespace(wanted=wanted, state=state, clock=SimpleNamespace(now=lambda: NOW))
+    assert known_backups(context).missing_schedules  # type: ignore[arg-type]
+    state.note(SCHEDULES, NotedSchedules(members=True))
+    found = known_backups(context)  # type: ignore[arg-type]
+    assert not found.missing_schedules
+    assert backups_text(found).startswith("! no verified backup is recorded here")
+    assert backups_text(found).endswith("etcdpilot backup collect")
+
+
+ON_HOSTS = """\
+name: prod
+etcd: {version: 3.6.17}
+members: [{name: a, host: 10.0.0.1}]
+"""
+
+
+def run(folder: Path, *words: str) -> Result:
+    return CliRunner().invoke(main, [*words, "-f", str(folder / "cluster.yaml")])
+
+
+def run_schedule(folder: Path, *words: str) -> Result:
+    return run(folder, "backup", "schedule", *words)
+
+
+def write_built_cluster(folder: Path, state: str = ".etcdpilot/prod") -> None:
+    (folder / "cluster.yaml").write_text(ON_HOSTS)
+    writing(StateFolder(folder / state)).write(
+        IDENTITY, Identity("prod", "t0k3n", "c1", (), formed=True)
+    )
+
+
+def test_without_systemd_the_suggested_commands_keep_what_was_typed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(systemd_timer, "BOOTED", tmp_path / "missing")
+    write_built_cluster(tmp_path)
+    refused = run_schedule(tmp_path, "daily", "--keep", "14d").exception
+    assert isinstance(refused, SpecError)
+    assert "backup schedule daily --keep-daily 14 --cron" in refused.remedy
+    assert "backup schedule daily --keep-daily 14 --on-members" in refused.remedy
+
+
+def test_removing_the_schedule_of_this_machine_keeps_that_of_the_members(tmp_path: Path) -> None:
+    file, members = tmp_path / "cluster.yaml", "on-members: {schedule: daily}"
+    file.write_text(f"{ON_HOSTS}backup: {{schedule: daily, {members}}}\n")
+    note_members(StateFolder(tmp_path / ".etcdpilot/prod"), scheduled=True)
+    assert run_schedule(tmp_path, "--remove").exit_code == 0
+    assert file.read_text() == f"{ON_HOSTS}backup: {{{members}}}\n"
+
+
+def test_members_keep_their_interval_if_they_shared_the_removed_schedule(tmp_path: Path) -> None:
+    file = tmp_path / "cluster.yaml"
+    file.write_text(f"{ON_HOSTS}backup: {{schedule: 6h, on-members: {{keep: 10}}}}\n")
+    assert run_schedule(tmp_path, "--remove").exit_code == 0
+    assert file.read_text() == f'{ON_HOSTS}backup: {{on-members: {{keep: 10, schedule: "6h"}}}}\n'
+
+
+EXTERNAL = """\
+name: theirs
+hosts: {kind: external}
+access: {endpoints: [http://10.0.0.1:2379]}
+"""
+
+
+def test_scheduled_backups_of_an_external_cluster_replace_old_ones(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def take_backup(*_: object, **__: object) -> Saved:
+        return Saved(MANIFEST, "")
+
+    async def prune(*arguments: object, **_: object) -> Pruned:
+        assert arguments[1:3] == ("theirs", RetentionPolicy(daily=7))
+        return Pruned((), (SimpleNamespace(name="the-old-one"),))
+
+    monkeypatch.setattr("etcdpilot.cli.backup.save.opened", lambda *_: nullcontext())
+    monkeypatch.setattr("etcdpilot.workflows.backup.backups.take_backup", take_backup)
+    monkeypatch.setattr("etcdpilot.console.backups.saved_text", str)
+    monkeypatch.setattr("etcdpilot.workflows.backup.backups.prune", prune)
+    (tmp_path / "cluster.yaml").write_text(f"{EXTERNAL}backup: {{keep: {{daily: 7}}}}\n")
+    result = run(tmp_path, "backup", "save", "--scheduled")
+    assert "deleted  the-old-one" in result.output, result.exception
+
+
+def test_the_line_for_cron_names_the_state_directory_from_any_directory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(systemd_timer, "own_command", lambda: "/bin/x")
+    monkeypatch.chdir(tmp_path)
+    write_built_cluster(tmp_path, "here")
+    result = run_schedule(tmp_path, "daily", "--cron", "--state", "here")
+    assert f"--state {tmp_path}/here " in result.stdout, result.exception
+
+
+def test_no_backups_are_scheduled_with_the_state_directory_of_no_cluster(tmp_path: Path) -> None:
+    write_built_cluster(tmp_path)
+    wrong = tmp_path / ".etcdpilot"
+    refused = run_schedule(tmp_path, "daily", "--cron", "--state", str(wrong)).exception
+    assert isinstance(refused, SpecError) and f"no records of prod in {wrong}" in refused.why
+    assert (tmp_path / "cluster.yaml").read_text() == ON_HOSTS
+
+
+def test_removing_the_maintenance_shows_its_line_for_cron_without_systemd(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(systemd_timer, "BOOTED", tmp_path / "missing")
+    (tmp_path / "cluster.yaml").write_text(ON_HOSTS)
+    state, line = StateFolder(tmp_path / ".etcdpilot/prod"), "5 * * * * etcdpilot upkeep run"
+    note_cron_line(state, line)
+    result = run(tmp_path, "upkeep", "install", "--remove")
+    assert result.exit_code == 0 and line in result.output
+    assert not state.read(SCHEDULES).cron_line
+
+
+def test_removing_the_schedule_names_the_timer_that_takes_the_backups(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(schedules, "UNITS", tmp_path)
+    (tmp_path / "etcdpilot-upkeep-prod.timer").touch()
+    (tmp_path / "cluster.yaml").write_text(ON_HOSTS)
+    output = run_schedule(tmp_path, "--remove").output
+    assert "etcdpilot-upkeep-prod.timer takes the backups" in output and "upkeep install" in output
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        "backup schedule --cron",
+        "backup schedule --remove",
+        "upkeep install --cron",
+        "upkeep install --remove",
+    ],
+)
+def test_timers_are_not_changed_while_another_command_is_at_work(
+    words: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(systemd_timer, "own_command", lambda: "/bin/x")
+    file, state = tmp_path / "cluster.yaml", StateFolder(tmp_path / "state")
+    file.write_text(f"{EXTERNAL}backup: {{schedule: daily}}\n")
+    command = [*words.split(), "-f", str(file), "--state", str(state.root)]
+    with locked(state, "restart", datetime.now(UTC)):
+        assert isinstance(CliRunner().invoke(main, command).exception, Busy)
+    assert CliRunner().invoke(main, command).exit_code == 0
