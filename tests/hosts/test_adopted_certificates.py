@@ -6,17 +6,10 @@ from dataclasses import replace
 
 from lab.probes import until
 from tests.extent import only_long
-from tests.hosts.foreign_layouts import ALLBLUE, KUBEADM, build, write
+from tests.hosts.adopted_clusters import ETCD, OLD, adopted
+from tests.hosts.certificate_dates import redate
+from tests.hosts.foreign_layouts import ALLBLUE, KUBEADM, build
 from tests.hosts.site import Site
-from tests.hosts.test_adopting import ETCD, OLD, adopted
-from tests.redating import redated
-
-
-def redate(hosts, layout, paths, days, **how):
-    for host in hosts:
-        key = host.read(layout.authority[1]).encode()
-        for path in paths:
-            write(host, path, redated(host.read(path).encode(), key, days, **how), 0o644)
 
 
 def findings(site):

@@ -2,28 +2,13 @@
 remedies are run as printed."""
 
 import re
-import shlex
 
 from lab.probes import until
+from tests.hosts.adopted_clusters import ETCD, NEW
 from tests.hosts.foreign_layouts import DEBIAN, build
+from tests.hosts.host_option import lines_of, problems_over_ssh, selecting, wait_until_healthy
+from tests.hosts.printed_remedies import follow
 from tests.hosts.site import Site
-from tests.hosts.test_adopting import ETCD, NEW
-from tests.hosts.test_over_ssh import lines_of, problems_over_ssh, selecting, wait_until_healthy
-
-SETTINGS = "/etc/default/etcd"
-
-
-def follow(finding, site, host):
-    for line in lines_of(finding):
-        if line == "systemctl daemon-reload":
-            for name, value in re.findall(r"`([a-z-]+)=([^`]+)`", finding["remedy"]):
-                host.run(f"echo ETCD_{name.upper().replace('-', '_')}={value} >> {SETTINGS}")
-        if line.startswith("etcdpilot "):
-            site.run(*shlex.split(line)[1:], "--yes")
-        elif "member promote" in finding["remedy"]:
-            host.run(line)
-        else:  # a member is ready only when it has a quorum
-            host.run(line.replace("systemctl start", "systemctl start --no-block"))
 
 
 def test_each_of_three_members_is_told_its_own_damage_and_the_cluster_comes_back(

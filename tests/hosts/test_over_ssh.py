@@ -1,7 +1,6 @@
 """`--host` on hosts with sshd and systemd, where something else has installed etcd. The same
 commands also run on the hosts themselves."""
 
-import json
 import re
 import shlex
 import sys
@@ -13,6 +12,8 @@ import pytest
 from lab.forking import ETCDPILOT
 from lab.probes import until
 from tests.extent import LONG, only_long
+from tests.hosts.adopted_clusters import ETCD, NEW
+from tests.hosts.certificate_dates import redate
 from tests.hosts.distributions import UNITS, build_k0s, build_rancher
 from tests.hosts.foreign_layouts import (
     ETCDADM,
@@ -23,12 +24,16 @@ from tests.hosts.foreign_layouts import (
     clear,
     state_of,
 )
+from tests.hosts.host_option import (
+    lines_of,
+    problems,
+    problems_over_ssh,
+    selecting,
+    wait_until_healthy,
+)
 from tests.hosts.site import Site
-from tests.hosts.test_adopted_certificates import redate
-from tests.hosts.test_adopting import ETCD, NEW
 
 ROOT = Path(__file__).parents[2]
-OF_A_BUSY_MACHINE = {"CLU-012", "CLU-013", "CLU-019", "CLU-020", "DISK-002", "HOST-001", "HOST-002"}
 KUBECTL = "kubectl --kubeconfig /etc/kubernetes/admin.conf"
 ON_LOOPBACK = replace(
     ETCDADM,
@@ -39,27 +44,6 @@ ON_LOOPBACK = replace(
         for x, text in ETCDADM.files.items()
     },
 )
-
-
-def selecting(hosts, user=""):
-    return "--host", ",".join(user + host.address for host in hosts)
-
-
-def wait_until_healthy(site, hosts):
-    until(lambda: site.run("status", *selecting(hosts), code=None).returncode == 0, 120)
-
-
-def problems(printed):
-    found = json.loads(printed)["findings"]
-    return [x for x in found if x["severity"] != "info" and x["rule"] not in OF_A_BUSY_MACHINE]
-
-
-def problems_over_ssh(site, hosts):
-    return problems(site.run("doctor", *selecting(hosts), "-o", "json", code=None).stdout)
-
-
-def lines_of(finding):
-    return [each["line"] for each in finding["commands"]]
 
 
 def finding_about(site, hosts, where):

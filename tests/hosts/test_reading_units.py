@@ -7,7 +7,7 @@ from etcdpilot.observing.installed.etcd_units import unit_environment
 from etcdpilot.observing.installed.installations import units_of
 from tests.extent import examples
 from tests.hosts.foreign_layouts import FORMING, Layout, listening
-from tests.hosts.test_adopting_broken import Tutorial
+from tests.hosts.tutorial_cluster import Tutorial
 
 RECORDER = '#!/bin/sh\ncat /proc/$$/cmdline >"/srv/$1.words"\ncat /proc/$$/environ >"/srv/$1.env"\n'
 PIECES = (

@@ -5,9 +5,9 @@ import shlex
 
 from lab.probes import until
 from tests.hosts.foreign_layouts import DEBIAN, build
+from tests.hosts.host_option import lines_of, problems_over_ssh, selecting, wait_until_healthy
 from tests.hosts.other_systems import make_unusual
 from tests.hosts.site import ETCD, Site, bring_programs
-from tests.hosts.test_over_ssh import lines_of, problems_over_ssh, selecting, wait_until_healthy
 
 MEMBER = f"{DEBIAN.data}/member"
 HARMS = (

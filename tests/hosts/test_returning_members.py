@@ -9,9 +9,9 @@ import pytest
 from lab import Lab
 from lab.probes import until
 from tests.extent import only_long
+from tests.hosts.adopted_clusters import ETCD, OLD, adopted
 from tests.hosts.foreign_layouts import ALLBLUE, build
 from tests.hosts.site import Site
-from tests.hosts.test_adopting import ETCD, OLD, adopted
 
 
 @only_long

@@ -5,11 +5,11 @@ import shlex
 
 from lab.probes import until
 from tests.extent import only_long
+from tests.hosts.adopted_clusters import ETCD, NEW
 from tests.hosts.foreign_layouts import DEBIAN, build
+from tests.hosts.host_option import problems_over_ssh, selecting, wait_until_healthy
+from tests.hosts.printed_remedies import SETTINGS, follow
 from tests.hosts.site import Site
-from tests.hosts.test_adopting import ETCD, NEW
-from tests.hosts.test_failed_starts import SETTINGS, follow
-from tests.hosts.test_over_ssh import problems_over_ssh, selecting, wait_until_healthy
 
 WIPE = f"systemctl stop etcd; rm -rf {DEBIAN.data}/member"
 

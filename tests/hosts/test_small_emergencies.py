@@ -13,7 +13,7 @@ from lab.probes import until
 from tests.extent import LONG
 from tests.hosts.foreign_layouts import DEBIAN, KUBESPRAY, ROLE, build
 from tests.hosts.site import ETCD, Site, pid
-from tests.hosts.test_adopting_broken import Tutorial
+from tests.hosts.tutorial_cluster import Tutorial
 
 pytestmark = pytest.mark.timeout(400)
 SECOND = "10.77.0.221"  # no other test uses it: addresses and ARP entries outlive a reset

@@ -14,11 +14,11 @@ from lab import Lab
 from lab.host import Host
 from lab.probes import until
 from tests.extent import LONG
+from tests.hosts.adopted_clusters import under_load
+from tests.hosts.certificate_dates import redate
 from tests.hosts.foreign_layouts import ALLBLUE, KUBERNETES, MASTERS, Layout, build
 from tests.hosts.other_systems import make_unusual
 from tests.hosts.site import Site
-from tests.hosts.test_adopted_certificates import redate
-from tests.hosts.test_adopting import under_load
 from tests.local.advice import suggested
 from tests.local.changing import KILLED
 from tests.old_releases import ETCD_3_1, ETCD_3_2, Etcd, all_directories, needs_old_releases

@@ -6,7 +6,7 @@ import shutil
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from tests.local.pki.test_certificates import NAMES, Certified
+from tests.local.pki.certified_cluster import NAMES, Certified
 from tests.local.restoring import Restoring
 
 

@@ -6,9 +6,10 @@ from datetime import timedelta
 import pytest
 
 from tests.simulation import company
-from tests.simulation.actions import DAY, fault
+from tests.simulation.actions import fault
 from tests.simulation.health import why_unhealthy
 from tests.simulation.sequence import followable
+from tests.simulation.story_steps import wait
 from tests.simulation.variants import HOSTS, PATRONI_HOST
 from tests.simulation.world.host import MemoryHost
 from tests.simulation.world.machine import File
@@ -22,12 +23,6 @@ API_SERVER = """spec:
     - --etcd-servers=https://127.0.0.1:2379
     - --etcd-certfile=/etc/kubernetes/pki/apiserver-etcd-client.crt
 """
-
-
-def wait(user, days):
-    user.world.pass_time(days * DAY)
-    user.world.settle()
-    user.site.stage.set_wall_clock()
 
 
 def first_finding(user):

@@ -1,7 +1,7 @@
 """Running clusters change to an outside signer, and from one to another."""
 
 from tests.simulation.health import why_unhealthy
-from tests.simulation.test_outdated_machines import must
+from tests.simulation.story_steps import must
 from tests.simulation.variants import HOSTS
 
 

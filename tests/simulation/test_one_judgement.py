@@ -16,9 +16,8 @@ from etcdpilot.features.dashboard.pages.overview import findings_view
 from etcdpilot.workflows.change.status import status_of_cluster
 from tests.simulation import advice, company
 from tests.simulation.actions import fault, lose_state
+from tests.simulation.story_steps import begin_change, wait
 from tests.simulation.terminal import KILLED, Command
-from tests.simulation.test_expiring_certificates import wait
-from tests.simulation.test_way_to_http import begin_change
 from tests.simulation.variants import PATRONI_HOST
 from tests.simulation.world.patroni import PatroniHost
 

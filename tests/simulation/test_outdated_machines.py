@@ -20,17 +20,12 @@ from tests.simulation.second_machine import (
     put_in_place,
     with_shared_records,
 )
+from tests.simulation.story_steps import must
 from tests.simulation.terminal import KILLED
 from tests.simulation.user import Failure
 from tests.simulation.variants import HOSTS
 
 RECORD = "/var/lib/etcdpilot/prod.generation"
-
-
-def must(user, command, code=0):
-    result = user.type(command)
-    assert result.code == code, result.text
-    return result.text
 
 
 def refused(user, command):

@@ -5,13 +5,7 @@ import pytest
 from tests.simulation.actions import DAY, edit, fault
 from tests.simulation.health import why_unhealthy
 from tests.simulation.sequence import settle
-
-
-def begin_change(user, restarts):
-    """Interrupt the change after so many of its restarts."""
-    edit(user, "tls", 0)
-    for _ in range(restarts):
-        user.type("apply", killed_at="restart etcd")
+from tests.simulation.story_steps import begin_change
 
 
 def wait(user, days):

@@ -8,7 +8,7 @@ from lab.kubernetes.namespaces import Namespace
 from lab.probes import until
 from tests.extent import only_long
 from tests.kubernetes.pods import charts
-from tests.kubernetes.pods.test_pods_option import finding
+from tests.kubernetes.pods.findings import finding
 
 # With data, it updates its entry and ends if there is none. Without, it joins only with `existing`,
 # and removes no old entry.

@@ -6,7 +6,7 @@ import base64
 
 from lab.kubernetes.namespaces import Namespace
 from tests.extent import only_long
-from tests.kubernetes.pods.test_playground import RESTRICTED
+from tests.kubernetes.pods.pod_security import RESTRICTED
 from tests.kubernetes.pods.with_data import ClusterWithData
 
 pytestmark = only_long

@@ -14,7 +14,7 @@ from lab.kubernetes.namespaces import Namespace
 from lab.kubernetes.playground import Playground
 from tests.extent import only_long
 from tests.kubernetes.pods.pod_cluster import until
-from tests.kubernetes.pods.test_playground import RESTRICTED
+from tests.kubernetes.pods.pod_security import RESTRICTED
 from tests.kubernetes.pods.with_data import CONFIRMED, ClusterWithData
 
 pytestmark = only_long

@@ -7,14 +7,7 @@ import pytest
 from lab.commands import LabError
 from lab.kubernetes.namespaces import Namespace
 from lab.probes import until
-
-RESTRICTED = {
-    "allowPrivilegeEscalation": False,
-    "capabilities": {"drop": ["ALL"]},
-    "runAsNonRoot": True,
-    "runAsUser": 65532,
-    "seccompProfile": {"type": "RuntimeDefault"},
-}
+from tests.kubernetes.pods.pod_security import RESTRICTED
 
 
 def claim(size: str) -> dict:

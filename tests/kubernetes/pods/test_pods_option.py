@@ -13,8 +13,8 @@ from lab.kubernetes.playground import Playground
 from lab.probes import until
 from tests.extent import only_long
 from tests.kubernetes.pods import charts
+from tests.kubernetes.pods.findings import PATIENCE, finding, findings
 
-PATIENCE = 180
 PROBE = {"httpGet": {"path": "/health", "port": 2379}, "failureThreshold": 100}
 
 
@@ -38,15 +38,6 @@ def run(namespace: Namespace, name: str, *words: str):
         if (done := namespace.laptop.run(*words, code=None)).returncode == 0:
             return done
     return namespace.laptop.run(*words)
-
-
-def findings(namespace: Namespace, name: str) -> dict[str, dict]:
-    found = namespace.laptop.json_output("doctor", "--pods", f"{namespace.name}/{name}")
-    return {each["rule"]: each for each in found["findings"]}
-
-
-def finding(namespace: Namespace, name: str, rule: str) -> dict:
-    return until(lambda: findings(namespace, name).get(rule), PATIENCE)
 
 
 def follow(namespace: Namespace, found: dict) -> None:

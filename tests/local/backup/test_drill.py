@@ -15,7 +15,7 @@ import pytest
 
 from tests.etcd_versions import every_line
 from tests.extent import LONG
-from tests.local.backup.test_restore import NEWEST, up
+from tests.local.backup.saved_clusters import NEWEST, up
 from tests.local.changing import KILLED
 from tests.local.restoring import Restoring, fill, in_the_long_form
 

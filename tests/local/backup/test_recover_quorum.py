@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import shutil
 import signal
 import subprocess
 from pathlib import Path
@@ -17,8 +16,9 @@ from etcdpilot.model.errors import ClusterFailed
 from lab.probes import until
 from tests.etcd_versions import Etcd, every_line
 from tests.extent import LONG
-from tests.local.backup.test_restore import NEWEST, RUN, require_healthy, up
-from tests.local.restoring import Restoring, in_the_long_form
+from tests.local.backup.lost_members import keys, lose, put
+from tests.local.backup.saved_clusters import NEWEST, require_healthy, up
+from tests.local.restoring import RUN, Restoring, in_the_long_form
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(1800 if LONG else 300)]
 if not every_line():
@@ -30,23 +30,6 @@ def cluster(tmp_path: Path):
     here = Restoring.at(tmp_path)
     yield here
     here.destroy()
-
-
-def lose(cluster: Restoring, *names: str) -> None:
-    """Kill these members if they run, and delete their data."""
-    for name in names:
-        if name in cluster.members():
-            cluster.kill(name)
-        shutil.rmtree(cluster.state / "members" / name / "data")
-
-
-def put(cluster: Restoring, key: str) -> None:
-    # After a member was killed, etcd loses writes that it forwards to the old leader.
-    until(lambda: cluster.run("ctl", "--", "put", key, "1", code=None).code == 0, 60)
-
-
-def keys(cluster: Restoring) -> list[str]:
-    return cluster.run("ctl", "--", "get", "", "--prefix", "--keys-only").out.splitlines()
 
 
 @pytest.mark.quick

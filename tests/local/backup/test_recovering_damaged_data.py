@@ -19,10 +19,10 @@ from etcdpilot.libs.wal.frames import records
 from lab.probes import until
 from tests.etcd_versions import Etcd, every_line
 from tests.extent import LONG, only_long
-from tests.local.backup.test_recover_quorum import keys, lose
-from tests.local.backup.test_restore import NEWEST, OLDEST, require_healthy, up
+from tests.local.backup.lost_members import keys, lose
+from tests.local.backup.saved_clusters import NEWEST, OLDEST, require_healthy, up
 from tests.local.changing import KILLED
-from tests.local.doctor.test_failed_starts import cross_link, overwrite, wal_of
+from tests.local.doctor.data_damage import cross_link, overwrite, wal_of
 from tests.local.restoring import Restoring
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(300)]

@@ -14,7 +14,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import last_restore
 from tests.etcd_versions import Etcd, all_versions, every_line
 from tests.extent import LONG
-from tests.local.backup.test_restore import NEWEST, OLDEST, saved, up
+from tests.local.backup.saved_clusters import NEWEST, OLDEST, saved, up
 from tests.local.changing import KILLED
 from tests.local.restoring import Restoring, fill, in_the_long_form
 

@@ -12,8 +12,8 @@ import pytest
 
 from lab.probes import until
 from tests.etcd_versions import every_line
-from tests.local.backup.test_recover_quorum import keys, put
-from tests.local.backup.test_restore import NEWEST, require_healthy, up
+from tests.local.backup.lost_members import keys, put
+from tests.local.backup.saved_clusters import NEWEST, require_healthy, up
 from tests.local.changing import KILLED
 from tests.local.restoring import Restoring, in_the_long_form
 

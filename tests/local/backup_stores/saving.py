@@ -15,7 +15,7 @@ from etcdpilot.backups.store_urls import open_store
 from etcdpilot.libs.snapshot.values import Manifest
 from tests.local.cloud_mocks import CloudMock
 from tests.local.s3_server import weed
-from tests.unit.backups.test_snapshot_values import MANIFEST, TAKEN
+from tests.unit.backups.sample_manifest import MANIFEST, TAKEN
 
 BIG = 40 << 20
 

@@ -28,7 +28,7 @@ from etcdpilot.files.write_behind import WriteBehind
 from etcdpilot.hosts.snapshots import Receiver
 from etcdpilot.model.errors import EtcdpilotError
 from tests.local.backup_stores.saving import save
-from tests.unit.backups.test_snapshot_values import MANIFEST, TAKEN
+from tests.unit.backups.sample_manifest import MANIFEST, TAKEN
 
 
 async def test_a_directory_keeps_everything_from_other_users(tmp_path: Path) -> None:

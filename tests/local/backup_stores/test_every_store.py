@@ -21,7 +21,7 @@ from etcdpilot.backups.interface import AlreadyThere, NotThere, SnapshotStore, r
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.errors import SpecError
 from tests.local.backup_stores.saving import BIG, manifest_of, save
-from tests.unit.backups.test_snapshot_values import TAKEN
+from tests.unit.backups.sample_manifest import TAKEN
 
 
 async def test_a_written_value_can_be_read(store: SnapshotStore, big: Path) -> None:

@@ -20,9 +20,9 @@ from tests.etcd_versions import Etcd, all_versions
 from tests.extent import LONG
 from tests.local.commands import Folder
 from tests.local.discovery.clusters import apply, write_cluster
+from tests.local.discovery.discovery_etcd import OLD, USUAL, V2, DiscoveryEtcd
 from tests.local.discovery.service import Service, ask
-from tests.local.discovery.test_clusters import OLD, USUAL, V2, DiscoveryEtcd
-from tests.local.discovery.test_errors import StandaloneEtcd, new, serves
+from tests.local.discovery.standalone_etcd import StandaloneEtcd, new, serves
 from tests.local.raw_etcd import free_ports
 
 pytestmark = pytest.mark.local

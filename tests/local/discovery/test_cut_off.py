@@ -26,8 +26,8 @@ from tests.local.discovery.clusters import (
     require_restart_without_discovery,
     write_cluster,
 )
+from tests.local.discovery.discovery_etcd import V2, DiscoveryEtcd, require_predicted_ids
 from tests.local.discovery.service import Service, ask, value_of
-from tests.local.discovery.test_clusters import V2, DiscoveryEtcd, require_predicted_ids
 from tests.local.empty_wal import remove_wal_entries
 from tests.local.raw_etcd import free_ports
 

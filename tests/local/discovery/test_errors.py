@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import http.server
 import shutil
-import subprocess
 import threading
 import time
 import urllib.request
@@ -19,61 +18,12 @@ from etcdpilot.observing.starts.causes import cause_in
 from lab.probes import until
 from tests.etcd_versions import Etcd, every_line
 from tests.extent import LONG
-from tests.local.commands import Folder
+from tests.local.discovery.discovery_etcd import OLD, USUAL, V2, DiscoveryEtcd
 from tests.local.discovery.service import Service
-from tests.local.discovery.test_clusters import OLD, USUAL, V2, DiscoveryEtcd
+from tests.local.discovery.standalone_etcd import SECONDS, StandaloneEtcd, new, serves
 from tests.local.raw_etcd import free_ports
 
 pytestmark = pytest.mark.local
-SECONDS = 20.0
-
-
-class StandaloneEtcd:
-    """One real etcd that is started by hand with a discovery URL."""
-
-    def __init__(
-        self, etcd: Etcd, folder: Path, name: str, url: str, *words: str, peer: int = 0
-    ) -> None:
-        self.folder, self.name = folder, name
-        client, own = free_ports(2)
-        self.peer, self.client = peer or own, client
-        flags = [
-            f"--name={name}",
-            f"--data-dir={folder / name}",
-            *([f"-discovery={url}"] if url else []),
-        ]
-        flags += [
-            f"--{each}=http://127.0.0.1:{self.peer}"
-            for each in ("listen-peer-urls", "initial-advertise-peer-urls")
-        ]
-        flags += [
-            f"--{each}=http://127.0.0.1:{client}"
-            for each in ("listen-client-urls", "advertise-client-urls")
-        ]
-        self.path = folder / f"{name}-{self.peer}.log"
-        with self.path.open("ab") as log:
-            self.process = subprocess.Popen(
-                [etcd.directory / "etcd", *flags, *words], stdout=log, stderr=log, cwd=folder
-            )
-
-    @property
-    def log(self) -> str:
-        return self.path.read_text(errors="replace")
-
-    def ended(self) -> int:
-        return self.process.wait(SECONDS)
-
-    def end(self) -> None:
-        self.process.kill()
-        self.process.wait()
-
-
-def new(service: Service, size: int) -> str:
-    return (
-        Folder.at(service.folder)
-        .run("discovery", "new", "--url", service.url, "--size", str(size))
-        .out.strip()
-    )
 
 
 @pytest.mark.parametrize("etcd", USUAL, ids=str)
@@ -166,14 +116,6 @@ def test_a_member_with_its_data_needs_no_service_whatever_its_flags_say(
         until(lambda: serves(again), what="the member answers after its second start")
     finally:
         again.end()
-
-
-def serves(lone: StandaloneEtcd) -> bool:
-    try:
-        with urllib.request.urlopen(f"http://127.0.0.1:{lone.client}/health", timeout=1) as answer:
-            return b"true" in answer.read()
-    except OSError:
-        return False
 
 
 @pytest.mark.parametrize("etcd", USUAL, ids=str)

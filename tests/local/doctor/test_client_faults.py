@@ -19,7 +19,7 @@ from lab.probes import until
 from tests.local.advice import in_shell
 from tests.local.raw_etcd import RawCluster, usual_binaries
 from tests.local.real_faults import client_of, settled
-from tests.unit.libs.test_kubernetes_values import pod
+from tests.unit.libs.stored_objects import pod
 
 pytestmark = pytest.mark.local
 needs_ss = pytest.mark.skipif(not shutil.which("ss"), reason="needs ss of iproute2")

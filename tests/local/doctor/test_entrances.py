@@ -11,12 +11,10 @@ import pytest
 import pytest_asyncio
 
 from tests.local.commands import Folder
-from tests.local.raw_etcd import RawCluster, free_ports, kill_with_parent, usual_binaries
+from tests.local.doctor.endpoint_commands import ETCD, STEADY, findings, healthy, run, until
+from tests.local.raw_etcd import RawCluster, free_ports, kill_with_parent
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(180), pytest.mark.asyncio(loop_scope="module")]
-ETCD = usual_binaries()[-1]
-STEADY = ("--heartbeat-interval", "100", "--election-timeout", "1000")
-TRIES = 60
 
 
 def hidden_cluster(path, *, tls=False):
@@ -33,29 +31,6 @@ async def cluster(tmp_path_factory):
         for url in made.endpoints:
             await healthy(Folder.at(path), "--endpoints", url)
         yield made
-
-
-async def run(folder, *words, code=0):
-    return await asyncio.to_thread(folder.run, *words, code=code)
-
-
-async def until(folder, words, is_reached):
-    for _ in range(TRIES):
-        ended = await run(folder, *words, "-o", "json", code=None)
-        if ended.out.startswith("{") and is_reached(ended.document):
-            return ended.document
-        await asyncio.sleep(0.2)
-    raise AssertionError(ended)
-
-
-async def healthy(folder, *selection):
-    return await until(folder, ("status", *selection), lambda found: found["cluster"]["healthy"])
-
-
-async def findings(folder, *selection):
-    """Those about members and the ways to them. This machine's disk may be slow."""
-    found = (await run(folder, "doctor", "-o", "json", *selection, code=None)).document["findings"]
-    return [each for each in found if not each["rule"].startswith(("DISK-", "VER-", "CLU-019"))]
 
 
 async def assert_no_error(folder, *selection):

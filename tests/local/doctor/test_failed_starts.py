@@ -6,7 +6,6 @@ from __future__ import annotations
 import asyncio
 import os
 import shutil
-import struct
 import subprocess
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -21,6 +20,7 @@ from tests.field.following import follow
 from tests.field.machine import machine_of
 from tests.field.measuring import SITUATIONS, User, recreated
 from tests.local import changing
+from tests.local.doctor.data_damage import cross_link, overwrite, wal_of
 
 pytestmark = [
     pytest.mark.local,
@@ -29,26 +29,6 @@ pytestmark = [
 KEYS = 250
 LINES = [(3, 4), (3, 5), (3, 6), (3, 7)] if LONG else [(3, 6)]
 Harm = Callable[[Path], object]
-
-
-def overwrite(path: Path, offset: int, content: bytes) -> None:
-    with path.open("r+b") as file:
-        file.seek(offset)
-        file.write(content)
-
-
-def cross_link(member: Path) -> None:
-    """Two entries of each large branch page point to the same page."""
-    database = member / "snap/db"
-    raw = database.read_bytes()
-    for at in range(8192, len(raw), 4096):
-        number, kind, entries = struct.unpack_from("<QHH", raw, at)
-        if (number, kind) == (at // 4096, 1) and entries > 6:
-            overwrite(database, at + 104, raw[at + 120 : at + 128])
-
-
-def wal_of(member: Path) -> Path:
-    return next(member.glob("wal/*.wal"))
 
 
 def flip_in_wal(member: Path) -> None:

@@ -10,7 +10,7 @@ import subprocess
 
 import pytest
 
-from tests.local.doctor.test_entrances import ETCD, STEADY, findings, healthy, run, until
+from tests.local.doctor.endpoint_commands import ETCD, STEADY, findings, healthy, run, until
 from tests.local.raw_etcd import RawCluster, free_ports
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(400), pytest.mark.asyncio]

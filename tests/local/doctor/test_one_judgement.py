@@ -6,7 +6,7 @@ import signal
 
 import pytest
 
-from tests.local.doctor.test_entrances import healthy, run, until
+from tests.local.doctor.endpoint_commands import healthy, run, until
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(240), pytest.mark.asyncio]
 

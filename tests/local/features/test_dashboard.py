@@ -24,7 +24,7 @@ from tests.etcd_versions import all_versions
 from tests.extent import LONG
 from tests.local.changing import Cluster
 from tests.local.dashboard_server import PATIENCE, Server, chromium_at, expect
-from tests.unit.project.test_suggested_commands import problem
+from tests.unit.project.command_parser import problem
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(300)]
 

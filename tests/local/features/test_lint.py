@@ -16,7 +16,7 @@ from etcdpilot.features.lint.texts import Document
 from etcdpilot.model.etcd.versions import Version
 from tests.etcd_versions import Etcd, usual_lines
 from tests.local.raw_etcd import free_ports
-from tests.unit.features.lint.test_lint import with_suggestions
+from tests.unit.features.lint.lint_runs import with_suggestions
 
 UNIT = """\
 [Service]

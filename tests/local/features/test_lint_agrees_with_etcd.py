@@ -5,12 +5,7 @@ from __future__ import annotations
 
 import re
 import shlex
-import shutil
-import subprocess
-import time
-import urllib.request
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 
 import pytest
 
@@ -20,19 +15,11 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Severity
 from tests.etcd_versions import usual_lines
 from tests.extent import LONG, some
+from tests.local.features.trial_start import options_of, starts
 from tests.local.raw_etcd import free_ports
 
 pytestmark = pytest.mark.local
 
-GOOD = {
-    "name": "m1",
-    "data-dir": "{data}",
-    "listen-client-urls": "http://127.0.0.1:{client}",
-    "advertise-client-urls": "http://127.0.0.1:{client}",
-    "listen-peer-urls": "http://127.0.0.1:{peer}",
-    "initial-advertise-peer-urls": "http://127.0.0.1:{peer}",
-    "initial-cluster": "m1=http://127.0.0.1:{peer}",
-}
 # What differs from GOOD. An option without a value is left out.
 ALWAYS = ["", "advertise-client-urls", "discovery-fallback=proxy"]
 CHANGES = """
@@ -69,11 +56,6 @@ HARMFUL = (
 )
 
 
-def options_of(case, **places):
-    changed = dict(word.partition("=")[::2] for word in case.split())
-    return {name: value.format(**places) for name, value in (GOOD | changed).items() if value}
-
-
 def written(form, options, folder):
     """The file for `lint`, and the arguments and variables for etcd."""
     if form == "configuration file":
@@ -86,27 +68,6 @@ def written(form, options, folder):
     variables = {f"ETCD_{name.upper().replace('-', '_')}": x for name, x in options.items()}
     lines = "".join(f"export {name}={shlex.quote(value)}\n" for name, value in variables.items())
     return Document("start.sh", f"#!/bin/sh\n{lines}etcd\n"), [], variables
-
-
-def starts(etcd, arguments, variables, folder, port, path="/version"):
-    with (folder / "log").open("w") as log:
-        words = [etcd.directory / "etcd", *arguments]
-        process = subprocess.Popen(words, env=variables, cwd=folder, stdout=log, stderr=log)
-    try:
-        deadline = time.monotonic() + 90
-        while process.poll() is None:
-            assert time.monotonic() < deadline, (folder / "log").read_text()[-2000:]
-            with (
-                suppress(OSError),
-                urllib.request.urlopen(f"http://127.0.0.1:{port}{path}", timeout=5),
-            ):
-                return True
-            time.sleep(0.05)
-        return False
-    finally:
-        process.kill()
-        process.wait()
-        shutil.rmtree(folder / "data", ignore_errors=True)
 
 
 def disagreement(etcd, form, case, folder, ports):

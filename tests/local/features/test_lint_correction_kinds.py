@@ -14,7 +14,7 @@ from etcdpilot.features.lint.texts import Correction, Document
 from etcdpilot.model.etcd.versions import Version
 from tests.etcd_versions import every_line
 from tests.extent import LONG, QUICK
-from tests.local.features.test_lint_agrees_with_etcd import options_of, starts
+from tests.local.features.trial_start import options_of, starts
 from tests.local.raw_etcd import Pki, free_ports
 
 pytestmark = pytest.mark.local

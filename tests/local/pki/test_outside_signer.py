@@ -17,7 +17,7 @@ from etcdpilot.model.spec.certificates import CertificateSpec
 from etcdpilot.model.spec.given import SigningCommand
 from etcdpilot.pki.certificate_parser import chain, key_matches, read_certificate
 from lab.probes import until
-from tests.local.pki.test_certificates_of_others import LINES, Corporate, long_run
+from tests.local.pki.corporate_cluster import LINES, Corporate, long_run
 from tests.outside_ca import OutsideCa
 from tests.redating import redated
 

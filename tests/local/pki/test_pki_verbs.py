@@ -19,7 +19,7 @@ from etcdpilot.pki.certificate_parser import chain, read_certificate
 from etcdpilot.pki.keys import key_pem, load_key
 from lab import forking
 from tests.local.pki.real_cfssl import cfssl_or_skip
-from tests.local.pki.test_handshake import LOOPBACK, new_files, tls_server
+from tests.local.pki.tls_server import LOOPBACK, new_files, tls_server
 
 DATA = Path(__file__).parent.parent.parent / "data" / "cfssl" / "three-profiles"
 CA = ["-ca=ca.pem", "-ca-key=ca-key.pem", f"-config={DATA}/ca-config.json"]

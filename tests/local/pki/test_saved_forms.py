@@ -7,7 +7,7 @@ import os
 import pytest
 import yaml
 
-from tests.local.pki.test_certificates_of_others import (
+from tests.local.pki.corporate_cluster import (
     GIVEN,
     LOOPBACK,
     NAMES,

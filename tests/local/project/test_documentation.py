@@ -24,7 +24,7 @@ from tests.command_blocks import (
 )
 from tests.local.commands import Folder
 from tests.local.outages import OUTAGES
-from tests.local.pki.test_certificates import Certified
+from tests.local.pki.certified_cluster import Certified
 from tests.local.ports import temporary_directory
 from tests.paths import ROOT
 

@@ -11,7 +11,7 @@ import pytest
 
 from etcdpilot.model.errors import SpecError
 from etcdpilot.testing import LocalCluster
-from tests.local.cli.test_bad_input import NOTHING_ANYWHERE
+from tests.local.cli.missing_etcd import NOTHING_ANYWHERE
 from tests.local.commands import Folder
 from tests.local.ports import temporary_directory
 

@@ -8,7 +8,7 @@ import pytest
 
 from etcdpilot.state.sealed_copy import new_key
 from tests.extent import only_long
-from tests.local.stream.test_combinations import Recording
+from tests.local.stream.recorded_cluster import Recording
 
 pytestmark = pytest.mark.local
 

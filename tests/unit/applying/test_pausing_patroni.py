@@ -21,17 +21,15 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.consumers import (
     RESTART_NEEDED,
     ConsumerObservation,
-    ConsumerSpec,
-    Program,
 )
 from etcdpilot.model.spec.files import FileObservation
-from etcdpilot.model.spec.logins import HostKeys, Ssh
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.rendering.failover_note import is_noted_as_paused, note_file
 from etcdpilot.state.paused import paused_programs
 from tests.states import writing
+from tests.unit.applying.sample_patroni import PATRONI
 
 TOOLS = {
     "systemctl": """\
@@ -50,17 +48,6 @@ esac""",
 }
 SYSTEM_TOOLS = "base64 cat chmod chown date dd dirname env grep mkdir mv pwd rm rmdir sed sha256sum stat sync timeout wc"
 RECORDED = RecordedState("token", "c1", (), formed=True)
-PATRONI = ConsumerSpec(
-    "db",
-    Program.PATRONI,
-    "",
-    Ssh("", 22, "", HostKeys.STRICT, ""),
-    "patroni",
-    "/p.yml",
-    "",
-    "",
-    check="true",
-)
 
 
 class Machine:

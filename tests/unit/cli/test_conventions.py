@@ -11,8 +11,8 @@ from etcdpilot.console.groups import spelling_of
 from etcdpilot.model.selection import Selection
 from tests.commands_by_output import every_command
 from tests.paths import ROOT
-from tests.unit.project import test_suggested_commands as advice
-from tests.unit.project.test_documentation import commands_in
+from tests.unit.project import command_parser
+from tests.unit.project.documented_commands import commands_in
 
 # They have the options of the programs that they stand in for.
 OF_OTHERS = ("confd", "pki bundle", "pki gencert", "pki info", "pki print-defaults", "pki sign")
@@ -160,8 +160,8 @@ def test_former_spellings_are_recognised():
 
 def test_advice_uses_the_spellings_of_the_help():
     found = {
-        place: list(former_spellings(advice.typed(command, Selection())))
-        for place, command in advice.every_command()
+        place: list(former_spellings(command_parser.typed(command, Selection())))
+        for place, command in command_parser.every_command()
     }
     assert {place: each for place, each in found.items() if each} == {}
 

@@ -20,9 +20,9 @@ from etcdpilot.observing.pods.old_charts import look_at_chart, synced_by
 from etcdpilot.observing.pods.pod_volumes import member_volumes
 from etcdpilot.workflows.members.external_members import with_comparison
 from tests.kubernetes.pods import charts
-from tests.unit.observing.test_installations import RANCHER, service
-from tests.unit.observing.test_pods_of_others import Stored, settings
-from tests.unit.planning.test_chart_migration import halfway, planned
+from tests.unit.observing.sample_pods import Stored, settings
+from tests.unit.observing.sample_services import RANCHER, service
+from tests.unit.planning.chart_inputs import halfway, planned
 from tests.unit.pod_evidence import CRASHED, failing
 from tests.unit.rancher_servers import Server, follow
 

@@ -46,7 +46,7 @@ from tests.unit.clusters import cluster, member
 from tests.unit.doctor_evidence import NOW, cluster_evidence, desired
 from tests.unit.doctor_evidence import dead as dead_member
 from tests.unit.doctor_evidence import member as healthy_member
-from tests.unit.project.test_suggested_commands import problem
+from tests.unit.project.command_parser import problem
 
 OURS = of_cluster_file(cluster(member(0), member(1), member(2)), Selection("/srv/prod.yaml"))
 OTHERS = MonitoredCluster(

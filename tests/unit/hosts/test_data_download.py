@@ -11,15 +11,15 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from google_crc32c import extend
 
 from etcdpilot.hosts.data_download import COPY, Unpacking, copy_here
 from etcdpilot.hosts.login import SshLogin
 from etcdpilot.hosts.preopened_shell import BEGIN
 from etcdpilot.hosts.shell import Shell
-from etcdpilot.libs.wal.frames import ENTRY, SNAPSHOT, encoded
+from etcdpilot.libs.wal.frames import ENTRY, SNAPSHOT
 from etcdpilot.libs.wal.summary import read_log
 from etcdpilot.model.errors import HostFailed
+from tests.unit.hosts.sample_wal import log_of
 
 SEGMENT = f"member/wal/{0:016x}-{0:016x}.wal"
 
@@ -88,19 +88,6 @@ def test_a_full_disk_of_this_machine_is_not_reported_as_a_lost_connection(
         asyncio.run(shell.pour("copying its data", "", into=full))
     assert failed.value.host == "this machine"
     assert failed.value.why == "No space left on device."
-
-
-def log_of(*records: tuple[int, bytes]) -> bytes:
-    """A file of the write-ahead log with these types and data."""
-    content, checksum = b"", 0
-    for kind, data in records:
-        checksum = extend(checksum, data)
-        parts = (b"\x08", encoded(kind), b"\x10", encoded(checksum), b"\x1a", encoded(len(data)))
-        record = b"".join((*parts, data))
-        padding = -len(record) % 8
-        frame = len(record) | ((0x80 | padding) << 56 if padding else 0)
-        content += frame.to_bytes(8, "little") + record + bytes(padding)
-    return content + bytes(64)
 
 
 def test_a_log_goes_up_to_its_last_entry_or_to_a_later_snapshot_of_the_leader(

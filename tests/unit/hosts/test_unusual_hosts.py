@@ -23,7 +23,7 @@ from etcdpilot.planning.checks.systems import unfit_system_refusals
 from etcdpilot.rendering.consumer_commands import CONNECTIONS
 from etcdpilot.workflows.context.machines import document_of
 from tests.unit.clusters import cluster, observation, planning_input
-from tests.unit.planning.test_plan_warnings import GOOD, MEMORY, host
+from tests.unit.planning.sample_hosts import GOOD, MEMORY, host
 
 
 def programs(folder: Path, real: str, **scripts: str) -> dict[str, str]:

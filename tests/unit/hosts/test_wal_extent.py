@@ -10,8 +10,8 @@ from etcdpilot.hosts.wal_extent import log_end
 from etcdpilot.libs.wal.frames import ENTRY, STATE, encoded
 from etcdpilot.model.reports.survivors import Survivor, losses
 from etcdpilot.model.state.old_logs import LogEnd
-from tests.unit.hosts.test_data_download import log_of
-from tests.unit.workflows.test_restore import SOURCE
+from tests.unit.hosts.sample_wal import log_of
+from tests.unit.workflows.sample_restore import SOURCE
 
 COMMITTED = (STATE, b"\x08\x02\x18\x01")
 

@@ -19,7 +19,7 @@ from etcdpilot.libs.envelope.signatures import is_signed_by, new_signing_key, si
 from etcdpilot.libs.envelope.streams import NotOpened, WrongKey, seal, sealed, unseal, unsealed
 from etcdpilot.libs.snapshot.values import ENCRYPTED_FORMAT, Encryption, Manifest, Signature
 from etcdpilot.model.spec.backups import BackupKeys
-from tests.unit.backups.test_snapshot_values import MANIFEST
+from tests.unit.backups.sample_manifest import MANIFEST
 
 KEY = new_identity()
 PUBLIC, IDENTITIES = [public_key_of(KEY)], identities_in(KEY)

@@ -21,9 +21,9 @@ from etcdpilot.libs.kubernetes.schema import type_of
 from etcdpilot.libs.kubernetes.wire import Malformed, by_number, fields
 from tests.extent import examples
 from tests.paths import TESTS
+from tests.unit.libs.stored_objects import MAGIC, envelope, length_delimited, pod
 
 OBJECTS = TESTS / "data" / "kubernetes" / "objects.jsonl"
-MAGIC = b"k8s\x00"
 
 
 def stored_objects() -> list[dict[str, Any]]:
@@ -79,18 +79,6 @@ def test_the_tables_refer_only_to_known_types() -> None:
             assert (
                 schema.is_type(rule.kind) or rule.kind in WORDS or rule.kind in ("int", "bool")
             ), (name, rule)
-
-
-def length_delimited(number: int, raw: bytes) -> bytes:
-    size, head = len(raw), bytes((number << 3 | 2,))
-    while size >= 0x80:
-        head, size = head + bytes((size & 0x7F | 0x80,)), size >> 7
-    return head + bytes((size,)) + raw
-
-
-def envelope(api_version: str, kind: str, raw: bytes) -> bytes:
-    of_type = length_delimited(1, api_version.encode()) + length_delimited(2, kind.encode())
-    return MAGIC + length_delimited(1, of_type) + length_delimited(2, raw)
 
 
 def test_an_object_of_an_unknown_kind_shows_its_metadata_and_numbered_fields() -> None:
@@ -247,11 +235,6 @@ def test_a_message_written_by_protobuf_is_decoded(holder: str, seconds: int) -> 
 def test_bytes_that_are_not_a_message_are_refused(raw: bytes) -> None:
     with pytest.raises(Malformed):
         list(fields(raw))
-
-
-def pod(spec: bytes = b"", kind: str = "Pod", api_version: str = "v1") -> bytes:
-    metadata = length_delimited(1, length_delimited(1, b"web"))
-    return envelope(api_version, kind, metadata + length_delimited(2, spec))
 
 
 def search(values: dict[str, bytes]) -> DamageSearch:

@@ -24,14 +24,11 @@ from etcdpilot.observing.installed.installations import MENTIONS, find_etcds
 from etcdpilot.observing.installed.own_machine import client_url, endpoints_of
 from etcdpilot.observing.installed.routes import distinct_url, routes_to
 from etcdpilot.workflows.context.over_ssh import machines_of
-from tests.unit.observing.test_own_machine import KUBEADM
-from tests.unit.project.test_suggested_commands import problem
+from tests.unit.observing.kubeadm_node import KUBEADM
+from tests.unit.observing.sample_services import RANCHER, service
+from tests.unit.project.command_parser import problem
 
 MANAGERS = (Kubeadm(), K3s(), Rke2(), K0s())
-RANCHER = (
-    "name: n1-0a1b2c3d\nlisten-client-urls: https://127.0.0.1:2379,https://10.0.0.5:2379\n"
-    "listen-client-http-urls: https://127.0.0.1:2382\n"
-)
 
 
 class ScriptBelow(RemoteMachine):
@@ -67,10 +64,6 @@ def found_in(request, tmp_path):
 
 def certificate(name, *hosts):
     return trustme.CA().issue_cert(*hosts, common_name=name).cert_chain_pems[0].bytes()
-
-
-def service(command):
-    return f"[Service]\nExecStart={command}\n"
 
 
 def test_a_unit_is_read_with_its_drop_ins_and_files_as_editors_save_them(found_in):

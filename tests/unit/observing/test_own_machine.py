@@ -20,19 +20,7 @@ from etcdpilot.observing.installed.own_machine import (
     find_own_etcds,
 )
 from lab.probes import until
-
-FLAGS = (
-    "--advertise-client-urls=https://10.0.0.5:2379 --trusted-ca-file=/pki/etcd/ca.crt "
-    "--cert-file=/pki/etcd/server.crt --key-file=/pki/etcd/server.key"
-)
-KUBEADM = f"""
-spec:
-  containers:
-  - command:
-    - etcd
-{chr(10).join(f"    - {flag}" for flag in FLAGS.split())}
-    - --initial-cluster=a=https://10.0.0.5:2380,b=https://10.0.0.6:2380
-"""
+from tests.unit.observing.kubeadm_node import FLAGS, KUBEADM
 
 
 @pytest.fixture

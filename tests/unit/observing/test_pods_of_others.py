@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-import base64
 import shlex
 
 import pytest
@@ -11,7 +9,6 @@ from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
 from etcdpilot.diagnosing.rules import diagnose
-from etcdpilot.kube.errors import KubeForbidden
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.knowledge import Unknown
@@ -19,36 +16,11 @@ from etcdpilot.model.selection import TAKE_ENDPOINTS, PodsAsked, Selection
 from etcdpilot.observing.pods import pod_access
 from etcdpilot.observing.pods.pod_groups import etcd_container
 from etcdpilot.observing.pods.pod_reports import budgets_of
-from etcdpilot.observing.pods.pod_settings import NamespaceValues, PodSettings
 from etcdpilot.workflows.context.over_pods import listener_of, short_lived_volume
 from tests.unit.doctor_evidence import NO_LEADER, dead, member
+from tests.unit.observing.sample_pods import Stored, settings
 from tests.unit.pod_evidence import CRASHED, KILLED, KUBECTL, NO_IMAGE, failing, in_pods, pod
-from tests.unit.project.test_suggested_commands import problem
-
-
-class Stored:
-    """The Secrets and ConfigMaps of a namespace. Others are forbidden."""
-
-    inside = False
-
-    def __init__(self, **objects: dict[str, str]) -> None:
-        self.objects, self.asked = objects, []
-
-    def blocking(self, work):
-        return asyncio.run(work)
-
-    async def get(self, kind, namespace, name):
-        self.asked.append(name)
-        if name not in self.objects:
-            raise KubeForbidden("", f"Cannot get {name}.")
-        encode = (lambda x: base64.b64encode(x.encode())) if kind.name == "Secret" else str
-        return {"kind": kind.name, "data": {k: encode(x) for k, x in self.objects[name].items()}}
-
-
-def settings(api: Stored | None = None, volumes=(), **container) -> PodSettings:
-    document = pod(1, **container)
-    document["spec"]["volumes"] = list(volumes)
-    return PodSettings(document, NamespaceValues(api or Stored(), "apps"))
+from tests.unit.project.command_parser import problem
 
 
 def from_secret(variable: str, name: str) -> dict:

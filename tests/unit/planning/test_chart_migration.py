@@ -7,75 +7,15 @@ from dataclasses import replace
 import pytest
 import trustme
 
-from etcdpilot.clusterfile.chart_migration import moving_in_file
 from etcdpilot.model.errors import Refused
-from etcdpilot.model.etcd.answers import MemberEntry
-from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.knowledge import Known
-from etcdpilot.model.selection import PodsAsked
-from etcdpilot.model.state.membership import Membership, MemberState
-from etcdpilot.model.state.observation import EtcdObservation, Observation
-from etcdpilot.model.state.old_chart import OldChart
-from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.move_in_steps import RetireOldPod
 from etcdpilot.observing.pods.old_charts import token_of
 from etcdpilot.observing.pods.pod_access import dns_name
-from etcdpilot.planning.commands.chart_migration import move_in_plan
 from etcdpilot.planning.converge.destroy import destroy_plan
 from etcdpilot.workflows.context.cluster_file import interpret
 from etcdpilot.workflows.members.chart_certificates import why_not_movable
-from tests.unit.clusters import planning_input
-from tests.unit.doctor_evidence import CLUSTER_ID, status
-from tests.unit.observing.test_pods_of_others import Stored, settings
-
-RELEASE = Version(3, 5, 35)
-CHART = OldChart("etcd", 3, ("etcd",), "etcd-headless")
-
-
-def file_for(nodes=("a", "b", "c"), container=None, template=None, **options) -> str:
-    stateful_set = {"spec": {"template": {"spec": template or {}}}}
-    return moving_in_file(
-        *("prod", PodsAsked("apps/etcd"), stateful_set, container or {}),
-        version=RELEASE,
-        options=options,
-        nodes=nodes,
-        image="",
-    )
-
-
-def planned(tmp_path, chart=CHART, **state):
-    return move_in_plan(halfway(tmp_path, **state), chart)
-
-
-def halfway(tmp_path, *, old=3, down=(), text=""):
-    """The new members vote already. `old`: how many of the chart's are still listed."""
-    wanted = interpret(text or file_for(), tmp_path / "cluster.yaml")[0]
-    former = tuple(
-        replace(
-            wanted.members[0],
-            name=f"old-etcd-{x}",
-            advertise_peer_urls=(f"http://etcd-{x}:2380",),
-            advertise_client_urls=(f"http://etcd-{x}:2379",),
-        )
-        for x in range(3)
-    )
-    listed = dict(enumerate((*wanted.members, *former[:old]), 1))
-    entries = tuple(
-        MemberEntry(number, x.name, x.advertise_peer_urls, x.advertise_client_urls, False)
-        for number, x in listed.items()
-    )
-    statuses = tuple(
-        (x.name, Known(status(number, version="3.5.30")))
-        for number, x in listed.items()
-        if x.name not in down
-    )
-    states = {
-        x.name: MemberState.DOWN if x.name in down else MemberState.VOTING for x in listed.values()
-    }
-    etcd = EtcdObservation(Known(entries), statuses)
-    recorded = RecordedState(token="t", cluster_id=f"{CLUSTER_ID:x}", member_ids=(), formed=True)
-    observed = Observation((), etcd, Membership.from_states(states))
-    return planning_input(replace(wanted, former=former), observed, recorded)
+from tests.unit.observing.sample_pods import Stored, settings
+from tests.unit.planning.chart_inputs import CHART, file_for, halfway, planned
 
 
 def retired(plan) -> list[tuple[int, bool]]:

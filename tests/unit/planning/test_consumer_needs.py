@@ -34,7 +34,7 @@ from tests.doubles.clock import EPOCH
 from tests.doubles.simulated_certificates import simulated_authority, simulated_leaf
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.unit.clusters import cluster
-from tests.unit.planning.test_consumer_plans import PATRONI, SECOND, plain, planned, settings
+from tests.unit.planning.consumer_inputs import PATRONI, SECOND, plain, planned, settings
 
 APISIX = replace(PATRONI, name="apisix", program=Program.APISIX)
 APISIX_SETTINGS = "deployment: {etcd: {host: ['http://old:2379'], tls: {%s}}}"

@@ -26,8 +26,8 @@ from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.states import writing
 from tests.unit.clusters import PATHS, cluster
 from tests.unit.clusters import member as a_member
-from tests.unit.planning.test_existing_cluster import Case, built, plan_of
-from tests.unit.planning.test_upgrades import settle
+from tests.unit.planning.change_cases import Case, built, plan_of
+from tests.unit.planning.upgrade_runs import settle
 
 
 def three(towards: TlsMode) -> SimulatedCluster:
@@ -51,7 +51,7 @@ def three(towards: TlsMode) -> SimulatedCluster:
 
 
 def site_version():
-    from tests.unit.planning.test_existing_cluster import BEFORE
+    from tests.unit.planning.change_cases import BEFORE
 
     return BEFORE
 

@@ -11,7 +11,7 @@ from etcdpilot.model.spec.files import FileObservation, Text
 from etcdpilot.planning.checks.files import option_refusals
 from etcdpilot.rendering.env_file import HEADER
 from tests.unit.clusters import SERVICE, cluster, member, observation, planning_input
-from tests.unit.planning.test_plan_warnings import GOOD, MEMORY, host
+from tests.unit.planning.sample_hosts import GOOD, MEMORY, host
 
 PATH = "/etc/etcd/etcd.conf"
 

@@ -29,9 +29,9 @@ from tests.doubles.simulated_host import SimulatedHost
 from tests.states import writing
 from tests.unit.clusters import cluster, planning_input
 from tests.unit.clusters import member as a_member
-from tests.unit.planning.test_existing_cluster import BEFORE, plain
-from tests.unit.planning.test_plans import formed
-from tests.unit.workflows.test_restore import restore_of
+from tests.unit.planning.change_cases import BEFORE, plain
+from tests.unit.planning.formed_cluster import formed
+from tests.unit.workflows.sample_restore import restore_of
 
 
 def running() -> SimulatedCluster:

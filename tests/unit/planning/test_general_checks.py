@@ -28,9 +28,9 @@ from etcdpilot.planning.commands.space import Worth, defrag_plan, nospace_plan
 from etcdpilot.planning.commands.up import start_plan
 from etcdpilot.planning.converge.destroy import destroy_plan
 from etcdpilot.planning.converge.schedule import schedule_plan, unschedule_plan
-from tests.unit.applying.test_pausing_patroni import PATRONI
-from tests.unit.planning.test_rotation import dark, running
-from tests.unit.workflows.test_restore import restore_of
+from tests.unit.applying.sample_patroni import PATRONI
+from tests.unit.planning.tls_clusters import dark, running
+from tests.unit.workflows.sample_restore import restore_of
 
 NOSPACE = Alarm(1, AlarmType.NOSPACE)
 PLANNERS = {

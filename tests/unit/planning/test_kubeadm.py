@@ -2,98 +2,41 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 
 import pytest
 import yaml
 
 from etcdpilot.clusterfile.load import load
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.etcd.answers import MemberEntry
-from etcdpilot.model.knowledge import Absent, Known, Unknown
-from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.spec import kubeadm
-from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec
+from etcdpilot.model.spec.certificates import CertificateSpec
 from etcdpilot.model.spec.consumers import KubeadmConfig
-from etcdpilot.model.state.membership import Membership, MemberState
-from etcdpilot.model.state.nodes import CONTROL_PLANE, NodeObservation
-from etcdpilot.model.state.observation import (
-    DataObservation,
-    EtcdObservation,
-    HostObservation,
-    Machine,
-    Observation,
-    Process,
-    ServiceObservation,
-)
-from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.nodes import CONTROL_PLANE
 from etcdpilot.model.state.restore_record import Former, Programs, Restore, RestoreSource
 from etcdpilot.model.steps.node_steps import RenewOnNodes, StartControlPlane, StopControlPlane
 from etcdpilot.model.steps.steps import DisableService, MoveDataAside, StartMembers, StopMembers
-from etcdpilot.pki.authority import issue, make_authority, prolonged
-from etcdpilot.pki.certificate_parser import chain, read_certificate
+from etcdpilot.pki.authority import issue, prolonged
+from etcdpilot.pki.certificate_parser import chain
 from etcdpilot.planning.commands.apply import plan
 from etcdpilot.planning.commands.kubeadm import left_to_manager, rescue_on_nodes_plan
 from etcdpilot.planning.commands.restore import restore_plan
-from etcdpilot.platforms.member_files import all_files
 from etcdpilot.rendering.consumers import ConsumerAccess
 from etcdpilot.rendering.kubeadm_config import external_etcd, with_external_etcd
 from etcdpilot.rendering.manifests import image_release
 from etcdpilot.workflows.change.kubeadm_config import kubeadm_findings
 from etcdpilot.workflows.context.kubeadm_members import KnownPeers, described, listed_by
-
-NOW = datetime(2030, 1, 1, tzinfo=UTC)
-FILE = """\
-name: prod
-etcd: {version: 3.6.16}
-hosts: {kind: kubeadm, ssh: {user: admin}}
-members:
-- {name: n1, host: 10.0.0.1}
-- {name: n2, host: 10.0.0.2}
-- {name: n3, host: 10.0.0.3}
-adopted: {cluster-id: c1}
-"""
-NAMES = ("n1", "n2", "n3")
-AUTHORITY = make_authority(AuthoritySpec("etcd-ca", "etcd-ca"), NOW - timedelta(days=30))
-VALID = read_certificate(issue(AUTHORITY, CertificateSpec.of_client("n"), NOW).certificate_pem)
-ENDED = replace(VALID, not_before=NOW - timedelta(days=366), not_after=NOW - timedelta(days=1))
-NODE = NodeObservation((("data-dir", "/var/lib/etcd"),), CONTROL_PLANE, api_runs=True)
-
-
-def node(*expired, runs=True, cluster="c1", **changes):
-    files = (*kubeadm.NAMES, kubeadm.AUTHORITY)
-    facts = tuple((f"/etc/kubernetes/pki/{x}", ENDED if x in expired else VALID) for x in files)
-    return HostObservation(
-        Machine("amd64", "Linux", 252, 4, 8 << 30, NOW.timestamp(), False, (), 50 << 30),
-        (),
-        facts,
-        Absent(),
-        ServiceObservation("etcd.yaml", runs, "active" if runs else "inactive", "", 0, ()),
-        Process(9, "/usr/local/bin/etcd", (), ()) if runs else None,
-        DataObservation(True, True, False, 5, "a", cluster),
-        Absent(),
-        (),
-        node=replace(NODE, **changes),
-    )
-
-
-def inputs_of(*hosts, state=MemberState.VOTING, voters=NAMES, **recorded):
-    wanted = load(FILE).spec
-    ids = tuple((name, f"a{name[1]}") for name in voters)
-    records = RecordedState("", "c1", ids, formed=True, **recorded)
-    found = tuple(Known(each) if each else Unknown("it is off") for each in hosts)
-    observed = Observation(
-        tuple(zip(NAMES, found, strict=True)),
-        EtcdObservation(Unknown("not asked"), ()),
-        Membership.from_states(dict.fromkeys(voters, state)),
-    )
-    return PlanningInput(wanted, observed, records, NOW, all_files(wanted, records))
-
-
-def steps_of(found):
-    assert found.refusals == ()
-    return [each.step for each in found.steps]
+from tests.unit.planning.kubeadm_inputs import (
+    AUTHORITY,
+    FILE,
+    NAMES,
+    NOW,
+    entry,
+    inputs_of,
+    node,
+    steps_of,
+)
 
 
 def restore_of(*names):
@@ -221,12 +164,6 @@ def test_a_setting_that_kubeadm_would_ignore_is_an_error(old, new, path):
     with pytest.raises(SpecError) as refused:
         load(FILE.replace(old, new))
     assert [each.path for each in refused.value.problems] == [path]
-
-
-def entry(number, *, started=True, learner=False):
-    peer, client = (f"https://10.0.0.{number}:{port}" for port in (2380, 2379))
-    name, urls = (f"n{number}", (client,)) if started else ("", ())
-    return MemberEntry(number, name, (peer,), urls, learner)
 
 
 def names_in(*views):

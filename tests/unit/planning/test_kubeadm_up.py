@@ -8,7 +8,7 @@ from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.nodes import CONTROL_PLANE
 from etcdpilot.model.steps.node_steps import StartControlPlane
 from etcdpilot.planning.commands.up import start_plan
-from tests.unit.planning.test_kubeadm import NAMES, inputs_of, node, steps_of
+from tests.unit.planning.kubeadm_inputs import NAMES, inputs_of, node, steps_of
 
 PARKED = node(active=(), parked=CONTROL_PLANE, api_runs=False)
 

@@ -23,7 +23,7 @@ from tests.doubles.simulated_host import SimulatedHost
 from tests.extent import examples
 from tests.unit.clusters import cluster, member
 from tests.unit.invariants import broken
-from tests.unit.planning.test_existing_cluster import AFTER, BEFORE, Broken, follow, plan_of
+from tests.unit.planning.change_cases import AFTER, BEFORE, Broken, follow, plan_of
 
 YEAR = timedelta(days=365)
 ENDS = (timedelta(days=-2), timedelta(hours=6), timedelta(days=3), timedelta(days=300))  # from now

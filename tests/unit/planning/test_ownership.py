@@ -32,7 +32,7 @@ from etcdpilot.state.records import KEPT_DATA
 from tests.doubles.scenario import Scenario
 from tests.states import writing
 from tests.unit.clusters import cluster
-from tests.unit.planning.test_plans import formed, run
+from tests.unit.planning.formed_cluster import formed, run
 
 OTHER = InstalledEtcd(
     unit="keys.service",

@@ -9,7 +9,7 @@ import pytest
 
 from etcdpilot.console.dialog import Terminal, confirm_steps
 from etcdpilot.console.plans import ProgressPrinter, plan_text
-from etcdpilot.model.knowledge import Absent, Unknown
+from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.events import PlanBecameStale
 from etcdpilot.model.plans.plans import FileChange, Plan, PlannedStep, Refusal
@@ -18,37 +18,17 @@ from etcdpilot.model.spec.files import FileObservation, FileSpec, LeafKey, Text
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.observation import (
     DataObservation,
-    HostObservation,
-    Machine,
-    ServiceObservation,
 )
-from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.steps import RestartMember, Step, WriteFiles
 from etcdpilot.planning.checks.ownership import unseen_warnings
 from etcdpilot.planning.converge.differences import file_changes, unified
 from etcdpilot.planning.converge.new_cluster import hardware_warnings, room_refusals
 from tests.unit.clusters import cluster, member, observation, planning_input
+from tests.unit.planning.sample_hosts import GOOD, MEMORY, host
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
-MEMORY = RecordedState("token", "", ())
-GOOD = Machine("amd64", "Linux", 252, 4, 16 * 2**30, 0.0, False, (), 2**40)
 ENV = "/etc/etcd/etcd.env"
-
-
-def host(machine: Machine = GOOD, *files: FileObservation) -> HostObservation:
-    service = ServiceObservation("", False, "inactive", "", 0, ())
-    return HostObservation(
-        machine,
-        files,
-        (),
-        Absent(),
-        service,
-        None,
-        DataObservation(False, False, False, 0),
-        Absent(),
-        (),
-    )
 
 
 def test_suitable_machines_get_no_warning() -> None:

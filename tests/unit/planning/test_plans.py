@@ -3,7 +3,6 @@ remaining steps, and no step does harm."""
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 
@@ -11,8 +10,6 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from etcdpilot.applying.engine import carry_out
-from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import retired
@@ -45,17 +42,10 @@ from tests.doubles.scenario import Scenario
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.extent import examples
 from tests.unit.clusters import cluster, member
+from tests.unit.planning.formed_cluster import formed, run
 
 NAMES = "abcde"
 Break = Callable[[Scenario], None]
-
-
-def formed(names: str = "abc") -> Scenario:
-    made = Scenario()
-    made.say(f"file {' '.join(names)}")
-    made.say("apply")
-    assert made.say("plan") == ["nothing to do"]
-    return made
 
 
 def killed(made: Scenario) -> None:
@@ -103,22 +93,6 @@ CASES: list[Break] = [
     replaced,
     exchanged,
 ]
-
-
-def run(made: Scenario, plan: Plan) -> bool:
-    """Carry out the plan. Returns whether it was completed."""
-
-    async def go() -> None:
-        async for _ in carry_out(plan, made.cluster):
-            pass
-
-    try:
-        asyncio.run(go())
-    except ClusterFailed:
-        return False
-    finally:
-        made.cluster.mend()
-    return True
 
 
 def without_markers(steps: Iterable[Step]) -> list[str]:

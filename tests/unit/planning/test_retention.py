@@ -10,7 +10,7 @@ from hypothesis import strategies as some
 
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
 from etcdpilot.planning.commands.retention import kept
-from tests.unit.backups.test_snapshot_values import MANIFEST
+from tests.unit.backups.sample_manifest import MANIFEST
 
 NOW = datetime(2026, 3, 15, 12, 0, tzinfo=UTC)
 

@@ -3,20 +3,14 @@ after an interruption."""
 
 from __future__ import annotations
 
-import asyncio
-import copy
-import functools
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import timedelta
 
 import pytest
 
-from etcdpilot.applying.engine import carry_out
-from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec, Program
 from etcdpilot.model.spec.logins import HostKeys, Ssh
 from etcdpilot.model.state.recorded_state import IssuedClient
@@ -36,28 +30,10 @@ from etcdpilot.planning.commands.restart import restart_plan
 from etcdpilot.planning.commands.rotation import due_renewals_plan, renewal_plan, rotation_plan
 from tests.doubles.simulated_members import Harmed
 from tests.doubles.simulated_trust import SimulatedTlsCluster
-from tests.unit.clusters import cluster as a_cluster
+from tests.unit.planning.tls_clusters import dark, do, running
 
 Planner = Callable[[SimulatedTlsCluster], Plan]
 STEPS = 20  # of a complete rotation with three members
-
-
-def running() -> SimulatedTlsCluster:
-    return copy.deepcopy(built())
-
-
-@functools.cache
-def built() -> SimulatedTlsCluster:
-    wanted: ClusterSpec = replace(a_cluster(), token="simulated")
-    simulated = SimulatedTlsCluster(wanted)
-    do(simulated, simulated.plan())
-    return simulated
-
-
-def dark() -> SimulatedTlsCluster:
-    simulated = running()
-    simulated.all_end()
-    return simulated
 
 
 def rotation(simulated: SimulatedTlsCluster, until: RotationPhase = RotationPhase.DONE) -> Plan:
@@ -72,20 +48,6 @@ def rescue_with_new(simulated: SimulatedTlsCluster) -> Plan:
     """Plan like `pki rescue --new-ca`. It continues a rescue that has begun, and has nothing to do
     once the cluster answers."""
     return rescue_plan(simulated.inputs(), new_authority=simulated.dark)
-
-
-def do(simulated: SimulatedTlsCluster, plan: Plan) -> None:
-    """Carry out the plan, completely or until the connection is lost."""
-    assert not plan.refusals, plan.refusals
-
-    async def all_of_it() -> None:
-        async for _ in carry_out(plan, simulated):
-            pass
-
-    try:
-        asyncio.run(all_of_it())
-    except ClusterFailed:
-        simulated.mend()
 
 
 def generations(simulated: SimulatedTlsCluster) -> set[str]:

@@ -30,7 +30,7 @@ from etcdpilot.planning.checks.proof import full_disk_refusals
 from etcdpilot.planning.commands.space import MIB, Worth, defrag_plan, nospace_plan
 from tests.unit import doctor_evidence
 from tests.unit.clusters import cluster, member, planning_input
-from tests.unit.planning.test_plan_warnings import GOOD, MEMORY, host
+from tests.unit.planning.sample_hosts import GOOD, MEMORY, host
 
 NAMES = ("etcd-0", "etcd-1", "etcd-2")
 NOSPACE = Alarm(2, AlarmType.NOSPACE)

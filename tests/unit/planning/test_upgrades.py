@@ -15,9 +15,8 @@ from unittest.mock import AsyncMock, MagicMock
 import pytest
 
 from etcdpilot.applying import upgrades as applying
-from etcdpilot.applying.engine import carry_out
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.errors import ClusterFailed, SpecError
+from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.releases import RECOMMENDED
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Unknown
@@ -38,10 +37,10 @@ from etcdpilot.workflows.members.upgrade import complete_release, upgrades
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.extent import LONG
 from tests.unit.clusters import cluster, planning_input
-from tests.unit.planning import test_existing_cluster
+from tests.unit.planning import change_cases
+from tests.unit.planning.upgrade_runs import run, settle
 
 RELEASES = ("3.5.35", "3.6.16", "3.7.3", "3.6.16", "3.5.35")
-RUNS = 6
 
 
 def wants(simulated: SimulatedCluster, version: str) -> None:
@@ -50,37 +49,13 @@ def wants(simulated: SimulatedCluster, version: str) -> None:
 
 def built(version: str, *, members: int = 3, records: bool = True) -> SimulatedCluster:
     wanted = cluster(
-        *(test_existing_cluster.plain(number) for number in range(members)),
+        *(change_cases.plain(number) for number in range(members)),
         tls={"mode": TlsMode.OFF},
         version=Version.parse(version),
     )
     simulated = SimulatedCluster(wanted, records=records)
     settle(simulated)
     return simulated
-
-
-def run(simulated: SimulatedCluster) -> None:
-    """Run `apply` once."""
-    agreed = simulated.plan()
-    assert not agreed.refusals, agreed.refusals
-
-    async def follow() -> None:
-        async for _ in carry_out(agreed, simulated):
-            pass
-
-    try:
-        asyncio.run(follow())
-    except ClusterFailed:
-        assert simulated.cut_after is not None
-
-
-def settle(simulated: SimulatedCluster) -> None:
-    """Repeat `apply` until it has nothing to do."""
-    for _ in range(RUNS):
-        if simulated.plan().changes_nothing:
-            return
-        run(simulated)
-    raise AssertionError([str(each.step) for each in simulated.plan().steps])
 
 
 def releases(simulated: SimulatedCluster) -> set[str]:
@@ -247,7 +222,7 @@ def test_a_member_can_join_at_the_beginning_of_an_interrupted_upgrade(before: st
     for host in simulated.hosts.values():
         host.old_entries = True  # it ran 3.5 once
     simulated.wanted = replace(
-        simulated.wanted, members=tuple(test_existing_cluster.plain(number) for number in range(4))
+        simulated.wanted, members=tuple(change_cases.plain(number) for number in range(4))
     )
     wants(simulated, after)
     settle(simulated)
@@ -258,11 +233,11 @@ def test_a_member_can_join_only_after_a_downgrade_has_ended():
     simulated = built("3.6.16")
     three = simulated.wanted.members
     wants(simulated, "3.5.35")
-    simulated.wanted = replace(simulated.wanted, members=(*three, test_existing_cluster.plain(3)))
+    simulated.wanted = replace(simulated.wanted, members=(*three, change_cases.plain(3)))
     assert "etcd-3 cannot join while" in simulated.plan().refusals[0].what
     simulated.wanted = replace(simulated.wanted, members=three)
     settle(simulated)
-    simulated.wanted = replace(simulated.wanted, members=(*three, test_existing_cluster.plain(3)))
+    simulated.wanted = replace(simulated.wanted, members=(*three, change_cases.plain(3)))
     settle(simulated)
     assert releases(simulated) == {"3.5.35"}
 
@@ -282,9 +257,9 @@ def test_a_stopped_cluster_starts_without_the_member_that_lost_its_data():
 
 def test_a_member_without_data_is_replaced_in_one_run_in_a_stopped_cluster():
     member_states = ("stopped", "stopped", "wiped", "absent", "absent")
-    site = test_existing_cluster.built(
-        test_existing_cluster.Case(
-            member_states, (0, 1, 2), frozenset(), test_existing_cluster.BEFORE, (), stranger=False
+    site = change_cases.built(
+        change_cases.Case(
+            member_states, (0, 1, 2), frozenset(), change_cases.BEFORE, (), stranger=False
         )
     )
     gone = dict(site.recorded.member_ids)["etcd-2"]
@@ -293,11 +268,11 @@ def test_a_member_without_data_is_replaced_in_one_run_in_a_stopped_cluster():
         for each in site.wanted.members
     )
     site.wanted = replace(site.wanted, members=members)
-    steps = [str(each.step) for each in test_existing_cluster.plan_of(site).steps]
+    steps = [str(each.step) for each in change_cases.plan_of(site).steps]
     assert "start etcd-0 and etcd-1" in steps
     assert any(step.startswith("remove the old etcd-2") for step in steps)
     assert steps[-1] == "promote etcd-2 to voter"
-    assert test_existing_cluster.one_run(site)
+    assert change_cases.one_run(site)
     assert all(host.running for name, host in site.hosts.items() if name in site.wanted.names)
 
 

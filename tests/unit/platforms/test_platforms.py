@@ -25,7 +25,7 @@ from etcdpilot.workflows.doctor.diagnose import with_log
 from tests.doubles.scenario import Scenario
 from tests.unit import doctor_evidence
 from tests.unit.clusters import SERVICE, cluster, member
-from tests.unit.planning.test_plans import formed
+from tests.unit.planning.formed_cluster import formed
 
 MANAGED = [kind for kind in HostKind if cluster(kind=kind).has_hosts]
 

@@ -17,7 +17,7 @@ from etcdpilot.releases.timeouts import Patience
 from tests.doubles import simulated_host
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.unit.clusters import cluster
-from tests.unit.planning.test_existing_cluster import plain
+from tests.unit.planning.change_cases import plain
 
 ON_ARM = """#!/bin/sh
 if [ "$ETCD_UNSUPPORTED_ARCH" != arm64 ]; then

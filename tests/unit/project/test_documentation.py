@@ -35,7 +35,8 @@ from etcdpilot.model.spec.resources import ResourceName
 from etcdpilot.observing.starts.causes import CAUSES, cause_in
 from tests.command_blocks import blocks_of, sections_of
 from tests.paths import ROOT
-from tests.unit.project.test_suggested_commands import problem
+from tests.unit.project.command_parser import problem
+from tests.unit.project.documented_commands import commands_in
 
 SOURCE = Path(etcdpilot.__file__).parent
 PAGES = [
@@ -114,17 +115,6 @@ def test_every_method_on_the_page_about_python_etcd3_exists() -> None:
             assert name in CLIENT or hasattr(SyncClient, name), name
         for name in re.findall(r"(?:`|client\.)([a-z_]+)[.(]", new):
             assert hasattr(SyncClient("localhost"), name), name
-
-
-def commands_in(page: Path) -> Iterator[str]:
-    """Commands in blocks and in backticks, without comments and redirections."""
-    text = page.read_text()
-    blocks = re.findall(r"```(?:sh|text)\n(.*?)```", text, re.DOTALL)
-    lines = [line for block in blocks for line in block.replace("\\\n", " ").splitlines()]
-    lines += re.findall(r"`([^`\n]+)`", re.sub(r"```.*?```", "", text, flags=re.DOTALL))
-    for line in lines:
-        if found := re.match(r"(?:eval \"\$\()?etcdpilot ([^#<>|)]+)", line):
-            yield found[1].strip()
 
 
 @pytest.mark.parametrize("page", FOR_USERS, ids=page_id)

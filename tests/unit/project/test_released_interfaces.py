@@ -28,7 +28,7 @@ from tests.released import inspection
 from tests.released.facts import breaks, fields_of, read_facts
 from tests.released.program import FIRST, HERE, RELEASES, releases_with
 from tests.states import writing
-from tests.unit.planning.test_plan_warnings import GOOD, host
+from tests.unit.planning.sample_hosts import GOOD, host
 
 
 def test_all_released_commits_are_recorded():

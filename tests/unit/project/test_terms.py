@@ -3,7 +3,7 @@
 import ast
 import re
 
-from tests.unit.project.test_suggested_commands import modules
+from tests.unit.project.command_parser import modules
 
 # A paraphrase, and what to write.
 TERMS = {

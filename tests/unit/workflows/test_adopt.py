@@ -70,7 +70,7 @@ from tests.doubles.simulated_certificates import simulated_facts
 from tests.paths import TESTS
 from tests.states import writing
 from tests.unit.clusters import SERVICE, member
-from tests.unit.planning.test_plans import formed
+from tests.unit.planning.formed_cluster import formed
 
 # The output of `hosts.survey.SURVEY` on hosts that other tools have set up. It has newlines instead
 # of NUL characters.

@@ -60,7 +60,7 @@ from etcdpilot.workflows.timers import systemd_timer
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.doubles.simulated_host import SimulatedHost
 from tests.states import writing
-from tests.unit.backups.test_snapshot_values import MANIFEST
+from tests.unit.backups.sample_manifest import MANIFEST
 from tests.unit.clusters import cluster, member, planning_input
 
 NOW = datetime(2026, 3, 1, tzinfo=UTC)

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -17,7 +17,6 @@ from click.testing import CliRunner
 from etcdpilot.cli.main import main
 from etcdpilot.cli.up import UpOptions, require_same_settings, what_next
 from etcdpilot.clusterfile.edit import set_member
-from etcdpilot.clusterfile.write import LocalMember, local_file
 from etcdpilot.console.dialog import Terminal, confirm
 from etcdpilot.model.errors import (
     Busy,
@@ -31,15 +30,13 @@ from etcdpilot.model.errors import (
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.plans.events import Event, Planned
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
-from etcdpilot.model.reports.status import MemberRow, Status
-from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.reports.status import Status
+from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, Marker, Observation
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.model.steps.member_steps import ProbePeer
 from etcdpilot.observing.members.status import status_of
 from etcdpilot.planning.checks.ownership import is_a_strangers
-from etcdpilot.planning.checks.proof import planned_steps
 from etcdpilot.releases.local_binaries import HERE
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import ADDRESSES, IDENTITY, Identity
@@ -65,63 +62,18 @@ from etcdpilot.workflows.pki.ca_rotation import CaRotation
 from etcdpilot.workflows.plan_files import make_plan
 from tests.states import writing
 from tests.unit.clusters import planning_input
+from tests.unit.workflows.sample_changes import (
+    ONE_DOWN,
+    STEP,
+    WELL,
+    Agreeing,
+    file,
+    plan_of,
+    planned,
+    status_with,
+)
 
-NAMES = ("etcd-0", "etcd-1", "etcd-2")
-WELL = Membership.from_states(dict.fromkeys(NAMES, MemberState.VOTING))
-ONE_DOWN = WELL.with_state("etcd-2", MemberState.DOWN)
-STEP = ProbePeer("etcd-0", ("https://127.0.0.1:2380",), ())
-
-
-class Agreeing:
-    """A user who agrees to everything. `meanwhile` is called while the user is asked."""
-
-    def __init__(self, meanwhile: Callable[[ClusterContext], None] = lambda site: None) -> None:
-        self.meanwhile = meanwhile
-
-    def show_plan(self, plan: Plan) -> None: ...
-
-    async def ask(self, site: ClusterContext, plan: Plan) -> None:
-        self.meanwhile(site)
-
-    def show_event(self, event: Event) -> None: ...
-
-    def conclude(self, unhealthy) -> None: ...
-
-
-@pytest.fixture
-def file(tmp_path: Path) -> Path:
-    members = [
-        LocalMember(name, 23790 + 2 * place, 23791 + 2 * place, "127.0.0.1")
-        for place, name in enumerate(NAMES)
-    ]
-    path = tmp_path / "cluster.yaml"
-    path.write_text(
-        local_file(
-            "dev",
-            members,
-            version="3.5.35",
-            etcd_dir="/opt/etcd",
-            timers="loopback",
-            tls=True,
-            options=None,
-        )
-    )
-    return path
-
-
-def plan_of(members: Membership, *steps: ProbePeer) -> Plan:
-    return Plan("dev", members, tuple(planned_steps(steps, members)))
-
-
-def status_with(members: Membership) -> Status:
-    rows = tuple(MemberRow(name, "1", state.value, (), ()) for name, state in members.states)
-    return Status("dev", "1", 1, "etcd-0", members.quorum, "3.5.35", rows, ())
-
-
-async def planned(site: ClusterContext) -> Plan:
-    # Planning also records the addresses that it has found.
-    site.state.assume(ADDRESSES, {"etcd-0": ("eth0", "10.0.0.1")})
-    return plan_of(WELL, STEP)
+__all__ = ["file"]  # fixtures
 
 
 async def edited(current: CurrentFile) -> str:

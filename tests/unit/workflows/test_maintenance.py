@@ -70,7 +70,7 @@ from etcdpilot.workflows.upkeep import repairs
 from etcdpilot.workflows.upkeep.unattended import Postponed, Proposed, SpareUnusable, change_for
 from tests.states import writing
 from tests.unit.clusters import cluster
-from tests.unit.planning.test_rotation import running
+from tests.unit.planning.tls_clusters import running
 
 MIDNIGHT = datetime(2026, 3, 2, tzinfo=UTC)  # a Monday
 HOUR, DAY = timedelta(hours=1), timedelta(days=1)

@@ -22,7 +22,6 @@ from etcdpilot.cli.backup.drill import record_success
 from etcdpilot.diagnosing.returned import returned_members
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.table_values import StoredLease
-from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.revisions import RevisionFloor
 from etcdpilot.model.etcd.versions import Version
@@ -42,11 +41,8 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import (
     Programs,
-    Restore,
-    Restored,
     RestoreSource,
     can_bump,
-    identity_of,
     restore_flags,
 )
 from etcdpilot.model.state.returned import ReturnedMember
@@ -65,27 +61,14 @@ from tests.doubles.scenario import Scenario
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.extent import examples
 from tests.states import writing
-from tests.unit.backups.test_snapshot_values import MANIFEST, TAKEN
-
-SOURCE = RestoreSource("/s.db", "s.db", 1 << 20, "ab" * 32, 7, KeysHash(1, 7, -1), etcd="3.5.0")
+from tests.unit.backups.sample_manifest import MANIFEST, TAKEN
+from tests.unit.workflows.sample_restore import SOURCE, restore_of
 
 
 def plain(names: str) -> ClusterSpec:
     scenario = Scenario()
     scenario.names = tuple(names)
     return scenario.wanted()
-
-
-def restore_of(
-    cluster: SimulatedCluster, *lost: str, token: str = "new", source: RestoreSource = SOURCE
-) -> Restore:
-    members = tuple(
-        Restored(each.name, each.advertise_peer_urls)
-        for each in cluster.wanted.members
-        if each.name not in lost
-    )
-    cluster_id, ids = identity_of(members, token)
-    return Restore("restore", source, token, cluster_id, ids, 0, lost)
 
 
 def begun(names: str = "abc", *, built: bool = True) -> SimulatedCluster:

@@ -19,7 +19,7 @@ from etcdpilot.planning.commands.adoption import MemberReading, identify
 from etcdpilot.workflows.context import kubeadm_members
 from etcdpilot.workflows.context.kubeadm_members import KnownPeers, listed_by
 from etcdpilot.workflows.members import adopt
-from tests.unit.planning.test_kubeadm import FILE, entry
+from tests.unit.planning.kubeadm_inputs import FILE, entry
 
 ALL = (entry(1), entry(2), entry(3))
 

@@ -13,7 +13,7 @@ from etcdpilot.planning.commands.verdict import verdict
 from etcdpilot.workflows.change import execute as executing
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change.execute import Change, Goal, execute
-from tests.unit.workflows.test_execute import (
+from tests.unit.workflows.sample_changes import (
     ONE_DOWN,
     STEP,
     WELL,

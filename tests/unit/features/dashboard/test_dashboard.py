@@ -9,9 +9,8 @@ import re
 import socket
 import struct
 import time
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
 from urllib.parse import quote
 
 import click
@@ -19,7 +18,6 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
-from etcdpilot.console.endpoints import ExternalCluster
 from etcdpilot.console.status import quorum_text
 from etcdpilot.features.dashboard import command
 from etcdpilot.features.dashboard.access import LINK_SECONDS, Logins, user_of
@@ -34,12 +32,10 @@ from etcdpilot.features.dashboard.changes import sight_of
 from etcdpilot.features.dashboard.clusters import WatchedCluster
 from etcdpilot.features.dashboard.health import verdict
 from etcdpilot.features.dashboard.html import tag
-from etcdpilot.features.dashboard.layout import MENU
-from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.pages.key import KeyView, key_document, key_view, versions_view
 from etcdpilot.features.dashboard.proposals import PlanForAction, digest
 from etcdpilot.features.dashboard.readings import MeasuredValues
-from etcdpilot.features.dashboard.server import FILES, PAGES, Dashboard
+from etcdpilot.features.dashboard.server import FILES, PAGES
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
@@ -50,71 +46,25 @@ from etcdpilot.model.plans.runs import outline
 from etcdpilot.model.reports.status import MemberRow, Status
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.spec.files import FileSpec, Text
-from etcdpilot.model.state.membership import Membership, MemberState, Quorum
+from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.steps.steps import RestartMember, WriteFiles
 from etcdpilot.planning.checks.proof import planned_steps
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.runs import RunRecord, runs
 from tests.accessibility import contrast, shortcomings
-from tests.asgi import Answer, ask
+from tests.asgi import ask
+from tests.unit.features.dashboard.sample_dashboard import (
+    NAMES,
+    PLACES,
+    SAME_SITE,
+    WELL,
+    Browser,
+    browser,
+    cluster,
+    status,
+)
 
-NAMES = ("etcd-0", "etcd-1", "etcd-2")
-WELL = Membership.from_states(dict.fromkeys(NAMES, MemberState.VOTING))
-PLACES = (*(place for place, _ in MENU), "member?name=etcd-1", "undo")
-SAME_SITE = {"origin": "http://127.0.0.1:8390"}
-
-
-def status(down: tuple[str, ...] = (), leader: str | None = "etcd-0") -> Status:
-    rows = tuple(
-        MemberRow(
-            name,
-            f"{place + 1:x}",
-            "down" if name in down else "voting",
-            ("https://10.0.0.1:2380",),
-            ("https://10.0.0.1:2379",),
-            version="3.6.17",
-            db_size=2**20,
-            db_size_in_use=2**19,
-            is_leader=name == leader,
-            applied_index=100,
-            certificate_expires=datetime.now(UTC) + timedelta(days=300),
-            errors=("connection refused",) if name in down else (),
-        )
-        for place, name in enumerate(NAMES)
-    )
-    return Status("prod", "1", 7, leader, Quorum(3, 3 - len(down)), "3.6.17", rows, ())
-
-
-@pytest.fixture
-def cluster(tmp_path: Path) -> WatchedCluster:
-    def choose() -> Any:
-        raise HostFailed("prod", "This test has no cluster.")
-
-    found = WatchedCluster("prod", choose, ExternalCluster(), Selection(), News(), name="prod")
-    found.status, found.root = status(), tmp_path / "state"
-    return found
-
-
-class Browser:
-    """A browser that has logged in."""
-
-    def __init__(self, cluster: WatchedCluster, home: Path, *, changes: bool) -> None:
-        self.logins = Logins(8390, home)
-        self.dashboard = Dashboard([cluster], cluster.news, self.logins, changes=changes)
-        self.app = self.dashboard.application()
-        session = self.logins.log_in(self.logins.new_link().rpartition("/")[2])
-        self.cookie = {"cookie": f"{self.logins.cookie}={session}"}
-
-    async def get(self, path: str, **headers: str) -> Answer:
-        return await ask(self.app, "GET", path, {**self.cookie, **headers})
-
-    async def post(self, path: str, body: str = "", **headers: str) -> Answer:
-        return await ask(self.app, "POST", path, {**self.cookie, **SAME_SITE, **headers}, body)
-
-
-@pytest.fixture
-def browser(cluster: WatchedCluster, tmp_path: Path) -> Browser:
-    return Browser(cluster, tmp_path, changes=True)
+__all__ = ["browser", "cluster"]  # fixtures
 
 
 def addresses(browser: Browser) -> list[tuple[str, str]]:

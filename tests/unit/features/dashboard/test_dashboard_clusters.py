@@ -16,7 +16,7 @@ from etcdpilot.features.dashboard.command import watched
 from etcdpilot.features.dashboard.health import verdict
 from etcdpilot.features.dashboard.news import News
 from etcdpilot.model.selection import Selection
-from tests.unit.features.dashboard.test_dashboard import status
+from tests.unit.features.dashboard.sample_dashboard import status
 
 MANAGED = {
     "name": "prod",

@@ -28,7 +28,7 @@ from etcdpilot.features.dashboard.readings import MeasuredValues, p99
 from etcdpilot.model.reports.evidence import Histogram
 from etcdpilot.model.state.membership import Quorum
 from tests.dashboard_history import fill_history
-from tests.unit.features.dashboard.test_dashboard import NAMES, status
+from tests.unit.features.dashboard.sample_dashboard import NAMES, status
 
 NOW = 1_800_000_000
 WELL, ONE_DOWN = sight_of(status()), sight_of(status(("etcd-2",)))

@@ -26,10 +26,10 @@ from etcdpilot.model.state.membership import Quorum
 from etcdpilot.observing.members.status import with_lag
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.runs import RunRecord
-from tests.unit.features.dashboard import test_dashboard
-from tests.unit.features.dashboard.test_dashboard import NAMES, PLACES, Browser, status
+from tests.unit.features.dashboard import sample_dashboard
+from tests.unit.features.dashboard.sample_dashboard import NAMES, PLACES, Browser, status
 
-browser, cluster = test_dashboard.browser, test_dashboard.cluster  # fixtures
+browser, cluster = sample_dashboard.browser, sample_dashboard.cluster  # fixtures
 
 
 async def test_the_health_is_in_the_header_and_the_title_of_every_page(
@@ -139,7 +139,7 @@ async def test_a_new_timeline_lists_the_plans_from_before_its_history(
     state = StateFolder(cluster.root)
     state.store.make()
     record = RunRecord(state, "restart", lambda: datetime.now(UTC) - timedelta(hours=5))
-    record.begin(Plan("prod", test_dashboard.WELL, ()))
+    record.begin(Plan("prod", sample_dashboard.WELL, ()))
     record.end(None)
     for query, kinds in (("", ["plan"]), ("?hours=1", [])):
         events = json.loads((await browser.get(f"/c/prod/timeline.json{query}")).text)

@@ -33,7 +33,7 @@ from etcdpilot.state.runs import RunRecord, runs
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from tests.doubles.scenario import Scenario
 from tests.states import writing
-from tests.unit.features.dashboard.test_dashboard import Browser
+from tests.unit.features.dashboard.sample_dashboard import Browser
 
 STEP = RestartMember("etcd-1", "it was requested")
 WELL = Membership.from_states(dict.fromkeys(("etcd-0", "etcd-1", "etcd-2"), MemberState.VOTING))

@@ -11,15 +11,13 @@ from pathlib import Path
 from typing import Literal
 
 import pytest
-from click.testing import CliRunner, Result
 
-from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.load import load
 from etcdpilot.features.lint import command
-from etcdpilot.features.lint.linter import check, correct, correct_texts
+from etcdpilot.features.lint.linter import check, correct
 from etcdpilot.features.lint.releases import EVERY_LINE
 from etcdpilot.features.lint.starts import read
-from etcdpilot.features.lint.texts import Document, LintFinding
+from etcdpilot.features.lint.texts import Document
 from etcdpilot.features.lint.unparsed_lines import unchecked
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.etcd.etcd_options import available
@@ -38,6 +36,7 @@ from etcdpilot.rendering.guard import GUARD
 from etcdpilot.rendering.options import member_options
 from tests.paths import ROOT
 from tests.unit.clusters import UNFORMED, cluster, initial
+from tests.unit.features.lint.lint_runs import corrected, found_in, run, with_suggestions
 
 CLUSTER = "a=https://10.0.0.1:2380,b=https://10.0.0.2:2380,c=https://10.0.0.3:2380"
 UNIT = f"""\
@@ -54,20 +53,6 @@ ExecStart=/usr/local/bin/etcd --name=a \\
   --peer-cert-file=/tls/a.crt --peer-key-file=/tls/a.key
 Restart=on-failure
 """
-
-
-def found_in(text: str, name: str = "etcd.service", *, release: str = "") -> list[LintFinding]:
-    releases = (Version.parse(release),) if release else EVERY_LINE
-    return check([Document(name, text)], releases)
-
-
-def corrected(text: str, name: str = "etcd.service", *, release: str = "") -> str:
-    releases = (Version.parse(release),) if release else EVERY_LINE
-    return with_suggestions([Document(name, text)], releases)[0].text
-
-
-def with_suggestions(documents, releases):
-    return correct_texts(read(documents), check(documents, releases), releases, with_guesses=True)
 
 
 def test_a_good_unit_has_no_findings():
@@ -591,10 +576,6 @@ def test_files_that_etcdpilot_writes_have_no_findings(
 
 def test_the_script_that_runs_before_a_member_starts_has_no_findings():
     assert found_in(GUARD, "guard.sh") == []
-
-
-def run(*arguments: str) -> Result:
-    return CliRunner().invoke(main, ["lint", *arguments])
 
 
 def test_findings_name_file_line_and_option_and_the_exit_code_is_1(tmp_path: Path):

@@ -10,7 +10,7 @@ from etcdpilot.features.lint.correction_check import UnsafeCorrection
 from etcdpilot.features.lint.settings import Setting
 from etcdpilot.features.lint.texts import Edit, Place
 from etcdpilot.model.errors import SpecError
-from tests.unit.features.lint.test_lint import found_in, run
+from tests.unit.features.lint.lint_runs import found_in, run
 
 START = "ExecStart=/usr/bin/etcd --name=a --data-dir=/d\n"
 POD = "apiVersion: v1\nkind: Pod\nspec:\n  containers:\n  - name: etcd\n"

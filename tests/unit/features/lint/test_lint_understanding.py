@@ -9,7 +9,7 @@ import pytest
 
 from tests.lint_samples import FLAGS, SAMPLES, VARIABLES
 from tests.saved_forms import TEXTS
-from tests.unit.features.lint.test_lint import corrected, found_in, run
+from tests.unit.features.lint.lint_runs import corrected, found_in, run
 
 
 def spelled_right(text):

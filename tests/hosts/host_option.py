@@ -1,0 +1,28 @@
+"""Runs commands with `--host`, and reads their findings."""
+
+import json
+
+from lab.probes import until
+
+OF_A_BUSY_MACHINE = {"CLU-012", "CLU-013", "CLU-019", "CLU-020", "DISK-002", "HOST-001", "HOST-002"}
+
+
+def selecting(hosts, user=""):
+    return "--host", ",".join(user + host.address for host in hosts)
+
+
+def wait_until_healthy(site, hosts):
+    until(lambda: site.run("status", *selecting(hosts), code=None).returncode == 0, 120)
+
+
+def problems(printed):
+    found = json.loads(printed)["findings"]
+    return [x for x in found if x["severity"] != "info" and x["rule"] not in OF_A_BUSY_MACHINE]
+
+
+def problems_over_ssh(site, hosts):
+    return problems(site.run("doctor", *selecting(hosts), "-o", "json", code=None).stdout)
+
+
+def lines_of(finding):
+    return [each["line"] for each in finding["commands"]]

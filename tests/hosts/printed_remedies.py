@@ -1,0 +1,21 @@
+"""Runs the remedy of a finding on test hosts."""
+
+import re
+import shlex
+
+from tests.hosts.host_option import lines_of
+
+SETTINGS = "/etc/default/etcd"
+
+
+def follow(finding, site, host):
+    for line in lines_of(finding):
+        if line == "systemctl daemon-reload":
+            for name, value in re.findall(r"`([a-z-]+)=([^`]+)`", finding["remedy"]):
+                host.run(f"echo ETCD_{name.upper().replace('-', '_')}={value} >> {SETTINGS}")
+        if line.startswith("etcdpilot "):
+            site.run(*shlex.split(line)[1:], "--yes")
+        elif "member promote" in finding["remedy"]:
+            host.run(line)
+        else:  # a member is ready only when it has a quorum
+            host.run(line.replace("systemctl start", "systemctl start --no-block"))

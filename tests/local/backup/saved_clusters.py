@@ -1,0 +1,27 @@
+"""Starts a cluster, saves a snapshot of it, and checks its health."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from tests.etcd_versions import Etcd, all_versions, every_line, usual_lines
+from tests.local.restoring import Restoring
+
+OLDEST = [each for each in all_versions() if each.version == "3.4.23"] or usual_lines()[:1]
+NEWEST = every_line()[-1]
+
+
+def up(cluster: Restoring, etcd: Etcd, members: int = 3, *more: str) -> Restoring:
+    return cluster.begin_with(members, "--etcd", str(etcd.directory / "etcd"), *more)
+
+
+def saved(cluster: Restoring, name: str = "s.db") -> Path:
+    cluster.run_slow_command("backup", "save", name)
+    return cluster.path / name
+
+
+def require_healthy(cluster: Restoring, members: int = 3) -> None:
+    rows = cluster.run("status", "-o", "json").document["members"]
+    assert [row["state"] for row in rows] == ["voting"] * members
+    cluster.run("health")
+    assert "Nothing to do" in cluster.run("apply", "--yes").out

@@ -1,0 +1,22 @@
+"""Steps that several stories on simulated hosts share."""
+
+from tests.simulation.actions import DAY, edit
+
+
+def wait(user, days):
+    user.world.pass_time(days * DAY)
+    user.world.settle()
+    user.site.stage.set_wall_clock()
+
+
+def must(user, command, code=0):
+    result = user.type(command)
+    assert result.code == code, result.text
+    return result.text
+
+
+def begin_change(user, restarts):
+    """Interrupt the change after so many of its restarts."""
+    edit(user, "tls", 0)
+    for _ in range(restarts):
+        user.type("apply", killed_at="restart etcd")

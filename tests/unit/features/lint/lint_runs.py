@@ -1,0 +1,30 @@
+"""Runs `lint` on texts."""
+
+from __future__ import annotations
+
+from click.testing import CliRunner, Result
+
+from etcdpilot.cli.main import main
+from etcdpilot.features.lint.linter import check, correct_texts
+from etcdpilot.features.lint.releases import EVERY_LINE
+from etcdpilot.features.lint.starts import read
+from etcdpilot.features.lint.texts import Document, LintFinding
+from etcdpilot.model.etcd.versions import Version
+
+
+def found_in(text: str, name: str = "etcd.service", *, release: str = "") -> list[LintFinding]:
+    releases = (Version.parse(release),) if release else EVERY_LINE
+    return check([Document(name, text)], releases)
+
+
+def corrected(text: str, name: str = "etcd.service", *, release: str = "") -> str:
+    releases = (Version.parse(release),) if release else EVERY_LINE
+    return with_suggestions([Document(name, text)], releases)[0].text
+
+
+def with_suggestions(documents, releases):
+    return correct_texts(read(documents), check(documents, releases), releases, with_guesses=True)
+
+
+def run(*arguments: str) -> Result:
+    return CliRunner().invoke(main, ["lint", *arguments])
