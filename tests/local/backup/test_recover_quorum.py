@@ -17,8 +17,8 @@ from lab.probes import until
 from tests.etcd_versions import Etcd, every_line
 from tests.extent import LONG
 from tests.local.backup.lost_members import keys, lose, put
-from tests.local.backup.saved_clusters import NEWEST, require_healthy, up
-from tests.local.restoring import RUN, Restoring, in_the_long_form
+from tests.local.backup.saved_clusters import NEWEST, RUN, require_healthy, up
+from tests.local.restoring import Restoring, in_the_long_form
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(1800 if LONG else 300)]
 if not every_line():
