@@ -38,6 +38,7 @@ def test_expired_certificates_of_adopted_members_are_named_and_rescued(three_hos
     assert "nothing expires soon" in site.run("pki", "status").stdout
 
 
+@only_long
 def test_the_files_of_kubeadm_are_checked_on_its_nodes(three_hosts, tmp_path):
     hosts, client = three_hosts.hosts[:1], KUBEADM.client[0]
     api_server = (

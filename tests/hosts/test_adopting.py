@@ -14,7 +14,7 @@ import pytest
 from lab import Lab
 from lab.host import Host
 from lab.probes import until
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.hosts.adopted_clusters import ETCD, NEW, OLD, adopted, under_load
 from tests.hosts.foreign_layouts import (
     ALLBLUE,
@@ -48,7 +48,7 @@ def is_left_alone(site: Site, layout: Layout, hosts: Sequence[Host]) -> None:
     assert [state_of(host) for host in hosts] == before, layout.name
 
 
-@pytest.mark.skipif(not LONG, reason="runs only with ETCDPILOT_LONG=1")
+@only_long
 def test_every_known_layout_can_be_adopted(three_hosts: Lab, tmp_path: Path) -> None:
     hosts = three_hosts.hosts
     for number, layout in enumerate((*SERVICES, BY_HAND)):
@@ -103,6 +103,7 @@ done >written 2>&1
 """
 
 
+@only_long
 def test_a_quick_start_on_the_loopback_address_grows_into_a_cluster(
     three_hosts: Lab, tmp_path: Path
 ) -> None:
@@ -128,6 +129,7 @@ def test_a_quick_start_on_the_loopback_address_grows_into_a_cluster(
     assert site.healthy() and site.has_nothing_to_do()
 
 
+@only_long
 def test_members_read_users_from_certificates_before_authentication_is_enabled(
     three_hosts: Lab, tmp_path: Path
 ) -> None:
@@ -140,6 +142,7 @@ def test_members_read_users_from_certificates_before_authentication_is_enabled(
     assert site.has_nothing_to_do() and site.healthy()
 
 
+@only_long
 def test_the_first_change_of_an_adopted_cluster_may_remove_a_member(
     three_hosts: Lab, tmp_path: Path
 ) -> None:
@@ -162,6 +165,7 @@ def test_an_adopted_cluster_is_restored_from_its_first_backup_when_no_member_run
     assert site.healthy()
 
 
+@only_long
 def test_a_cluster_whose_file_and_state_are_lost_is_described_again(
     three_hosts: Lab, tmp_path: Path
 ) -> None:

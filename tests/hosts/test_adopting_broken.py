@@ -13,7 +13,7 @@ import pytest
 
 from lab import Lab
 from lab.probes import until
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.hosts.foreign_layouts import (
     ALLBLUE,
     CONF,
@@ -210,6 +210,7 @@ def test_hosts_with_the_data_of_different_clusters_are_refused(
     assert site.is_repaired()
 
 
+@only_long
 @pytest.mark.parametrize(
     "layout", [DEBIAN, KUBESPRAY, ETCDADM, CONF] if LONG else [KUBESPRAY], ids=lambda x: x.name
 )

@@ -19,7 +19,7 @@ from etcdpilot.workflows.doctor.logs import follow
 from lab import Lab
 from lab.host import Host
 from lab.probes import until
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.hosts.site import Site, fingerprint, pid
 
 
@@ -160,6 +160,7 @@ def test_a_marker_on_every_host_says_whose_it_is_and_holds_no_secret(prod: Site)
         assert identity["token"] not in text
 
 
+@only_long
 def test_a_saved_plan_is_applied_unchanged_or_refused_as_outdated(prod: Site) -> None:
     before = prod.file.read_text()
     prod.edit(("auto-compaction-retention: 1h", "auto-compaction-retention: 2h"))

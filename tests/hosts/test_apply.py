@@ -15,7 +15,7 @@ from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from lab import Lab
 from lab.names import Address
 from lab.probes import until
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.hosts.site import ETCDPILOT, Site, fingerprint, pid
 
 # Records the arguments of all processes of a host again and again while `apply` runs. A single `ps`
@@ -74,6 +74,7 @@ def secrets_of(site: Site) -> list[str]:
 # Ways to reach hosts
 
 
+@only_long
 def test_members_advertise_names_and_listen_on_addresses(site: Site) -> None:
     site.lab.dns(
         [Address(f"{host.name}.lab.test", host.address, reverse=True) for host in site.lab.hosts]
@@ -122,12 +123,14 @@ def test_hosts_behind_a_jump_host_are_reached_through_it_and_so_are_their_member
     assert site.healthy()
 
 
+@only_long
 def test_on_a_slow_network_every_command_still_succeeds(site: Site) -> None:
     site.lab.latency(12.5)
     site.init(bare=True).apply()
     assert site.healthy()
 
 
+@only_long
 @pytest.mark.parametrize("count", [5, *([7] if LONG else [])])
 def test_larger_clusters(lab: Lab, tmp_path: Path, count: int) -> None:
     lab.clean(count)
@@ -145,6 +148,7 @@ def test_larger_clusters(lab: Lab, tmp_path: Path, count: int) -> None:
     }
 
 
+@only_long
 def test_an_address_is_read_from_an_interface_and_kept(site: Site) -> None:
     site.init()
     for host in site.lab.hosts:
@@ -169,6 +173,7 @@ def test_an_address_is_read_from_an_interface_and_kept(site: Site) -> None:
 # Errors
 
 
+@only_long
 def test_a_first_apply_with_one_host_unreachable_touches_nothing_and_names_it(site: Site) -> None:
     site.init(bare=True)
     site.lab.hosts[2].power_cut()
@@ -196,6 +201,7 @@ def journal(site: Site) -> str:
     return path.read_text() if path.exists() else ""
 
 
+@only_long
 @pytest.mark.parametrize("loss", ["connection", *(["power"] if LONG else [])])
 def test_if_a_host_fails_during_apply_it_is_named_and_running_apply_again_finishes(
     site: Site, loss: str
@@ -230,6 +236,7 @@ def test_if_a_host_fails_during_apply_it_is_named_and_running_apply_again_finish
 MOMENTS = 30 if LONG else 1
 
 
+@only_long
 @pytest.mark.timeout(1800 if LONG else 400)
 def test_a_controller_killed_at_any_moment_of_a_first_apply_leaves_a_cluster_that_running_again_finishes(
     lab: Lab, tmp_path: Path
@@ -285,6 +292,7 @@ def with_wrong_addresses(site: Site, *which: int) -> Site:
     return site
 
 
+@only_long
 def test_a_wrong_peer_url_is_named_before_anything_is_touched(site: Site) -> None:
     said = with_wrong_addresses(site.init(), 2).apply(code=3)
     address = site.lab.hosts[2].address
@@ -293,6 +301,7 @@ def test_a_wrong_peer_url_is_named_before_anything_is_touched(site: Site) -> Non
     assert site.lab.hosts[0].show("etcd", "LoadState") == "not-found"
 
 
+@only_long
 @pytest.mark.parametrize("wrong", [(1, 2), *([(2,)] if LONG else [])], ids=len)
 def test_wrong_peer_urls_that_only_etcd_detects_are_named_quickly(
     site: Site, wrong: tuple[int, ...]
@@ -312,6 +321,7 @@ def test_wrong_peer_urls_that_only_etcd_detects_are_named_quickly(
     ), said
 
 
+@only_long
 def test_a_name_missing_in_a_certificate_is_named(site: Site) -> None:
     site.init().apply()
     one, address = site.lab.hosts[0], site.lab.hosts[2].address
@@ -335,6 +345,7 @@ def test_a_name_missing_in_a_certificate_is_named(site: Site) -> None:
 # Several controllers
 
 
+@only_long
 def test_the_second_of_two_controllers_is_told_who_is_at_work(site: Site, tmp_path: Path) -> None:
     site.init(bare=True)
     second = Site(site.lab, tmp_path / "second").write(site.file.read_text())
@@ -366,6 +377,7 @@ def test_the_lock_of_a_dead_controller_is_taken_over_once_it_gave_no_sign(site: 
     assert f'"lock taken over", "step": "from apply, process {going.pid}' in journal(site)
 
 
+@only_long
 def test_another_machine_needs_the_exported_state_and_not_only_the_cluster_file(
     site: Site, tmp_path: Path
 ) -> None:

@@ -11,7 +11,7 @@ import pytest
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
 from lab import Lab
 from tests.etcd_versions import all_versions, every_line
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.hosts.site import Site, pid
 
 pytestmark = pytest.mark.timeout(400)
@@ -127,6 +127,7 @@ def test_scheduled_backups_are_collected_and_verified(site: Site, version: str) 
     assert len(snapshots(site)) == 2
 
 
+@only_long
 @pytest.mark.parametrize("version", RUN)
 def test_a_full_database_is_repaired_even_if_the_command_is_killed_at_every_step(
     site: Site, version: str

@@ -20,7 +20,7 @@ from lab import Lab
 from lab.names import Address, Record, Service
 from lab.network import DNS_ADDRESS
 from lab.probes import until
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.hosts.bootstrapping import (
     DOMAIN,
     HERE,
@@ -235,6 +235,7 @@ def registered(site: Site, token: str) -> list[str]:
         return [each["value"] for each in json.loads(answer.read())["node"].get("nodes", [])]
 
 
+@only_long
 def test_a_member_that_joins_a_cluster_of_dns_is_told_its_records_and_waits_for_them(
     lab: Lab, tmp_path: Path
 ) -> None:

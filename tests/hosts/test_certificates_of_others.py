@@ -14,7 +14,7 @@ import pytest
 from lab import Lab
 from lab.host import Host
 from lab.probes import until
-from tests.extent import LONG
+from tests.extent import only_long
 from tests.hosts.site import Site, pid
 from tests.outside_ca import OutsideCa
 
@@ -87,6 +87,7 @@ def served(site: Site, number: int) -> str:
     return shown.partition("-----END")[0]
 
 
+@only_long
 def test_a_certificate_that_misses_its_hosts_address_is_refused_before_anything_is_touched(
     site: Site,
 ) -> None:
@@ -106,6 +107,7 @@ def test_a_certificate_that_misses_its_hosts_address_is_refused_before_anything_
     assert site.run("plan").returncode == 0
 
 
+@only_long
 def test_a_host_whose_connections_come_from_an_address_that_no_certificate_names_is_told_so(
     site: Site,
 ) -> None:
@@ -140,7 +142,7 @@ def dialling_from(other: str, host: Host) -> Iterator[None]:
         )
 
 
-@pytest.mark.skipif(not LONG, reason="runs only with ETCDPILOT_LONG=1")
+@only_long
 def test_a_certificate_that_was_exchanged_on_the_host_is_named_when_it_keeps_its_member_out(
     site: Site,
 ) -> None:

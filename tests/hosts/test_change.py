@@ -14,7 +14,7 @@ from lab.load import LoadProcess
 from lab.network import node_of
 from lab.probes import until
 from tests.etcd_versions import all_versions
-from tests.extent import LONG, WRITES_PER_SECOND
+from tests.extent import LONG, WRITES_PER_SECOND, only_long
 from tests.hosts.other_systems import make_unusual
 from tests.hosts.site import ETCDPILOT, Site
 
@@ -100,6 +100,7 @@ def test_a_member_that_does_not_start_with_a_new_release_gets_the_old_one_back(
     assert site.has_nothing_to_do() and site.healthy()
 
 
+@only_long
 def test_a_member_whose_machine_is_gone_can_be_removed(site: Site) -> None:
     site.member("etcd-2").power_cut()
     site.run("member", "remove", "etcd-2", "--yes")
@@ -150,7 +151,7 @@ def test_a_host_whose_peer_port_is_closed_is_not_registered_and_joins_once_it_is
     assert set(states(site).values()) == {"voting"} and len(states(site)) == 4
 
 
-@pytest.mark.skipif(not LONG, reason="runs only with ETCDPILOT_LONG=1")
+@only_long
 def test_the_address_of_a_member_that_could_not_join_is_corrected_in_the_file(site: Site) -> None:
     wrong, right = site.lab.hosts[3].address, site.lab.hosts[4].address
     closed_port(site, 3, 2380)
@@ -160,6 +161,7 @@ def test_the_address_of_a_member_that_could_not_join_is_corrected_in_the_file(si
     assert set(states(site).values()) == {"voting"} and len(states(site)) == 4
 
 
+@only_long
 def test_impossible_changes_are_refused_before_anything_is_touched(
     site: Site, tmp_path: Path
 ) -> None:
@@ -208,6 +210,7 @@ def etcd_of(version: str) -> Path:
     return next(each.directory for each in all_versions() if each.version == version)
 
 
+@only_long
 def test_of_two_controllers_in_different_places_one_works_and_the_other_names_it(
     site: Site, tmp_path: Path
 ) -> None:

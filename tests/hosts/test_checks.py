@@ -6,6 +6,7 @@ from pathlib import Path
 
 from lab import Lab
 from lab.commands import run, succeeds
+from tests.extent import only_long
 from tests.hosts.site import Site
 
 
@@ -30,6 +31,7 @@ def test_hosts_are_measured_and_a_slow_network_and_a_cut_are_found(
         assert "etcdpilot-disk-test" not in host.output_of("ls -a /var/lib")
 
 
+@only_long
 def test_ports_that_a_firewall_rejects_are_found_before_a_member_listens(
     three_hosts: Lab, tmp_path: Path
 ) -> None:

@@ -18,6 +18,7 @@ from lab import Lab
 from lab.host import Host
 from lab.probes import until
 from tests.coredns import NO_COREDNS, PROGRAM
+from tests.extent import only_long
 from tests.hosts.site import Site
 
 ACCESS = ConsumerAccess(("https://a:2379", "https://b:2379"), "/ca.crt", "/own.crt", "/own.key")
@@ -108,6 +109,7 @@ COREDNS = ConsumerSpec(
 )
 
 
+@only_long
 @pytest.mark.skipif(not PROGRAM.exists(), reason=NO_COREDNS)
 @pytest.mark.timeout(300)
 def test_a_service_that_runs_but_does_not_reach_etcd_fails_its_check(

@@ -14,7 +14,7 @@ from lab import Lab
 from lab.host import Host
 from lab.probes import until
 from tests.etcd_versions import Etcd, all_versions
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.hosts.site import Site, bring_programs, pid
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
@@ -145,6 +145,7 @@ def without_certificate(site: Site, host: Host) -> int:
     return host.run(f"ETCDCTL_API=3 {line}", check=False).returncode
 
 
+@only_long
 @versions("3.5.30")
 def test_one_certificate_for_everything(three_hosts: Lab, tmp_path: Path, etcd: Etcd) -> None:
     own = three_hosts.hosts[0]
@@ -413,6 +414,7 @@ def keys_as_guides_type_them(site: Site) -> None:
     assert (said["kvs"][0]["key"], said["kvs"][0]["value"], said["count"]) == ("Zm9v", "YmFy", 1)
 
 
+@only_long
 @versions("3.4.23")
 def test_an_env_file_beside_certificates_in_the_unit(
     three_hosts: Lab, tmp_path: Path, etcd: Etcd

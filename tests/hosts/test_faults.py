@@ -12,6 +12,7 @@ from lab.faulting.command import one
 from lab.faulting.running import PlannedRun
 from lab.faulting.stages import SavedClusters
 from tests.etcd_versions import all_versions
+from tests.extent import only_long
 
 SEED = 1
 VERSION = "3.5.30"
@@ -36,6 +37,7 @@ def cell_named(name: str) -> PlannedRun:
     return next(cells(SEED, 1, only=name, version=VERSION))
 
 
+@only_long
 @pytest.mark.parametrize("name", SHORT)
 @pytest.mark.timeout(300)
 def test_after_a_fault_during_a_change_one_more_apply_finishes_it_without_data_loss(

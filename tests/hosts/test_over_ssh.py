@@ -123,6 +123,7 @@ def test_a_dead_node_of_kubeadm_is_removed_and_joins_through_kubeadm(three_hosts
     assert len(site.json_output("member", "list", *selecting(hosts))) == 2
 
 
+@only_long
 def test_a_node_of_kubeadm_is_found_without_its_manifest_and_with_expired_certificates(
     three_hosts, tmp_path
 ):
@@ -145,6 +146,7 @@ def test_a_node_of_kubeadm_is_found_without_its_manifest_and_with_expired_certif
         assert "kubeadm certs renew apiserver-etcd-client" in lines
 
 
+@only_long
 @pytest.mark.parametrize("program", ["k3s", "k0s", pytest.param("rke2", marks=only_long)])
 def test_embedded_etcd_is_healthy_and_gets_the_advice_of_its_distribution(
     three_hosts, tmp_path, program

@@ -11,6 +11,7 @@ import pytest
 from lab import Lab
 from lab.host import Host
 from lab.probes import ssh, until
+from tests.extent import only_long
 from tests.hosts.site import ETCD, Site, pid
 
 BY_HAND = """[Unit]
@@ -196,6 +197,7 @@ def test_a_destroyed_cluster_can_be_brought_back_with_its_data(site: Site, tmp_p
     assert timer.show("etcd-backup.timer", "ActiveState") == "active"
 
 
+@only_long
 def test_the_hosts_of_removed_members_can_be_used_by_another_cluster(
     site: Site, tmp_path: Path
 ) -> None:
@@ -221,6 +223,7 @@ def test_the_hosts_of_removed_members_can_be_used_by_another_cluster(
     assert other.healthy() and site.healthy()
 
 
+@only_long
 def test_destroy_also_frees_the_host_that_was_off_when_its_member_left(site: Site) -> None:
     site.apply()
     third = site.lab.hosts[2]
@@ -234,6 +237,7 @@ def test_destroy_also_frees_the_host_that_was_off_when_its_member_left(site: Sit
     assert f"data of former etcd-2 on {third.address}: " in said
 
 
+@only_long
 def test_the_printed_command_frees_the_host_of_a_former_member(site: Site) -> None:
     """While the cluster exists, and after it was destroyed."""
     site.apply()

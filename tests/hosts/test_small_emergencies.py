@@ -10,7 +10,7 @@ import pytest
 
 from lab.forking import ETCDPILOT
 from lab.probes import until
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.hosts.foreign_layouts import DEBIAN, KUBESPRAY, ROLE, build
 from tests.hosts.site import ETCD, Site, pid
 from tests.hosts.tutorial_cluster import Tutorial
@@ -78,6 +78,7 @@ def etcdctl(host, layout, words):
     return host.run(f"PATH=$PATH:/usr/local/bin; {start} {words}")
 
 
+@only_long
 @pytest.mark.parametrize("layout", [ROLE, DEBIAN] if LONG else [ROLE], ids=lambda x: x.name)
 def test_the_printed_commands_set_the_password_of_root(lab, tmp_path, layout):
     site, selection = by_hand(lab, tmp_path, layout, 2)
@@ -93,7 +94,7 @@ def test_the_printed_commands_set_the_password_of_root(lab, tmp_path, layout):
     until(lambda: "value" in site.run("kv", "get", "kept", *login, code=None).stdout, 90)
 
 
-@pytest.mark.skipif(not LONG, reason="runs only with ETCDPILOT_LONG=1")
+@only_long
 @pytest.mark.parametrize("layout", [ROLE, DEBIAN], ids=lambda x: x.name)
 def test_the_printed_commands_remove_a_voter_that_never_started(lab, tmp_path, layout):
     site, selection = by_hand(lab, tmp_path, layout, 1)
@@ -135,7 +136,7 @@ def test_the_only_member_follows_its_machine_to_a_new_address(lab, tmp_path, has
     assert site.has_nothing_to_do()
 
 
-@pytest.mark.skipif(not LONG, reason="runs only with ETCDPILOT_LONG=1")
+@only_long
 @pytest.mark.parametrize("layout", [KUBESPRAY, DEBIAN], ids=lambda x: x.name)
 def test_two_commands_set_the_password_of_a_cluster_of_others(lab, tmp_path, layout):
     lab.clean(1)
@@ -149,7 +150,7 @@ def test_two_commands_set_the_password_of_a_cluster_of_others(lab, tmp_path, lay
     assert site.is_repaired() and site.has_nothing_to_do()
 
 
-@pytest.mark.skipif(not LONG, reason="runs only with ETCDPILOT_LONG=1")
+@only_long
 def test_two_commands_get_rid_of_a_voter_that_never_started(lab, tmp_path):
     lab.clean(1)
     site = Tutorial(lab, tmp_path, DEBIAN, 1)

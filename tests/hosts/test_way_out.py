@@ -13,7 +13,7 @@ import pytest
 from lab import Lab
 from lab.host import Host
 from lab.probes import until
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.hosts.adopted_clusters import under_load
 from tests.hosts.certificate_dates import redate
 from tests.hosts.foreign_layouts import ALLBLUE, KUBERNETES, MASTERS, Layout, build
@@ -65,6 +65,7 @@ def follow(site: Site, advice: str) -> None:
             (site.folder / file).write_text(done.stdout)
 
 
+@only_long
 @pytest.mark.parametrize("tutorial", TUTORIALS if LONG else ["S1"])
 def test_a_tutorial_cluster_reaches_3_6_with_all_its_keys(
     three_hosts: Lab, tmp_path: Path, tutorial: str

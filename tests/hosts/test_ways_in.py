@@ -16,7 +16,7 @@ from lab import Lab
 from lab.host import Host
 from lab.network import CONTROLLER
 from tests.etcd_versions import all_versions
-from tests.extent import LONG
+from tests.extent import only_long
 from tests.hosts.site import ETCDPILOT, Site, pid
 
 OLD = next((each for each in all_versions() if each.version == "3.4.23"), None)
@@ -161,7 +161,7 @@ def as_debian_installs_it(host: Host) -> str:
     return pid(host)
 
 
-@pytest.mark.skipif(not LONG, reason="runs only with ETCDPILOT_LONG=1")
+@only_long
 def test_the_service_that_debians_package_started_is_stopped_and_stays_overridden(
     site: Site,
 ) -> None:
@@ -195,6 +195,7 @@ def test_the_service_that_debians_package_started_is_stopped_and_stays_overridde
 # Reached only through SSH
 
 
+@only_long
 def test_members_with_names_that_only_the_hosts_can_resolve_are_built_and_reached(
     site: Site,
 ) -> None:
@@ -215,6 +216,7 @@ def test_members_with_names_that_only_the_hosts_can_resolve_are_built_and_reache
     assert site.ctl("put", "by", "name") == "OK\n"
 
 
+@only_long
 def test_etcdctl_reaches_members_behind_a_jump_host(site: Site) -> None:
     for name in ("h2", "h3"):
         site.lab.require_jump_host(name, "h1")

@@ -110,6 +110,7 @@ def test_every_kind_of_object_is_decoded_as_the_api_server_does(cluster: Kubeadm
     assert {"Pod", "Secret", "FlowSchema", "ServiceCIDR", "CertificateSigningRequest"} <= compared
 
 
+@only_long
 def test_an_expired_certificate_of_the_api_server_is_found_and_renewed(cluster: Kubeadm) -> None:
     node = cluster.first
     expire(node, "apiserver-etcd-client.crt")
@@ -123,6 +124,7 @@ def test_an_expired_certificate_of_the_api_server_is_found_and_renewed(cluster: 
     wait_until_well(cluster, node)
 
 
+@only_long
 def test_expired_certificates_of_etcd_are_found_and_renewed(cluster: Kubeadm, laptop: Site) -> None:
     node = cluster.first
     files = ("etcd/server.crt", "etcd/peer.crt", "etcd/healthcheck-client.crt")

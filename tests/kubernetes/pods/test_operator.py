@@ -92,6 +92,7 @@ def sync(demo: Operated) -> None:
     assert namespace.kubectl("diff", *how, stdin=text) == ""
 
 
+@only_long
 @needs_helm
 def test_argo_cd_and_the_operator_do_not_fight(demo: Operated):
     def lasting() -> object:

@@ -7,6 +7,7 @@ import pytest
 from lab.commands import LabError
 from lab.kubernetes.namespaces import Namespace
 from lab.probes import until
+from tests.extent import only_long
 from tests.kubernetes.pods.pod_security import RESTRICTED
 
 
@@ -42,12 +43,14 @@ def etcd_pod(namespace: Namespace, security: dict) -> dict:
     }
 
 
+@only_long
 def test_a_namespace_refuses_pods_that_are_not_restricted(namespace: Namespace) -> None:
     until(lambda: namespace.get("serviceaccount", "default"), 60)
     with pytest.raises(LabError, match="violates PodSecurity"):
         namespace.apply(etcd_pod(namespace, {}))
 
 
+@only_long
 def test_etcd_has_no_shell_and_a_volume_that_grows(namespace: Namespace) -> None:
     until(lambda: namespace.get("serviceaccount", "default"), 60)
     namespace.apply(claim("1Gi"), etcd_pod(namespace, RESTRICTED))
@@ -62,6 +65,7 @@ def test_etcd_has_no_shell_and_a_volume_that_grows(namespace: Namespace) -> None
         namespace.kubectl("exec", "etcd", "--", "sh", "-c", "true")
 
 
+@only_long
 def test_the_image_of_etcdpilot_runs_without_root(namespace: Namespace) -> None:
     until(lambda: namespace.get("serviceaccount", "default"), 60)
     container = {"name": "it", "image": namespace.playground.image(), "args": ["--version"]}

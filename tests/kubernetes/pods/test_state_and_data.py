@@ -10,6 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from lab.kubernetes.playground import Playground
+from tests.extent import only_long
 from tests.kubernetes.pods.pod_cluster import until
 from tests.kubernetes.pods.with_data import CONFIRMED, ClusterWithData
 
@@ -87,6 +88,7 @@ def test_a_lost_quorum_comes_back_from_the_survivor_with_every_write(
     cluster.require_nothing_to_do()
 
 
+@only_long
 def test_a_full_database_takes_writes_again(cluster: ClusterWithData) -> None:
     for pod in cluster.pods().values():
         assert "--auto-compaction-retention=1h" in pod["spec"]["containers"][0]["args"]

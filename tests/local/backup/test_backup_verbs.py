@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 
 from tests.etcd_versions import Etcd, every_line, usual_lines
+from tests.extent import only_long
 from tests.local.commands import Folder
 from tests.local.s3_server import KEY, SECRET, s3_server, weed
 
@@ -257,6 +258,7 @@ def test_backups_go_to_a_bucket_and_come_back(cluster: Folder, tmp_path: Path) -
         assert "denies access" in refused.err and SECRET not in refused.err
 
 
+@only_long
 def test_plan_and_status_report_a_schedule_that_is_not_installed(cluster: Folder) -> None:
     save(cluster)
     file = cluster.path / ".etcdpilot" / "dev" / "cluster.yaml"

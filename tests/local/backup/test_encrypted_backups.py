@@ -26,7 +26,7 @@ from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.state.records import SigningKey
 from lab.probes import until
 from tests.etcd_versions import every_line
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.local.age_tools import AGE, ZSTD, needs_age
 from tests.local.cloud_mocks import CloudMock, cloud_mock, error
 from tests.local.commands import Ended, Folder
@@ -249,6 +249,7 @@ def test_earlier_backups_still_open_and_another_machine_trusts_the_named_signer(
     assert "not proven" in site.run("backup", "show", "latest", *key, "--without-signature").err
 
 
+@only_long
 @pytest.mark.parametrize(
     "schemes", [("gs", "az"), ("az", "gs")][: 2 if LONG else 1], ids="-then-".join
 )

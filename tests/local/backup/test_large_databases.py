@@ -16,6 +16,7 @@ from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.model.etcd.comparison import LARGEST_TO_HASH
 from etcdpilot.testing.local_cluster import LocalCluster
 from tests.etcd_versions import usual_lines
+from tests.extent import only_long
 from tests.local.commands import Folder
 from tests.local.snapshot_lab import fill_in_bulk
 
@@ -57,6 +58,7 @@ def hashes_computed(cluster):
     return [of(url) for url in cluster.endpoints]
 
 
+@only_long
 def test_no_command_lets_a_member_compute_its_hash(cluster, folder):
     assert "healthy, verified" in folder.run("health").out
     folder.run("doctor", code=None)

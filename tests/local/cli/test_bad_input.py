@@ -18,6 +18,7 @@ import pytest
 
 from lab.probes import until
 from tests.etcd_versions import every_line
+from tests.extent import only_long
 from tests.local.cli.missing_etcd import NOTHING_ANYWHERE
 from tests.local.commands import Folder
 from tests.local.ports import first_port
@@ -155,6 +156,7 @@ def test_a_number_of_members_that_makes_no_cluster_is_refused(folder: Folder, nu
     assert "--members" in folder.run("up", "--members", number, code=2).err
 
 
+@only_long
 def test_up_warns_about_two_members_and_even_numbers(folder: Folder):
     two = folder.run("up", "two", "--members", "2")
     assert "tolerate no failure" in two.out and "one more failure stops writes" in two.out
@@ -329,6 +331,7 @@ def test_an_unexpected_error_is_printed_without_a_traceback(folder: Folder):
     kept.unlink()
 
 
+@only_long
 def test_each_line_of_etcd_is_built_and_a_release_to_avoid_is_a_warning_only(folder: Folder):
     for etcd in every_line():
         made = folder.run(

@@ -12,7 +12,7 @@ import yaml
 
 from tests.coredns import NO_COREDNS, PROGRAM, CoreDns
 from tests.etcd_versions import all_versions
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.local.changing import KILLED, Cluster
 from tests.patroni import USER, Patroni, why_not
 
@@ -144,6 +144,7 @@ def test_the_failover_of_patroni_is_paused_while_members_are_defragmented(
     assert not nodes[0].status().get("pause") and not demotions(nodes[0])
 
 
+@only_long
 @needs_patroni
 @pytest.mark.timeout(900 if LONG else 480)
 def test_patroni_keeps_its_primary_through_every_change_of_the_cluster(

@@ -9,6 +9,7 @@ import pytest
 from etcdpilot import Client
 from lab.probes import async_until
 from tests.etcd_versions import usual_lines
+from tests.extent import only_long
 from tests.local.changing import KILLED, Cluster
 
 pytestmark = pytest.mark.local
@@ -56,6 +57,7 @@ async def assert_root_has_its_password(cluster):
     cluster.assert_healthy_and_unchanged("etcd-0")
 
 
+@only_long
 async def test_the_password_of_root_is_changed_in_its_file(cluster):
     cluster.run("backup", "save")
     password_file(cluster).write_text("second \n")

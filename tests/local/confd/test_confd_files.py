@@ -17,6 +17,7 @@ from etcdpilot.features.confd.settings import read_flags
 from etcdpilot.features.confd.staged_file import Staged
 from etcdpilot.model.errors import Refused, SpecError
 from lab import probes
+from tests.extent import only_long
 from tests.local.confd.folders import Folder, Memory
 
 AS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
@@ -382,6 +383,7 @@ async def test_resources_are_found_in_folders_below(folder: Folder, keys: Memory
     assert dest.read_text() == "x"
 
 
+@only_long
 async def test_a_reader_never_sees_half_a_file(folder: Folder, keys: Memory) -> None:
     dest = folder.resource("x", '{{range seq 1 20000}}{{getv "/a"}}{{end}}')
     import threading

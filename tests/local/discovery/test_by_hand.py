@@ -17,7 +17,7 @@ import pytest
 
 from lab.probes import until
 from tests.etcd_versions import Etcd, all_versions
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.local.commands import Folder
 from tests.local.discovery.clusters import apply, write_cluster
 from tests.local.discovery.discovery_etcd import OLD, USUAL, V2, DiscoveryEtcd
@@ -44,6 +44,7 @@ def said_by(log: str) -> str:
     return log.replace('\\"', '"')
 
 
+@only_long
 @pytest.mark.parametrize("etcd", USUAL, ids=str)
 def test_the_token_is_ignored_once_there_is_a_cluster_and_the_service_may_be_gone(
     service: Service, tmp_path: Path, etcd: Etcd
@@ -150,6 +151,7 @@ def test_nodes_that_know_their_own_address_alone_wait_for_the_others_and_form(
             each.end()
 
 
+@only_long
 def test_the_servers_for_kubernetes_are_those_of_the_list_of_members_also_after_it_grew(
     folder: Folder, service: Service
 ):

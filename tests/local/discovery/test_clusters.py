@@ -14,7 +14,7 @@ import trustme
 
 from lab.probes import until
 from tests.etcd_versions import Etcd, every_line, usual_lines
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.local.commands import Folder
 from tests.local.discovery.clusters import (
     apply,
@@ -50,6 +50,7 @@ def test_a_cluster_forms_through_our_service_which_is_asked_for_a_token(
     require_restart_without_discovery(folder)
 
 
+@only_long
 def test_a_discovery_service_that_is_killed_does_not_block_the_bootstrap(
     folder: Folder, service: Service
 ):
@@ -142,6 +143,7 @@ def test_a_cluster_forms_through_the_v3_protocol_by_itself_or_with_our_help(
     require_restart_without_discovery(folder)
 
 
+@only_long
 @pytest.mark.parametrize("etcd", every_line() if LONG else every_line()[-1:], ids=str)
 def test_over_https_the_certificates_for_the_v3_protocol_stay_on_this_machine(
     folder: Folder, etcd: Etcd
@@ -174,6 +176,7 @@ def test_over_https_the_certificates_for_the_v3_protocol_stay_on_this_machine(
     require_restart_without_discovery(folder)
 
 
+@only_long
 @pytest.mark.parametrize("etcd", [*(OLD[:1] if LONG else []), *every_line()[-1:]], ids=str)
 def test_a_ready_token_of_the_v3_protocol_is_used_and_one_of_another_size_refused(
     folder: Folder, etcd: Etcd

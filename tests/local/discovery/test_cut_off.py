@@ -18,7 +18,7 @@ import pytest
 from etcdpilot.libs.identifiers import as_hex, member_id
 from lab.probes import until
 from tests.etcd_versions import Etcd, every_line, usual_lines
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.local.commands import Folder
 from tests.local.discovery.clusters import (
     apply,
@@ -70,6 +70,7 @@ def test_a_member_that_was_cut_off_after_its_registration_is_in_the_cluster_afte
     require_restart_without_discovery(folder)
 
 
+@only_long
 @pytest.mark.parametrize("etcd", V2 if LONG else V2[:1], ids=str)
 @pytest.mark.parametrize(
     "left", ["nothing", "a data directory", "a log without an entry"] if LONG else ["nothing"]
@@ -123,6 +124,7 @@ def lost(folder: Folder, service: Service) -> str:
     return first
 
 
+@only_long
 def test_members_that_wait_under_a_token_are_stopped_when_the_file_names_another(
     folder: Folder, lost: str, tmp_path: Path
 ):

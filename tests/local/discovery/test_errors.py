@@ -17,7 +17,7 @@ import trustme
 from etcdpilot.observing.starts.causes import cause_in
 from lab.probes import until
 from tests.etcd_versions import Etcd, every_line
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.local.discovery.discovery_etcd import OLD, USUAL, V2, DiscoveryEtcd
 from tests.local.discovery.service import Service
 from tests.local.discovery.standalone_etcd import SECONDS, StandaloneEtcd, new, serves
@@ -96,6 +96,7 @@ def test_a_member_without_its_data_cannot_register_a_second_time(
     )
 
 
+@only_long
 @pytest.mark.parametrize("etcd", USUAL, ids=str)
 @pytest.mark.parametrize("form", ["bare", "with the token"])
 def test_a_member_with_its_data_needs_no_service_whatever_its_flags_say(

@@ -194,6 +194,7 @@ async def test_the_discovery_service_closes_connections_that_do_not_use_http(
     assert (await ask(service.port, "GET", "/health")).body == b"OK"
 
 
+@only_long
 async def test_very_slow_clients_are_disconnected_while_others_are_served(service: Service):
     slow = [await asyncio.open_connection("127.0.0.1", service.port) for _ in range(100)]
     for _, writer in slow[:50]:

@@ -254,6 +254,7 @@ REPORTED = ["added-again-with-old-data", "flag-removed-by-upgrade"]
 MORE = ["data-directory-lost", "wal-damaged", "data-belongs-to-root", "joins-without-member-add"]
 
 
+@only_long
 @pytest.mark.parametrize("name", REPORTED + MORE if LONG else REPORTED)
 async def test_the_remedy_repairs_a_reported_situation(name: str) -> None:
     async with recreated(SITUATIONS[name], release((3, 5))) as user:

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.field.cluster import PROOF, until
 from tests.field.command import USUAL_LINE
 from tests.field.measuring import SITUATIONS, User, recreated, runnable
@@ -114,6 +114,7 @@ def usual_release() -> Any:
     return next((each for each in reversed(releases) if each.line == USUAL_LINE), releases[-1])
 
 
+@only_long
 @pytest.mark.parametrize("name", CURES if LONG else FEW)
 async def test_the_advice_repairs_the_cluster(name: str) -> None:
     async with recreated(SITUATIONS[name], usual_release()) as user:

@@ -13,7 +13,7 @@ from etcdpilot.etcd.errors import Denied
 from etcdpilot.hosts.processes import all_processes
 from lab.probes import until
 from tests.etcd_versions import usual_lines
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.local.by_hand import as_printed
 from tests.local.changing import Cluster
 from tests.local.commands import Folder
@@ -125,6 +125,7 @@ def test_with_a_certificate_no_member_restarts_and_without_users_nothing_happens
         cluster.destroy()
 
 
+@only_long
 @pytest.mark.parametrize("binaries", usual_binaries(), ids=str)
 async def test_the_printed_commands_set_a_password(binaries, tmp_path):
     folder = Folder.at(tmp_path)

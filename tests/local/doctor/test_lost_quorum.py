@@ -10,6 +10,7 @@ import subprocess
 
 import pytest
 
+from tests.extent import only_long
 from tests.local.doctor.endpoint_commands import ETCD, STEADY, findings, healthy, run, until
 from tests.local.raw_etcd import RawCluster, free_ports
 
@@ -73,6 +74,7 @@ async def test_status_does_not_advise_to_start_a_member_without_its_data(folder)
     await healthy(folder)
 
 
+@only_long
 async def test_one_endpoint_shows_a_lost_quorum_with_passwords_and_after_a_restart(folder):
     async with RawCluster(ETCD, folder.path / "etcd", tls=False, extra=STEADY) as cluster:
         a, b, c = cluster.members.values()

@@ -15,6 +15,7 @@ from etcdpilot.etcd.errors import EtcdError, Unavailable, UnknownOutcome
 from etcdpilot.etcd.txn import Put
 from etcdpilot.etcd.watch import Watcher
 from etcdpilot.model.etcd.answers import WatchEvent
+from tests.extent import only_long
 from tests.local.etcd.helping import eventually, leader_of, newest_release, restart_member, tls_of
 from tests.local.raw_etcd import RawCluster, free_ports
 
@@ -422,6 +423,7 @@ async def _answers(client: CoreClient) -> bool:
     return True
 
 
+@only_long
 @newest_release
 @pytest.mark.timeout(120)
 async def test_a_watch_continues_within_15_seconds_after_its_member_was_suspended(

@@ -13,6 +13,7 @@ import pytest
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import OutOfSpace, Rejected, Unsupported
 from etcdpilot.model.etcd.answers import Alarm, AlarmType
+from tests.extent import only_long
 from tests.local.etcd.helping import eventually, leader_of
 from tests.local.raw_etcd import RawCluster
 
@@ -164,6 +165,7 @@ asyncio.run(main())
 """
 
 
+@only_long
 @pytest.mark.skipif(
     sys.platform != "linux", reason="other systems count the peak memory in other units"
 )

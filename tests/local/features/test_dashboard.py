@@ -21,7 +21,7 @@ import pytest
 from lab.probes import until
 from tests.accessibility import shortcomings
 from tests.etcd_versions import all_versions
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.local.changing import Cluster
 from tests.local.dashboard_server import PATIENCE, Server, chromium_at, expect
 from tests.unit.project.command_parser import problem
@@ -294,6 +294,7 @@ def test_deleted_keys_come_back_from_a_recorded_moment_that_etcd_has_compacted(s
     assert until(lambda: server.document("/c/dev/backups.json")["periods"])
 
 
+@only_long
 def test_a_member_is_added_and_removed_through_plans(server: Server):
     assert server.ended(server.approve(do="add", member="etcd-3"))["error"] is None
     until(lambda: server.states().get("etcd-3") == "voting")
@@ -301,6 +302,7 @@ def test_a_member_is_added_and_removed_through_plans(server: Server):
     until(lambda: set(server.states()) == {"etcd-0", "etcd-1", "etcd-2"})
 
 
+@only_long
 @pytest.mark.timeout(4000)
 def test_ten_open_pages_do_not_make_memory_grow(server: Server):
     """Takes a few seconds, and in the long form an hour."""
@@ -350,6 +352,7 @@ def page(server: Server) -> Iterator[Any]:
         yield found
 
 
+@only_long
 def test_a_newcomer_replaces_a_dead_member_and_brings_back_a_value(server: Server, page: Any):
     server.cluster.run("kv", "put", "/app/colour", "green")
     server.cluster.run("kv", "put", "/app/colour", "red")
@@ -374,6 +377,7 @@ def test_a_newcomer_replaces_a_dead_member_and_brings_back_a_value(server: Serve
     assert "green" in server.cluster.run("kv", "get", "/app/colour").out
 
 
+@only_long
 def test_deleted_keys_come_back_from_a_backup_of_the_command_line(server: Server, page: Any):
     run = server.cluster.run
     for name in "ab":

@@ -10,6 +10,7 @@ import pytest
 
 from lab.probes import until
 from tests.accessibility import shortcomings
+from tests.extent import only_long
 from tests.local.changing import Cluster
 from tests.local.dashboard_server import PATIENCE, Server, chromium_at, expect
 
@@ -88,6 +89,7 @@ def test_the_charts_of_all_members_show_their_values_to_the_pointer_and_the_keyb
     page.keyboard.press("Escape")
 
 
+@only_long
 def test_the_overview_is_right_at_each_moment_and_the_timeline_survives_a_restart(
     server: Server, page: Any
 ):

@@ -15,16 +15,16 @@ import yaml
 
 from lab.injection import inject
 from lab.load import LoadProcess
-from tests.extent import LONG
+from tests.extent import only_long
 from tests.local.commands import Folder
 from tests.local.prometheus import has_data, monitored, needs_prometheus, scrape_of
 from tests.local.raw_etcd import RawCluster, found_binaries, usual_binaries
 from tests.local.real_faults import FAULTS, RealFault, client_of, settled
 
 pytestmark = [pytest.mark.local, needs_prometheus]
-only_long = pytest.mark.skipif(not LONG, reason="only in the long form: ETCDPILOT_LONG=1")
 
 
+@only_long
 def test_prometheus_shows_a_cluster_and_tells_of_a_member_that_dies(folder: Folder) -> None:
     folder.run("up")
     dashboard = folder.run("monitor", "grafana").out

@@ -18,6 +18,7 @@ from etcdpilot.etcd.errors import Failure, UnknownOutcome
 from etcdpilot.etcd.txn import Put
 from etcdpilot.testing.local_cluster import LocalCluster
 from etcdpilot.workflows.keys.undo import KeyUndo, plan_undo
+from tests.extent import only_long
 from tests.local.kv.helping import kv, run
 
 pytestmark = pytest.mark.local
@@ -185,6 +186,7 @@ async def test_after_its_time_limit_it_ends_with_124_and_the_command_that_contin
     assert "0 of 1 key were changed" in remedy and remedy.endswith(f"--revision {before}")
 
 
+@only_long
 async def test_ten_thousand_deletes_are_undone_while_others_write(
     etcd_cluster: LocalCluster, client: CoreClient
 ) -> None:

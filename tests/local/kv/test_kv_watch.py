@@ -10,6 +10,7 @@ from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Unavailable, UnknownOutcome
 from etcdpilot.etcd.txn import Aspect, If, Put
 from etcdpilot.testing.local_cluster import LocalCluster
+from tests.extent import only_long
 from tests.local.kv.helping import Running, call_with_client, run
 
 pytestmark = pytest.mark.local
@@ -27,6 +28,7 @@ async def write_once(client: CoreClient, key: str) -> None:
     raise AssertionError(f"{key} could not be written")
 
 
+@only_long
 def test_a_watch_misses_no_event_while_each_member_is_killed_in_turn(
     etcd_cluster: LocalCluster,
 ) -> None:

@@ -91,6 +91,7 @@ def test_random_damage_leaves_no_certain_key_wrong(
     run(Trial(seed, "purged", trial.form, trial.damage, trial.has_base), purged, tmp_path)
 
 
+@only_long
 @pytest.mark.parametrize("damage", [COPY.new_leaves, COPY.overflow], ids=lambda x: x.__name__)
 def test_a_long_wal_repairs_as_much_as_a_short_one(
     sources: Sources, damage: Damage, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -16,7 +16,7 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.answers import WatchEvent
 from etcdpilot.testing.local_cluster import LocalCluster
 from tests.etcd_versions import Etcd, usual_line
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 
 pytestmark = pytest.mark.local
 
@@ -94,6 +94,7 @@ async def through(
     return writer, seen, client
 
 
+@only_long
 @pytest.mark.parametrize("harm", ["kill", "pause"] if LONG else ["kill"])
 async def test_a_watch_misses_no_event_and_no_acknowledged_write_is_lost(
     cluster: LocalCluster, harm: str

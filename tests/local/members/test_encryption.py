@@ -9,7 +9,7 @@ import pytest
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from tests.etcd_versions import Etcd, all_versions
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.local.changing import KILLED, Cluster, had_quorum
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(240)]
@@ -74,6 +74,7 @@ def test_a_local_cluster_changes_to_https_and_back_during_writes(cluster: Cluste
     assert b"cert-file" not in arguments, "options that are no longer used must be removed"
 
 
+@only_long
 def test_a_stopped_cluster_starts_at_its_old_addresses_before_it_gets_new_ones(cluster: Cluster):
     """The data of the members has the old peer URLs. At the new ones they would never find each
     other."""

@@ -19,7 +19,7 @@ from etcdpilot.planning.checks import proof
 from etcdpilot.workflows.change import operations, planning_input
 from etcdpilot.workflows.context import cluster_context, cluster_file
 from tests.etcd_versions import Etcd, all_versions
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.local.changing import EVERY_MOMENT, Cluster, had_quorum
 from tests.states import writing
 
@@ -48,6 +48,7 @@ def of(etcd: Etcd) -> tuple[str, str]:
     return ("--etcd", str(etcd.directory / "etcd"))
 
 
+@only_long
 def test_a_cluster_grows_from_one_to_five_members_and_back_during_writes(
     cluster: Cluster, etcd: Etcd
 ):
@@ -82,6 +83,7 @@ def test_one_apply_replaces_all_three_members_one_after_the_other(cluster: Clust
     cluster.assert_healthy_and_unchanged("etcd-3", "etcd-4", "etcd-5")
 
 
+@only_long
 def test_several_changes_of_one_file_are_one_plan(cluster: Cluster):
     cluster.begin_with(3)
     cluster.name_members(0, 3, 2, 4)
@@ -153,6 +155,7 @@ def test_a_running_member_is_replaced_at_its_place_only_if_that_is_confirmed(clu
     cluster.assert_healthy_and_unchanged("etcd-0", "etcd-1", "etcd-2")
 
 
+@only_long
 def test_a_live_member_is_replaced_on_other_ports(cluster: Cluster):
     cluster.begin_with(3)
     old = cluster.rows()["etcd-1"]["id"]

@@ -27,7 +27,7 @@ from etcdpilot.state.sealed_copy import generation_of, key_of_passphrase, seal_s
 from etcdpilot.workflows.context import cluster_context, cluster_file
 from lab.crash_injection import WITH_CRASH, later
 from tests.etcd_versions import usual_lines
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.local.changing import EVERY_MOMENT
 from tests.local.commands import Folder
 from tests.local.raw_etcd import free_ports
@@ -101,6 +101,7 @@ def test_a_run_does_what_is_due_and_the_next_one_does_not_repeat_it(dev: Folder)
     assert kept["proved_at"] and kept["encryption"]
 
 
+@only_long
 def test_a_problem_is_shown_until_it_is_gone(dev: Folder) -> None:
     os.kill(dev.members()["etcd-2"], signal.SIGKILL)
     ended = dev.run("upkeep", "run", code=1)
@@ -111,6 +112,7 @@ def test_a_problem_is_shown_until_it_is_gone(dev: Folder) -> None:
     dev.run("upkeep", "status")
 
 
+@only_long
 def test_a_change_of_a_run_that_leaves_the_cluster_unhealthy_needs_a_person(dev: Folder) -> None:
     (dev.path / ".etcdpilot/dev/client.crt").unlink()
     dev.run("upkeep", "run", "--only", "certificates")
@@ -200,6 +202,7 @@ def test_an_allowed_repair_is_made_once_and_the_second_time_a_person_is_needed(
         dev.run("recover", "nospace", "--yes")
 
 
+@only_long
 def test_a_command_is_told_once_that_a_member_is_down_and_once_that_it_is_back(dev: Folder) -> None:
     messages = dev.path / "messages"
     with policy(dev, f"{{notify: {{command: tee -a {messages}}}}}"):
@@ -277,6 +280,7 @@ def forge_a_copy(dev: Folder) -> None:
     (dev.path / "store" / "dev" / "forged.state").write_bytes(copy)
 
 
+@only_long
 def test_another_machine_takes_over_with_the_cluster_file_the_store_and_the_passphrase(
     dev: Folder,
 ) -> None:

@@ -8,6 +8,7 @@ import subprocess
 import pytest
 
 from lab.probes import until
+from tests.extent import only_long
 from tests.local.changing import Cluster, reserve_port_pairs
 from tests.local.commands import Ended, Folder
 from tests.local.raw_etcd import RawCluster, usual_binaries
@@ -128,6 +129,7 @@ def node(tmp_path):
         made.cluster.destroy()
 
 
+@only_long
 def test_on_a_kubeadm_node_the_commands_name_the_files_and_how_kubeadm_renews_them(node):
     assert node.run("pki", "status").code == 0
     node.expire("apiserver-etcd-client")

@@ -11,6 +11,7 @@ import pytest
 
 from etcdpilot.model.errors import SpecError
 from etcdpilot.testing import LocalCluster
+from tests.extent import only_long
 from tests.local.cli.missing_etcd import NOTHING_ANYWHERE
 from tests.local.commands import Folder
 from tests.local.ports import temporary_directory
@@ -107,6 +108,7 @@ def test_a_users_tests_run_on_a_real_cluster_and_leave_no_process(tmp_path: Path
     assert Folder.at(tmp_path).members() == {}
 
 
+@only_long
 def test_a_cluster_of_an_unknown_release_leaves_no_directory(tmp_path: Path, monkeypatch):
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     with pytest.raises(SpecError, match=r"0\.0\.1"):

@@ -17,6 +17,7 @@ from etcdpilot.model.etcd.releases import is_suitable
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.releases import automatic
 from tests.etcd_versions import every_line
+from tests.extent import only_long
 from tests.local.commands import Folder
 from tests.releases import Release
 
@@ -78,6 +79,7 @@ def test_a_template_finds_the_release_that_a_mirror_has(
     assert automatic.choose_etcd().version == version
 
 
+@only_long
 @pytest.mark.parametrize("damage", ["truncated", "modified", "not as published"])
 def test_a_damaged_archive_is_neither_kept_nor_run(
     release: Release,
