@@ -18,6 +18,8 @@ VARIABLES = {
     "ETCDPILOT_CA_PASSPHRASE_FILE": "A file that holds the passphrase of the CA keys.",
     "ETCDPILOT_SSH_PASSPHRASE": "The passphrase of the SSH key, if no agent holds it.",
     "ETCDPILOT_WATCH_AFTER_CHANGE": "The default of `etcd.watch-after-change`, such as `0s` in tests.",
+    "ETCDPILOT_PROBE_SCALE": "A factor from 1 to 10 for the time that a member gets to answer a probe, such as "
+    "0.7 s in `status`. Raise it if a slow link or a busy machine makes members seem `unreachable`.",
     "ETCDPILOT_SAFE_DIRECTORIES": "Directories in which files of other users are accepted, separated by "
     "colons. See [Security](../guide/security.md).",
     "ETCDPILOT_CLUSTER": (

@@ -37,7 +37,7 @@ HOUR, DAY = 3600.0, 86400.0
 MIB, GIB = 2**20, 2**30
 CLUSTER_ID = 0xC1
 FAST = Histogram(((0.001, 900), (0.002, 995), (0.004, 1000), (0.008, 1000)))
-REFUSED = Unknown("Connection refused")
+REFUSED = Unknown("Verbindungsaufbau abgelehnt", kind=NoAnswer.REFUSED)  # only the kind counts
 SILENT = Unknown("no connection within 0.7 s", kind=NoAnswer.HANGING)
 NO_LEADER = Unknown("etcdserver: no leader")
 

@@ -21,6 +21,7 @@ from etcdpilot.console.conventions import (
 )
 from etcdpilot.console.groups import SuggestingGroup
 from etcdpilot.console.secret_arguments import require_no_secrets
+from etcdpilot.etcd.probe_deadlines import probe_scale
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.progress import DownloadProgress, listener, report
 
@@ -243,6 +244,7 @@ def main(ctx: click.Context, file: str | None, state: str | None, output: str | 
         ctx.color = False
     ctx.ensure_object(dict).update(file=file, state=state, output=output, unhealthy=None)
     listener.set(show_progress)
+    probe_scale()  # a bad value must not end a command halfway
 
 
 main.params += COMMON_OPTIONS

@@ -92,7 +92,7 @@ def client_port(member: MemberEvidence, evidence: ClusterEvidence) -> Port:
         return Port.TAKEN  # unless the answer is its own, and then this does not matter
     if member.status.kind is NoAnswer.OTHER_PROGRAM or isinstance(member.status, OfFormerCluster):
         return Port.TAKEN
-    if "onnection refused" in member.status.why:  # the words of the operating system
+    if member.status.kind is NoAnswer.REFUSED:
         return Port.REFUSES
     if member.accepts:
         # On a busy machine a call can time out before its connection is refused.

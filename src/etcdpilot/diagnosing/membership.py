@@ -183,7 +183,7 @@ def reason(member: MemberEvidence, evidence: ClusterEvidence) -> str:
         return f"cannot be used: {member.handshake.outcome.value}"
     if status.kind is NoAnswer.OTHER_PROGRAM:
         return "is answered by another program, not by etcd"
-    if "onnection refused" in status.why:  # the words of the operating system
+    if status.kind is NoAnswer.REFUSED:
         is_down = member.entry is not None and standing(member, evidence) is Standing.DOWN
         return "refuses connections" + (", so etcd does not run there" if is_down else "")
     if status.kind is NoAnswer.HANGING and member.accepts:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.etcd import dialer
 from etcdpilot.etcd.endpoints import HTTP2_GREETING, Endpoint
+from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.libs.values import dataclass
 
 if TYPE_CHECKING:
@@ -133,7 +134,7 @@ class ClusterConnection:
         """The members that accept TCP connections. `only`: check these members only."""
         names = [name for name in self.endpoints if not only or name in only]
         times = await asyncio.gather(
-            *(time_to_connect(self.endpoints[name], seconds) for name in names)
+            *(time_to_connect(self.endpoints[name], scaled(seconds)) for name in names)
         )
         reached = {name: took for name, took in zip(names, times, strict=True) if took is not None}
         self.distance = max(reached.values(), default=0.0)

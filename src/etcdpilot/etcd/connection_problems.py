@@ -44,6 +44,8 @@ async def find_connection_problem(endpoint: Endpoint, tls: Tls | None, within: f
         return _failed_handshake(endpoint, error)
     except socket.gaierror as error:
         return not_sent(endpoint, f"the name {endpoint.host} was not found: {error.strerror}")
+    except ConnectionRefusedError:
+        return no_answer(endpoint, NoAnswer.REFUSED)
     except OSError as error:
         return not_sent(endpoint, os.strerror(error.errno) if error.errno else str(error) or CLOSED)
     return not_sent(endpoint, "the connection failed a moment ago, but works now")

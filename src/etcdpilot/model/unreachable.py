@@ -9,8 +9,10 @@ class NoAnswer(Enum):
     """The causes that `doctor` and the planner tell apart."""
 
     SILENT = "it does not accept connections"
+    REFUSED = "Connection refused"  # its machine answers, and the port is closed
     NO_LEADER = "it runs, but has no leader: there is no quorum"
     HANGING = "no connection"  # a process that is paused, or a firewall
     WITHOUT_CERTIFICATE = "it cannot read its own certificate or key"
     TLS_FAILED = "the TLS handshake fails"
     OTHER_PROGRAM = "another program answers there, not etcd"
+    PERMISSION_DENIED = "this user may not see its status"

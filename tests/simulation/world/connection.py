@@ -6,10 +6,11 @@ import grpc
 import grpc.aio
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd.connection_problems import not_sent
+from etcdpilot.etcd.connection_problems import no_answer, not_sent
 from etcdpilot.etcd.errors import TlsProblem
 from etcdpilot.etcd.methods import LEASE_KEEP_ALIVE, WATCH, CallKind
 from etcdpilot.model.reports.handshakes import HandshakeOutcome as Outcome
+from etcdpilot.model.unreachable import NoAnswer
 from tests.simulation.world.api import EtcdApi
 from tests.simulation.world.calls import refusal
 from tests.simulation.world.host import NotSimulated
@@ -58,8 +59,9 @@ class MemoryConnection:
 
     async def find_problem(self, within):
         await asyncio.sleep(0)  # a failure takes time, in which other calls try this endpoint too
-        text = "Connection refused" if self.outcome is Outcome.REFUSED else self.outcome.value
-        return not_sent(self.endpoint, text, PROBLEMS.get(self.outcome))
+        if self.outcome is Outcome.REFUSED:
+            return no_answer(self.endpoint, NoAnswer.REFUSED)
+        return not_sent(self.endpoint, self.outcome.value, PROBLEMS.get(self.outcome))
 
     def answer(self, method, request, metadata):
         if not self.is_ready:

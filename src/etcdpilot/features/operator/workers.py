@@ -23,6 +23,7 @@ from dataclasses import asdict, replace
 from importlib import import_module
 from typing import NoReturn
 
+from etcdpilot.etcd.probe_deadlines import SCALE_VARIABLE
 from etcdpilot.features.operator.agenda import RoundOrder, RoundResult
 from etcdpilot.files.permissions import SAFE
 from etcdpilot.model.spec.watch import WATCH_VARIABLE
@@ -71,7 +72,7 @@ def inherited(environment: Mapping[str, str]) -> dict[str, str]:
     return {
         name: value
         for name, value in environment.items()
-        if name in (SAFE, WATCH_VARIABLE) or not name.startswith(NOT_INHERITED)
+        if name in (SAFE, SCALE_VARIABLE, WATCH_VARIABLE) or not name.startswith(NOT_INHERITED)
     }
 
 

@@ -13,6 +13,7 @@ from pathlib import Path
 from etcdpilot.etcd import dialer
 from etcdpilot.etcd.cluster_connection import client_hello
 from etcdpilot.etcd.endpoints import DEFAULT_PORT, HTTP2_GREETING, Endpoint
+from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.errors import SpecError
@@ -47,7 +48,7 @@ def access_to(etcd: InstalledMember) -> ClientAccess | None:
     """For a member on this machine. The other members are asked only if this one does not answer:
     the list may be old."""
     endpoints = endpoints_of(etcd)
-    if len(endpoints) > 1 and serves(Endpoint.parse(endpoints[0]), ACCEPT_SECONDS):
+    if len(endpoints) > 1 and serves(Endpoint.parse(endpoints[0]), scaled(ACCEPT_SECONDS)):
         endpoints = endpoints[:1]
     return access_at(endpoints, etcd)
 

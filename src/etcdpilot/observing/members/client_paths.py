@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.http_session import HttpResponse, HttpSession, NotHttp, get
+from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.etcd.v2_api import v2_store_at
 from etcdpilot.model.addresses import MemberUrl, is_own_machine
 from etcdpilot.model.etcd.gateway import REFUSES_COMMON_NAMES, gateway_prefix
@@ -223,5 +224,5 @@ async def answers_without_certificate(member: MemberEvidence) -> bool:
     if visible_options(member).get("trusted-ca-file"):
         return False
     asking = get(Endpoint.parse(member.url), "/version", anonymous_context())
-    answer = await within_time(asking, "/version", CERTIFICATE_SECONDS)
+    answer = await within_time(asking, "/version", scaled(CERTIFICATE_SECONDS))
     return isinstance(answer, Known) and answer.value.status == 200

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.errors import Compacted, Unsupported
 from etcdpilot.etcd.keys import key_range
+from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.etcd.range_pages import Pager
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import ClusterFailed
@@ -88,8 +89,9 @@ async def last_revisions(members: Mapping[str, AnsweringMember]) -> dict[str, La
             if member.status.is_learner or not member.status.leader:
                 return None
             try:
-                await read_a_key(member.client, ANSWER_SECONDS)
-                reached = (await member.client.maintenance.status(timeout=ANSWER_SECONDS)).revision
+                await read_a_key(member.client, scaled(ANSWER_SECONDS))
+                answer = await member.client.maintenance.status(timeout=scaled(ANSWER_SECONDS))
+                reached = answer.revision
             except ClusterFailed:
                 return None
         return LastRevision(min(reached, newest), newest)
@@ -104,7 +106,7 @@ async def hashes_at_one_revision(
     statuses = [each.status for each in members.values()]
     is_complete = effort is Effort.COMPLETE
     is_small = all(map(is_quick_to_hash, statuses))
-    within = PATIENT_SECONDS if is_complete else ANSWER_SECONDS
+    within = PATIENT_SECONDS if is_complete else scaled(ANSWER_SECONDS)
     may_hash = is_small or (writes_are_refused and is_complete)
     if may_hash and (hashes := await etcds_hashes(members, within)):
         return hashes

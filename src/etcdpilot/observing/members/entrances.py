@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.cluster_connection import time_to_connect
 from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.model.addresses import is_address, is_own_machine
 from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.knowledge import Known, Unknown
@@ -195,7 +196,7 @@ async def is_one_process(way: Endpoint, given: Endpoint, connection: ClusterConn
     start with the defaults have the same. The metrics come first, because they need no password."""
     from etcdpilot.observing.probes.pages import metrics_at
 
-    if await time_to_connect(way, CONNECT_SECONDS) is None:
+    if await time_to_connect(way, scaled(CONNECT_SECONDS)) is None:
         return False
     within = time_to_answer(connection, DECIDING_SECONDS)
     pages = await asyncio.gather(*(metrics_at(x, connection, within) for x in (way, given)))
@@ -210,10 +211,10 @@ async def is_one_process(way: Endpoint, given: Endpoint, connection: ClusterConn
 
 
 async def answers_at(way: Endpoint, member_id: int, connection: ClusterConnection) -> bool:
-    if await time_to_connect(way, CONNECT_SECONDS) is None:
+    if await time_to_connect(way, scaled(CONNECT_SECONDS)) is None:
         return False
     try:
-        status = await own_status(connection.client().at(way), ANSWER_SECONDS)
+        status = await own_status(connection.client().at(way), scaled(ANSWER_SECONDS))
     except ClusterFailed:
         return False
     return status.member_id == member_id

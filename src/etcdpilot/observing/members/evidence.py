@@ -16,6 +16,7 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection, listens_behind
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.etcd.http_session import HttpResponse, HttpSession
+from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberEntry, MemberStatus
@@ -31,6 +32,7 @@ from etcdpilot.model.reports.evidence import (
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.model.spec.cluster import Roster
 from etcdpilot.model.state.returned import OfFormerCluster
+from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.client_paths import addresses_of, http_apis
 from etcdpilot.observing.members.digests import AnsweringMember, digests_of
 from etcdpilot.observing.members.entrances import owners_of, way_to
@@ -100,7 +102,7 @@ async def look_at_members(
     unexplained = (each for each in found.members if not says_no_leader(each))
     if isinstance(found.entries, Unknown) and any(map(hangs, unexplained)):
         # The ports accept connections, but no member answers. This machine may be overloaded.
-        return await look_within(connection, roster, LONGEST_SECONDS, effort=effort)
+        return await look_within(connection, roster, scaled(LONGEST_SECONDS), effort=effort)
     return found
 
 
@@ -248,12 +250,12 @@ async def with_reason(
     if accepted is None:
         return member
     if not accepted:
-        return replace(member, status=Unknown("Connection refused"))
+        return replace(member, status=Unknown(NoAnswer.REFUSED.value, kind=NoAnswer.REFUSED))
     own = connection.credentials
     trusted = (own.ca if own else b"") or system_authorities() or b""
     target = HandshakeTarget(str(replace(way, behind="")), trusted, server_name=way.name)
     try:
-        met = await shake_hands(target, within=ANSWER_SECONDS)
+        met = await shake_hands(target, within=scaled(ANSWER_SECONDS))
     except SpecError:
         return replace(member, accepts=True)
     if met.outcome is HandshakeOutcome.CLIENT_MISSING and own and own.certificate:
@@ -267,10 +269,10 @@ async def knock(endpoint: Endpoint) -> bool | None:
     seen in time that the call before was refused."""
     from etcdpilot.observing.probes import ports
 
-    port = await ports.knock(endpoint, ACCEPT_SECONDS)
+    port = await ports.knock(endpoint, scaled(ACCEPT_SECONDS))
     if not port.accepts:
         return False if port.is_closed else None
-    return not endpoint.behind or await listens_behind(endpoint, ACCEPT_SECONDS)
+    return not endpoint.behind or await listens_behind(endpoint, scaled(ACCEPT_SECONDS))
 
 
 def slow_members(members: Sequence[MemberEvidence]) -> frozenset[str]:
@@ -288,7 +290,7 @@ def slow_members(members: Sequence[MemberEvidence]) -> frozenset[str]:
 async def asked_again(
     member: MemberEvidence, endpoint: Endpoint, client: CoreClient, context: ssl.SSLContext | None
 ) -> MemberEvidence:
-    found = await ask_member(member.name, endpoint, client, context, DECIDING_SECONDS)
+    found = await ask_member(member.name, endpoint, client, context, scaled(DECIDING_SECONDS))
     return replace(
         found,
         entry=member.entry,
@@ -375,11 +377,11 @@ def cluster_id_of(members: list[MemberEvidence]) -> str:
 async def quota_in_metrics(connection: ClusterConnection, name: str) -> int:
     """Of the database of a member, in bytes. 0 if the member does not show it."""
     endpoint, context = connection.endpoints[name], context_of(connection)
-    metrics = await page(endpoint, "/metrics", context, LONGEST_SECONDS)
+    metrics = await page(endpoint, "/metrics", context, scaled(LONGEST_SECONDS))
     found = read_page(metrics, read_metrics)
     if isinstance(found, Known) and found.value.quota:
         return found.value.quota
-    variables = await page(endpoint, "/debug/vars", context, LONGEST_SECONDS)
+    variables = await page(endpoint, "/debug/vars", context, scaled(LONGEST_SECONDS))
     words = read_page(variables, read_arguments)
     given = (
         command_line_options(words.value).get("quota-backend-bytes", "")
@@ -449,7 +451,9 @@ async def once_watchers_had_time(
     if not isinstance(metrics, Known) or not metrics.value.has_watch_backlog:
         return metrics
     await asyncio.sleep(CATCH_UP_SECONDS)
-    later = read_page(await page(endpoint, "/metrics", context, LONGEST_SECONDS), read_metrics)
+    later = read_page(
+        await page(endpoint, "/metrics", context, scaled(LONGEST_SECONDS)), read_metrics
+    )
     return later if isinstance(later, Known) else metrics
 
 

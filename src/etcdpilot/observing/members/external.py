@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Denied, Unavailable
+from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import ClusterFailed
@@ -113,7 +114,7 @@ async def members_behind(
     entrances: Sequence[Entrance], connection: ClusterConnection
 ) -> tuple[MemberEntry, ...]:
     """Those that a proxy shows. Their names and their own URLs are not known."""
-    metrics = await metrics_behind(entrances, connection, ANSWER_SECONDS)
+    metrics = await metrics_behind(entrances, connection, scaled(ANSWER_SECONDS))
     return tuple(
         MemberEntry(member_id, "", (), (entrances[0].url,), is_learner)
         for member_id, is_learner in known_to(entrances, metrics).items()

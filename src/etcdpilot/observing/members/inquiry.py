@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.cluster_connection import answer_to, client_hello
 from etcdpilot.etcd.endpoints import HTTP2_GREETING
+from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import with_reports
@@ -113,7 +114,7 @@ async def all_metrics(
         if not (isinstance(status, Unknown) and status.kind in WITHOUT_METRICS)
         and not isinstance(status, OfFormerCluster)
     ]
-    within = ANSWER_SECONDS + CROSSINGS * connection.distance
+    within = scaled(ANSWER_SECONDS) + CROSSINGS * connection.distance
     ways = [connection.endpoints[name] for name in awake for _ in range(shared.get(name, 1))]
     pages = await asyncio.gather(*(metrics_at(way, connection, within) for way in ways))
     return [(way, x.value) for way, x in zip(ways, pages, strict=True) if isinstance(x, Known)]
@@ -133,7 +134,7 @@ async def at_ports(
     endpoint, status = connection.endpoints.get(name), observed.status(name)
     is_indirect = any(each.is_entrance for each in connection.endpoints.values())
     patience = ANSWER_SECONDS if is_indirect else SECOND_CHANCE_SECONDS
-    within = patience + CROSSINGS * connection.distance
+    within = scaled(patience) + CROSSINGS * connection.distance
 
     async def client_port() -> Port:
         if endpoint is None or signs.client_port is not Port.NOT_ASKED:

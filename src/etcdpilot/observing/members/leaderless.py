@@ -11,6 +11,7 @@ from dataclasses import replace
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.etcd.answers import Header, MemberList
@@ -91,4 +92,4 @@ def with_both_schemes(endpoint: Endpoint) -> list[str]:
 
 
 def patience(connection: ClusterConnection) -> float:
-    return ANSWER_SECONDS + CROSSINGS * connection.distance
+    return scaled(ANSWER_SECONDS) + CROSSINGS * connection.distance

@@ -11,6 +11,7 @@ from etcdpilot.etcd.cluster_connection import CONNECT_SECONDS, ClusterConnection
 from etcdpilot.etcd.dialer import opening_seconds
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Denied, EtcdError
+from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import Alarm, MemberEntry, MemberList, MemberStatus
@@ -36,6 +37,7 @@ if TYPE_CHECKING:  # with gRPC
 ANSWER_SECONDS, DECIDING_SECONDS = 0.7, 3.0
 CROSSINGS, LONGEST_SECONDS = 8, 6.0
 LOGIN_SECONDS = 2.0  # etcd makes checking a password slow on purpose
+NO_PERMISSION = "permission denied"
 NO_USER = "user name is empty"
 UNKNOWN_USER = "user name not found"  # that of a certificate
 SILENT = Unknown(NoAnswer.SILENT.value, kind=NoAnswer.SILENT)
@@ -58,7 +60,9 @@ async def ask(connection: ClusterConnection, patience: float = ANSWER_SECONDS) -
     within = time_to_answer(connection, patience)
     if connection.user:
         # All calls wait for one login, which takes all its time if a member uses the other scheme.
-        await redetect_schemes(connection, connection.maybe_plain & listening, CONNECT_SECONDS)
+        await redetect_schemes(
+            connection, connection.maybe_plain & listening, scaled(CONNECT_SECONDS)
+        )
         # The same if it first tries missing pods, because a forward is slow to fail.
         if opening_seconds() and not connection.accepted_password:
             connection.prefer(max(listening))
@@ -114,8 +118,8 @@ async def reconsider_avoided(connection: ClusterConnection) -> None:
 def time_to_answer(connection: ClusterConnection, patience: float) -> float:
     """Distant members get more time, and those that have to check a password first."""
     login = LOGIN_SECONDS if connection.user else 0.0
-    longest = LONGEST_SECONDS + opening_seconds()
-    return min(patience + login + CROSSINGS * connection.distance, longest)
+    longest = scaled(LONGEST_SECONDS) + opening_seconds()
+    return min(scaled(patience + login) + CROSSINGS * connection.distance, longest)
 
 
 async def redetect_schemes(connection: ClusterConnection, names: Set[str], within: float) -> bool:
@@ -282,7 +286,7 @@ def denial(cause: str, connection: ClusterConnection) -> Unknown:
         return LoginRefused("it refuses the password of root", connection.if_refused)
     if connection.if_refused and wants_user(cause) and not connection.user:
         return LoginRefused("it wants the password of root", connection.if_refused)
-    return Unknown(cause)
+    return Unknown(cause, kind=NoAnswer.PERMISSION_DENIED if NO_PERMISSION in cause else None)
 
 
 def require_login(statuses: Iterable[tuple[str, Known[MemberStatus] | Unknown]]) -> None:

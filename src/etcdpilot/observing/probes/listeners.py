@@ -11,6 +11,7 @@ from datetime import datetime
 from etcdpilot.etcd import dialer
 from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.etcd.tls_context import client_context, quick_context
 from etcdpilot.model.knowledge import Known, Unknown
 
@@ -32,7 +33,7 @@ async def certificate_end(
                 ssl=context,
                 server_hostname=endpoint.name or endpoint.host,
             ),
-            HANDSHAKE_SECONDS + dialer.opening_seconds(),
+            scaled(HANDSHAKE_SECONDS) + dialer.opening_seconds(),
         )
     except (ssl.SSLError, ConnectionResetError) as error:
         if make_context is quick_context:  # a proxy may want another curve

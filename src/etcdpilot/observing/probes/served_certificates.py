@@ -11,6 +11,7 @@ from datetime import datetime
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.dialer import certified_name, opening_seconds
 from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.etcd.tls_context import client_context
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Remedy
@@ -96,7 +97,7 @@ async def chains_at(
 async def chain_at(endpoint: Endpoint, context: ssl.SSLContext | None, within: float) -> Chain:
     target = HandshakeTarget(f"https://{endpoint.address}", b"", server_name=endpoint.name)
     try:
-        async with asyncio.timeout(within + opening_seconds()):
+        async with asyncio.timeout(scaled(within) + opening_seconds()):
             chain = await served_chain(target, context)
     except TimeoutError:
         return SILENT

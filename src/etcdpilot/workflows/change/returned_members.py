@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.cluster_connection import CONNECT_SECONDS, time_to_connect
 from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.model.knowledge import Known
 from etcdpilot.observing.members.member_status import former_cluster_at
 from etcdpilot.workflows.context.machines import left_machines
@@ -45,7 +46,10 @@ async def look_at_old_hosts(
 
     async def of(machine: MemberSpec) -> HostObservation | None:
         way = Endpoint(machine.host, machine.ssh.port, secure=False)
-        if wanted.abilities.uses_ssh and await time_to_connect(way, CONNECT_SECONDS) is None:
+        if (
+            wanted.abilities.uses_ssh
+            and await time_to_connect(way, scaled(CONNECT_SECONDS)) is None
+        ):
             return None
         marker = FileSpec(machine.paths.marker, 0o600, "root", Text(""))
         try:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.glance import at_a_glance
 from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
+from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.space import DEFAULT_QUOTA
@@ -204,7 +205,8 @@ async def manager_shown_at(status: Status, connection: ClusterConnection) -> Man
     answers = status.observed.statuses if status.observed else ()
     for name in [name for name, each in answers if isinstance(each, Known)][:1]:
         way, context = connection.endpoints[name], context_of(connection)
-        words = read_page(await page(way, "/debug/vars", context, ANSWER_SECONDS), read_arguments)
+        variables = await page(way, "/debug/vars", context, scaled(ANSWER_SECONDS))
+        words = read_page(variables, read_arguments)
         if isinstance(words, Known):
             return manager_shown_by(command_line_options(words.value))
     return None

@@ -15,6 +15,7 @@ from etcdpilot.clusterfile.write import read_hosts
 from etcdpilot.etcd.cluster_connection import ClientConfig, TlsCredentials
 from etcdpilot.etcd.dialer import by_way_of
 from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.hosts.login import SSH_PORT, SshLogin
 from etcdpilot.hosts.remote_machine import RemoteMachine, SshThread
@@ -150,7 +151,9 @@ async def look_at(machine: RemoteMachine) -> HostFindings:
     if not members:
         return HostFindings(machine, (), {}, forwards=False)
     host, port = address_of(client_url(members[0]))
-    forwards = await machine.host.why_it_does_not_reach(host, port, PROBE_SECONDS) is not None
+    forwards = (
+        await machine.host.why_it_does_not_reach(host, port, scaled(PROBE_SECONDS)) is not None
+    )
     if not forwards and is_own_machine(host):
         raise HostFailed(
             machine.name,
@@ -226,7 +229,7 @@ def endpoints_for(members: Sequence[InstalledMember]) -> tuple[str, ...]:
     others = [url for each in members for url in endpoints_of(each)[1:] if url not in own]
     if not others or members[0].manager.serves_only_its_node:
         return own
-    if any(serves(Endpoint.parse(each), PROBE_SECONDS) for each in own):
+    if any(serves(Endpoint.parse(each), scaled(PROBE_SECONDS)) for each in own):
         return own
     return tuple(dict.fromkeys((*own, *others)))
 

@@ -29,6 +29,7 @@ from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.state.returned import ReturnedMember
+from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.certificates.certificates_here import THIS_MACHINE
 from etcdpilot.observing.certificates.external_certificates import look_at_external_certificates
 from etcdpilot.observing.installed.consumers import (
@@ -168,7 +169,7 @@ def manager_shown_by_members(members: Iterable[MemberEvidence]) -> Manager | Non
 
 def is_denied(status: Known[MemberStatus] | Unknown) -> bool:
     """The member may be well, and this user may not see it."""
-    return isinstance(status, Unknown) and "permission denied" in status.why
+    return isinstance(status, Unknown) and status.kind is NoAnswer.PERMISSION_DENIED
 
 
 def room_of(here: list[MemberEvidence]) -> Iterator[tuple[str, int]]:

@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.errors import Denied
+from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.libs.snapshot.sizes import group_of
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import ClusterFailed
@@ -59,9 +60,9 @@ async def take_sample(connection: ClusterConnection) -> TopSample:
         endpoint = connection.endpoints[name]
         pinned = client.at(endpoint)
         (status, _), read, metrics = await asyncio.gather(
-            status_or_denial(pinned, ANSWER_SECONDS),
+            status_or_denial(pinned, scaled(ANSWER_SECONDS)),
             timed_read(pinned),
-            page(endpoint, "/metrics", context, ANSWER_SECONDS),
+            page(endpoint, "/metrics", context, scaled(ANSWER_SECONDS)),
         )
         return MemberSample(name, status, read, read_page(metrics, read_metrics))
 
@@ -92,7 +93,7 @@ async def with_status(sample: TopSample, context: ClusterContext) -> TopSample:
 async def timed_read(pinned: CoreClient) -> Known[float] | Unknown:
     began = time.monotonic()
     try:
-        await read_a_key(pinned, ANSWER_SECONDS)
+        await read_a_key(pinned, scaled(ANSWER_SECONDS))
     except ClusterFailed as error:
         return Unknown(cause_of(error))
     return Known(time.monotonic() - began)
