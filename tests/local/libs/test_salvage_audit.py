@@ -3,6 +3,7 @@ that its result is wrong."""
 
 from __future__ import annotations
 
+import random
 import shutil
 from itertools import islice
 from pathlib import Path
@@ -19,6 +20,7 @@ from etcdpilot.libs.snapshot.mvcc import live_names
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.workflows.backup.salvage import SalvagedFile, SalvageOrder, salvage_to_file
 from tests.salvage.command import releases
+from tests.salvage.damage import DamagedCopy
 from tests.salvage.server import running
 from tests.salvage.sources import Source, build
 from tests.salvage.trial import draw, run
@@ -85,6 +87,21 @@ def test_a_key_whose_lease_ends_after_a_compaction_is_not_missed(tmp_path: Path)
         session.call("LeaseRevoke", id=7)
     source.older_database.replace(source.data / "member/snap/db")
     assert salvaged(source, tmp_path, "database", is_compacted=True).result.is_complete
+
+
+def test_a_rejected_grant_does_not_make_a_put_with_its_lease_valid(source, tmp_path) -> None:
+    restored = Source(NEWEST, "restored", tmp_path)
+    with running(NEWEST, tmp_path, source.base) as (member, session):
+        for number in range(80):
+            assert not session.attempt("LeaseGrant", id=7, ttl=10**10)
+            assert not session.attempt("Put", key=b"/rejected", lease=7)
+            session.call("Put", key=b"/%d" % number, value=b"x" * 300)
+        restored.copy_database(member, session, restored.older_database)
+    restored.older_database.replace(restored.data / "member/snap/db")
+    copy = DamagedCopy(restored, tmp_path, "directory", random.Random(1))
+    copy.spoil_page(copy.layout.leaves[len(copy.layout.leaves) // 2][0])
+    result = salvage_to_file(SalvageOrder(copy.path, tmp_path / "out.db")).result
+    assert result.is_complete and result.certain == 82
 
 
 def drop_the_old_key(patch: pytest.MonkeyPatch) -> None:

@@ -65,7 +65,8 @@ class UnsureTables:
 
 
 def request_in(entry: RaftEntry) -> tuple[str, Parsed, Parsed]:
-    """The kind, the request itself and its header. The kind is empty for a new leader's entry."""
+    """Return the kind, the request itself and its header. The kind is empty for an entry that has
+    no effect in any state: that of a new leader, and an invalid grant of a lease."""
     try:
         if entry.changes_members:
             return "conf_change", MESSAGES["ConfChange"].FromString(entry.data), None
@@ -79,6 +80,8 @@ def request_in(entry: RaftEntry) -> tuple[str, Parsed, Parsed]:
     except DecodeError:
         raise UnknownRequest from None
     for kind, request in outer.ListFields():
+        if kind.name == "lease_grant" and (not request.id or request.ttl > LONGEST_TTL):
+            return "", None, None
         if kind.name not in ("id", "header"):
             return kind.name, request, outer.header
     raise UnknownRequest
@@ -195,7 +198,7 @@ class StateMachine:
             self._alarms.pop(alarm.SerializeToString(), None)
 
     def _grant(self, request: Parsed) -> None:
-        if self._alarms or not request.id or request.ttl > LONGEST_TTL:
+        if self._alarms:
             return
         self._leases.setdefault(lease_key(request.id), lease_record(request.id, request.ttl))
         self.unsure.leases.discard(request.id)
