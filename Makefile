@@ -19,42 +19,55 @@ down: $(STAMP)          ## stop this cluster; its data stays
 	@$(BIN)/etcdpilot down
 
 # With `--dist loadfile`, one process runs all tests of a file, because they may share a cluster. `--no-loadscope-reorder` keeps
-# the alphabetical order, in which the long files of tests/local come before the short ones of tests/unit.
-PYTEST := $(BIN)/python -m pytest -q --dist loadfile --no-loadscope-reorder
+# the order of tests/durations.py.
+PYTEST := $(BIN)/python -m pytest -q --dist loadfile --no-loadscope-reorder --record-times
 WITHOUT_HOSTS := --ignore tests/hosts --ignore tests/kubernetes
+WITHOUT_ETCD  := tests/scenarios tests/simulation tests/unit
 
-test: $(STAMP)          ## test the most important things within 5 minutes; needs no root
+test: $(STAMP)          ## test the most important things within 3 minutes; needs no root
 	@ETCDPILOT_QUICK=1 $(PYTEST) -n 2 -m quick $(WITHOUT_HOSTS)
 
 test-unit: $(STAMP)     ## test without etcd, also the conventions
 	@ETCDPILOT_QUICK=1 $(PYTEST) -n 2 tests/unit tests/scenarios
 
-# Tests with real members often wait, so three files at a time keep two processors busy.
-# Tests on hosts run separately, because a thread that has entered the network of a host stays in it.
-# Those on Kubernetes leave a processor idle, so the tests without etcd run beside them.
-WITHOUT_ETCD := tests/scenarios tests/simulation tests/unit
-.PHONY: test-kubernetes test-without-etcd
+# Each part is also a target, so that several machines can share the work (.github/workflows/ci.yml).
+.PHONY: test-local test-hosts test-kubernetes test-without-etcd lab-releases lab-hosts
 
-test-all: $(STAMP) lab  ## run all tests, as root also those on real hosts; takes most of an hour
-	@$(PYTEST) -n 3 --durations 15 $(WITHOUT_HOSTS) $(addprefix --ignore ,$(WITHOUT_ETCD))
-	@$(PYTEST) -n 3 --durations 15 tests/hosts
+# The tests on Kubernetes leave a processor idle, so those without etcd run beside them.
+test-all: test lab      ## run all tests but the long ones, as root also on real hosts; takes half an hour
+	@$(MAKE) --no-print-directory -j 1 test-local test-hosts
 	@$(MAKE) --no-print-directory -j 2 test-kubernetes test-without-etcd
+
+# Tests with real members often wait, so three files at a time keep two processors busy.
+test-local: $(STAMP)
+	@$(PYTEST) -n 3 $(WITHOUT_HOSTS) $(addprefix --ignore ,$(WITHOUT_ETCD))
+
+# These run separately, because a thread that has entered the network of a host stays in it.
+test-hosts: $(STAMP)
+	@$(PYTEST) -n 3 tests/hosts
 
 # These share a cluster, which a failed test may leave broken.
 test-kubernetes: $(STAMP)
 	@$(PYTEST) --exitfirst tests/kubernetes --ignore tests/kubernetes/pods
 	@$(PYTEST) tests/kubernetes/pods
 
+# `make test` has the other unit tests.
 test-without-etcd: $(STAMP)
-	@$(PYTEST) $(WITHOUT_ETCD)
+	@$(PYTEST) -m "not quick" tests/unit
+	@$(PYTEST) tests/simulation
 
 # Gets several releases of etcd. As root on Debian or Ubuntu, also installs packages with apt-get and builds the image of the test
 # hosts. ETCDPILOT_LAB=no skips all of this. With ETCDPILOT_LAB=must, it fails if test hosts are not possible.
-lab: $(VENV)/.s3-test $(VENV)/.browser-test  ## prepare this machine for all tests: releases of etcd, an S3 server, and test hosts
+lab: lab-releases lab-hosts $(VENV)/.s3-test $(VENV)/.browser-test  ## prepare this machine for all tests: releases of etcd, an S3 server, and test hosts
+
+lab-releases: $(STAMP)
+	@test "$$ETCDPILOT_LAB" = no || $(BIN)/python lab/binaries
+
+lab-hosts: $(STAMP)
 	@case "$$ETCDPILOT_LAB" in \
 	no) echo "ETCDPILOT_LAB=no: no test hosts, and no other etcd than what is here" ;; \
-	*) echo "preparing real hosts and every line of etcd for the tests (ETCDPILOT_LAB=no leaves that out)"; \
-	   $(BIN)/python lab/binaries --tools; \
+	*) echo "preparing real hosts for the tests (ETCDPILOT_LAB=no leaves that out)"; \
+	   $(BIN)/python lab/binaries --only-tools; \
 	   $(BIN)/python lab/prepare || { echo "tests on real hosts are left out"; test "$$ETCDPILOT_LAB" != must; } ;; \
 	esac
 

@@ -78,14 +78,17 @@ class Outcome:
     why: str = ""
 
 
-def fill(*, tools: bool = False) -> list[Outcome]:
-    """Download or build everything that is missing. If one is not available, its `Outcome` contains
-    the reason, and the others continue."""
-    with one_at_a_time():
-        outcomes = [outcome(version, bring) for version, bring in ways()]
-        if tools:
-            outcomes += [outcome_of_tool(name, bring) for name, bring in ways_to_tools()]
-    return outcomes
+def fetch_releases() -> list[Outcome]:
+    """Download or build the releases that are missing. If one is not available, its `Outcome`
+    contains the reason, and the others continue."""
+    with one_at_a_time(etcd_folder()):
+        return [outcome(version, bring) for version, bring in ways()]
+
+
+def fetch_tools() -> list[Outcome]:
+    """Download the other programs that are missing. This may run beside `fetch_releases`."""
+    with one_at_a_time(cache_folder() / "tools"):
+        return [outcome_of_tool(name, bring) for name, bring in ways_to_tools()]
 
 
 def ways() -> Iterator[tuple[str, Callable[[Path], None]]]:
@@ -192,9 +195,9 @@ def beside(place: Path) -> Iterator[Path]:
 
 
 @contextmanager
-def one_at_a_time() -> Iterator[None]:
-    etcd_folder().mkdir(parents=True, exist_ok=True)
-    with (etcd_folder() / ".lock").open("w") as lock:
+def one_at_a_time(folder: Path) -> Iterator[None]:
+    folder.mkdir(parents=True, exist_ok=True)
+    with (folder / ".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         yield
 
@@ -208,12 +211,13 @@ def etcd_folder() -> Path:
 
 
 def command(arguments: list[str]) -> int:
-    """`lab/binaries [--tools] [--list]`: download or build what is missing, and print the result.
-    Returns 0 even if something is not available.
+    """`lab/binaries`: download or build what is missing, and print the result. Returns 0 even if
+    something is not available.
 
-    --tools also fetches the other programs. --list only prints the releases that are there."""
-    if unknown := set(arguments) - {"--tools", "--list"}:
-        print(f"Unknown: {' '.join(sorted(unknown))}. Usage: lab/binaries [--tools] [--list]")
+    --tools also fetches the other programs, and --only-tools nothing else. --list only prints the
+    releases that are there."""
+    if unknown := set(arguments) - {"--tools", "--only-tools", "--list"}:
+        print(f"Unknown: {' '.join(sorted(unknown))}. Use --tools, --only-tools or --list.")
         return 2
     if "--list" in arguments:
         there = (
@@ -223,6 +227,9 @@ def command(arguments: list[str]) -> int:
         )
         print(json.dumps({version: str(etcd_folder() / version) for version in there}, indent=1))
         return 0
-    for each in fill(tools="--tools" in arguments or os.environ.get("ETCDPILOT_LAB_TOOLS") == "1"):
+    outcomes = [] if "--only-tools" in arguments else fetch_releases()
+    if {"--tools", "--only-tools"} & set(arguments) or os.environ.get("ETCDPILOT_LAB_TOOLS") == "1":
+        outcomes += fetch_tools()
+    for each in outcomes:
         print(f"{each.name:<20}{each.folder or 'not available: ' + each.why}")
     return 0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import signal
 from collections import Counter
@@ -11,6 +12,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from lab import forking
+from tests.durations import FileTimes, put_slowest_first
 from tests.etcd_versions import usual_etcd
 from tests.extent import LONG, QUICK, examples
 
@@ -27,6 +29,7 @@ settings.load_profile("etcdpilot")
 
 os.environ["ETCDPILOT_ETCD"] = usual_etcd()
 forking.allow()
+gc.set_threshold(20_000)
 
 # No test uses the cloud accounts of whoever runs it, or asks a real metadata service for a role.
 for name in [each for each in os.environ if each.startswith(("AWS_", "AZURE_", "GOOGLE_"))]:
@@ -55,7 +58,6 @@ QUICK_TESTS = (
 SLOW_UNIT_TESTS = (
     "tests/unit/project/test_architecture.py",
     "tests/unit/project/test_benchmarks.py",
-    "tests/unit/planning/test_existing_cluster.py::test_a_planner_with_a_deliberate_defect",
     "tests/unit/cli/test_conventions.py",
     "tests/unit/project/test_fuzzing.py",
     "tests/unit/project/test_platform_seam.py",
@@ -68,10 +70,30 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--rewrite", action="store_true", help="Write the transcripts of tests/scenarios again."
     )
+    parser.addoption(
+        "--record-times", action="store_true", help="Write the time of each file to build/."
+    )
+
+
+def is_worker(config: pytest.Config) -> bool:
+    """Tell whether this is one of the processes that `-n` starts."""
+    return hasattr(config, "workerinput")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    if config.getoption("--record-times") and not is_worker(config):
+        config.pluginmanager.register(FileTimes())
+
+
+def pytest_collection_finish() -> None:
+    # Otherwise each full collection of garbage would visit all modules and all tests.
+    gc.freeze()
 
 
 @pytest.hookimpl(tryfirst=True)  # before `-m` selects
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if is_worker(config):
+        put_slowest_first(items)
     for item in items:
         if item.nodeid.startswith(QUICK_TESTS) and not item.nodeid.startswith(SLOW_UNIT_TESTS):
             item.add_marker(pytest.mark.quick)

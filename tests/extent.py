@@ -21,6 +21,11 @@ WRITES_PER_SECOND = 100 if LONG else 20
 only_long = pytest.mark.skipif(not LONG, reason="runs only with ETCDPILOT_LONG=1")
 
 
+def long_case(*values: object):
+    """Return a case for `parametrize` that only `make faults` runs."""
+    return pytest.param(*values, marks=only_long)
+
+
 def examples(most: int) -> int:
     """How many random examples a test tries, for `@settings(max_examples=examples(300))`."""
     return most if LONG else max(10, most // (10 if QUICK else 6))

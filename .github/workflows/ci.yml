@@ -30,14 +30,19 @@ jobs:
         with: {python-version: "${{ matrix.python }}"}
       - run: make test
 
+  # The parts of `make test-all`, each on its own machine.
   test-all:
-    needs: [check, test]
+    strategy:
+      fail-fast: false
+      matrix: {part: [test-without-etcd, test-local, test-hosts, test-kubernetes]}
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0}  # tests run the released commits
-      - uses: actions/setup-python@v5
-        with: {python-version: "3.13"}
+      - uses: ./.github/actions/lab
       # Test hosts are booted with systemd-nspawn, which needs root.
-      - run: sudo env "PATH=$PATH" make test-all
+      - run: sudo -H env "PATH=$PATH" make ${{ matrix.part }}
+      - if: ${{ !cancelled() }}
+        uses: actions/upload-artifact@v4
+        with: {name: "durations-${{ matrix.part }}", path: build/durations.tsv}

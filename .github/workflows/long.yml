@@ -30,11 +30,10 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0}
-      - uses: actions/setup-python@v5
-        with: {python-version: "3.13"}
+      - uses: ./.github/actions/lab
       # Test hosts need root. Each run has other seeds; a part uses up to 100 in a row.
       # The step ends before the job must, so that the records are also saved after a timeout.
-      - run: sudo env "PATH=$PATH" ETCDPILOT_LAB=must make ${{ matrix.part }} SEED=${{ github.run_number }}00
+      - run: sudo -H env "PATH=$PATH" ETCDPILOT_LAB=must make ${{ matrix.part }} SEED=${{ github.run_number }}00
         timeout-minutes: 340
       - if: ${{ !cancelled() }}
         uses: actions/upload-artifact@v4

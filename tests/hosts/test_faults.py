@@ -1,4 +1,4 @@
-"""Two of the runs of `lab/faults`. `make faults` does all of them."""
+"""A sample of the runs of `lab/faults`. `make faults` does all of them."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from lab.faulting.command import one
 from lab.faulting.running import PlannedRun
 from lab.faulting.stages import SavedClusters
 from tests.etcd_versions import all_versions
-from tests.extent import only_long
+from tests.extent import some
 
 SEED = 1
 VERSION = "3.5.30"
@@ -37,8 +37,7 @@ def cell_named(name: str) -> PlannedRun:
     return next(cells(SEED, 1, only=name, version=VERSION))
 
 
-@only_long
-@pytest.mark.parametrize("name", SHORT)
+@pytest.mark.parametrize("name", some(list(SHORT), 0))
 @pytest.mark.timeout(300)
 def test_after_a_fault_during_a_change_one_more_apply_finishes_it_without_data_loss(
     stages: SavedClusters, name: str

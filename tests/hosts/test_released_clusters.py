@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from itertools import cycle, product
 
 import pytest
 
@@ -14,10 +15,12 @@ from tests.released.program import NO_HISTORY, RELEASES, unpack
 FLAGS = ("style: env-file}", "style: flags, env-file: /etc/default/etcd}")
 TLS = "tls:\n"
 WITH_BINARIES_IN_LIB = ("804df4f", "e9ccf877")
+VARIANTS = ("as init writes it", "with flags and without TLS")
+# Each release takes one of the variants, unless the tests run in their long form.
+CASES = list(product(RELEASES, VARIANTS) if LONG else zip(RELEASES, cycle(VARIANTS)))
 
 
-@pytest.mark.parametrize("release", RELEASES)
-@pytest.mark.parametrize("variant", ["as init writes it", "with flags and without TLS"])
+@pytest.mark.parametrize(("release", "variant"), CASES)
 def test_a_cluster_of_a_release_needs_no_restart(three_hosts, tmp_path, release, variant):
     tree = unpack(release, tmp_path / "release") or pytest.skip(NO_HISTORY)
     site = Site(three_hosts, tmp_path / "site").init(bare=True)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.extent import only_long
+from tests.extent import LONG, some
 from tests.sequences.command import is_possible, run_locally
 from tests.sequences.drawing import COMMANDS, draw
 from tests.sequences.places import LAYOUTS
@@ -41,16 +41,15 @@ def judged(sequence: Sequence) -> None:
     assert not found.problem, "\n".join([str(sequence), *found.said, found.problem])
 
 
-@only_long
 @pytest.mark.local
-@pytest.mark.parametrize("name", SHORT)
+@pytest.mark.parametrize("name", some(list(SHORT), 0))
 def test_short_sequence(name: str) -> None:
     judged(Sequence.parse(SHORT[name]))
 
 
 @pytest.mark.local
 @pytest.mark.timeout(900)
-@only_long
+@pytest.mark.skipif(not LONG, reason="runs only with ETCDPILOT_LONG=1")
 @pytest.mark.parametrize("file", FOUND, ids=lambda file: file.stem)
 def test_sequence_that_once_broke_a_promise(file: Path) -> None:
     judged(Sequence.parse(file.read_text()))

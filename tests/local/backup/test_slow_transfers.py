@@ -21,6 +21,7 @@ from etcdpilot.backups.providers import ObjectStoreOptions
 from etcdpilot.model.errors import SpecError
 from etcdpilot.releases import archives
 from etcdpilot.releases.timeouts import Patience, patient, run_program, size_of
+from tests.extent import only_long
 
 pytest.importorskip("obstore")
 pytestmark = pytest.mark.local
@@ -154,6 +155,7 @@ async def test_pieces_of_two_files_are_never_joined(server, monkeypatch):
         await download(server)
 
 
+@only_long
 async def test_an_upload_succeeds_on_a_slow_line_and_fails_on_a_stalled_one(
     server, monkeypatch, tmp_path: Path
 ):

@@ -15,7 +15,7 @@ from tests.local.cloud_mocks import cloud_mock
 from tests.local.s3_server import S3Server, s3_server
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def s3(tmp_path_factory: pytest.TempPathFactory) -> Iterator[S3Server]:
     with s3_server(tmp_path_factory.mktemp("s3")) as server:
         server.make_bucket("backups")

@@ -11,7 +11,7 @@ from etcdpilot.testing.local_cluster import LocalCluster
 from tests.local.raw_etcd import found_binaries
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def etcd_cluster() -> Iterator[LocalCluster]:
     """Replaces the fixture of the pytest plugin, and uses the newest etcd on this machine. If a
     member is killed, etcd 3.5.0 to 3.5.2 can lose or repeat the writes that it was applying. Both

@@ -6,7 +6,7 @@ import pytest
 
 from etcdpilot import Client
 from lab.probes import until
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.local.by_hand import as_printed
 from tests.local.changing import Cluster
 from tests.local.commands import Folder
@@ -43,6 +43,7 @@ def test_one_command_brings_the_quorum_back(tmp_path):
         cluster.destroy()
 
 
+@only_long
 @pytest.mark.parametrize("binaries", usual_binaries()[: None if LONG else 1], ids=str)
 @pytest.mark.parametrize("was_restarted", [False, True] if LONG else [True])
 async def test_the_printed_commands_bring_the_quorum_back(binaries, was_restarted, tmp_path):

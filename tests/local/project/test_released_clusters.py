@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from lab.crash_injection import WITH_CRASH
+from tests.extent import long_case
 from tests.local.commands import Folder
 from tests.released.program import (
     ETCD,
@@ -36,7 +37,7 @@ def edit(file: Path, old: str, new: str) -> None:
     file.write_text(file.read_text().replace(old, new))
 
 
-@pytest.mark.parametrize("options", [(), ("--no-tls",)], ids=["tls", "plain"])
+@pytest.mark.parametrize("options", [(), long_case(("--no-tls",))], ids=["tls", "plain"])
 def test_a_cluster_of_a_release_needs_no_restart(folder: Folder, tree, options):
     released = Program(tree, folder)
     released.run("up", *options)

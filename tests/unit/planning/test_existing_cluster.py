@@ -33,7 +33,7 @@ from etcdpilot.observing.clock import SystemClock
 from etcdpilot.planning.commands.apply import plan as apply_plan
 from etcdpilot.rendering.options import InitialCluster
 from tests.doubles.simulated_cluster import SimulatedCluster
-from tests.extent import QUICK, examples, only_long
+from tests.extent import examples, only_long
 from tests.unit.clusters import cluster
 from tests.unit.invariants import broken
 from tests.unit.planning.change_cases import (
@@ -235,7 +235,6 @@ MUTANTS: dict[str, list[tuple[str, object]]] = {
 
 
 @only_long
-@pytest.mark.skipif(QUICK, reason="checks the tests: `make test-all` runs it")
 @pytest.mark.parametrize("name", MUTANTS)
 def test_a_planner_with_a_deliberate_defect_is_detected(name: str, monkeypatch: pytest.MonkeyPatch):
     mutant(monkeypatch, *MUTANTS[name])

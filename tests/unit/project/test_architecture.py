@@ -275,3 +275,14 @@ def test_no_two_classes_have_the_same_name():
         if isinstance(node, ast.ClassDef)
     )
     assert [name for name, times in names.items() if times > 1] == []
+
+
+def test_nothing_imports_a_test_file():
+    for folder in ("tests", "lab", "bench"):
+        for path in (ROOT / folder).rglob("*.py"):
+            assert not re.search(r"^ *(from|import) tests\b.*\btest_", path.read_text(), re.M), path
+
+
+def test_no_module_is_named_by_a_bare_gerund():
+    names = {path.stem for path in PACKAGE.rglob("*ing.py") if "_" not in path.stem}
+    assert names == {"keyring"}
