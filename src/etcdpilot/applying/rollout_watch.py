@@ -24,30 +24,22 @@ from etcdpilot.model.state.rollout import ChangedMember, digest_of
 from etcdpilot.model.steps.member_steps import StartLearner
 from etcdpilot.model.steps.steps import Step, changes_running_member
 from etcdpilot.observing.starts.services import why_not_running
+from etcdpilot.platforms.interface import Platform
+from etcdpilot.platforms.registry import platform_of
 
 LOOK_EVERY = 1.0
-REPORT_SECONDS = 20.0  # in which the kubelet reports a container that answers already
 NO_PROCESS = "none"
 
 
-def process_mark(host: HostObservation) -> str:
-    """Tell one process of a member from the next. In a pod, each has the same PID."""
-    if host.process is None:
-        return NO_PROCESS
-    return f"{host.started} {host.service.restarts}" if host.pod else str(host.process.pid)
+def process_mark(host: HostObservation, platform: Platform) -> str:
+    """Return what tells one process of a member from the next."""
+    return platform.process_mark(host) if host.runs else NO_PROCESS
 
 
-def has_ended(member: ChangedMember, host: HostObservation) -> bool:
+def has_ended(member: ChangedMember, host: HostObservation, platform: Platform) -> bool:
     """A member that has lost its data is left to the plan, which replaces it."""
-    is_same = (process_mark(host), host.machine.boot) == (member.process, member.boot)
+    is_same = (process_mark(host, platform), host.machine.boot) == (member.process, member.boot)
     return host.data.has_member and not (host.runs and is_same)
-
-
-def was_ended_from_outside(member: ChangedMember, host: HostObservation) -> bool:
-    """Whether its machine has rebooted, or its pod was replaced, as by a drain."""
-    if host.pod is not None:
-        return not host.service.restarts and (host.runs or not host.service.log_tail)
-    return host.machine.boot != member.boot
 
 
 async def look_unless_lost(name: str, context: StepContext) -> HostObservation | None:
@@ -72,13 +64,14 @@ async def confirm_none_ended(context: StepContext) -> AsyncIterator[str]:
 async def record_endings(context: StepContext) -> None:
     started = {name: member for name, member in context.changed.items() if member.process}
     hosts = await gather_all(*(look_unless_lost(name, context) for name in started))
+    platform = platform_of(context.wanted)
     causes, suspects = [], {}
     for (name, member), host in zip(started.items(), hosts, strict=True):
-        if host is None or not has_ended(member, host):
+        if host is None or not has_ended(member, host, platform):
             continue
         causes.append(f"{name} ended after the change: {await cause_of_end(name, context)}.")
         is_in_cluster_file = member.files or member.binaries or member.is_final
-        if is_in_cluster_file and not was_ended_from_outside(member, host):
+        if is_in_cluster_file and not platform.was_ended_from_outside(host, member.boot):
             suspects[name] = member.settings
     if causes:
         failed = replace(context.rollout, failure="\n".join(causes), suspects=suspects)
@@ -92,12 +85,13 @@ async def cause_of_end(name: str, context: StepContext) -> str:
 
 async def note_process(name: str, context: StepContext) -> None:
     host = context.just_started.pop(name, None) or await context.driver(name).inspect()
-    deadline = context.clock.monotonic() + REPORT_SECONDS
-    while host.pod and not host.runs and context.clock.monotonic() < deadline:
+    deadline = context.clock.monotonic() + context.wanted.abilities.report_seconds
+    while not host.runs and context.clock.monotonic() < deadline:
         await context.clock.sleep(0.2)
         host = await context.driver(name).inspect()
     member = context.changed_member(name)
-    context.record_member(name, replace(member, process=process_mark(host), boot=host.machine.boot))
+    mark = process_mark(host, platform_of(context.wanted))
+    context.record_member(name, replace(member, process=mark, boot=host.machine.boot))
 
 
 def configuration_of(name: str, context: StepContext) -> str:

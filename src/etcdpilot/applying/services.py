@@ -29,6 +29,7 @@ from etcdpilot.model.steps.steps import (
 )
 from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
 from etcdpilot.observing.members.member_status import ask
+from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.schedule import script_path
 
 if TYPE_CHECKING:
@@ -44,7 +45,7 @@ async def start(step: StartMembers, context: StepContext) -> AsyncIterator[str]:
         if name not in context.reconfigured or name in step.running:
             continue
         host = await context.driver(name).inspect()
-        if host.pod.is_ready if host.pod else host.runs:  # then a start would do nothing
+        if platform_of(context.wanted).ignores_start(host):
             raise StalePlanError(
                 f"{name} has started by itself, perhaps with its previous configuration.",
                 remedy="Run the same command again. It makes a new plan from the current state.",
@@ -90,11 +91,10 @@ async def still_running(names: tuple[str, ...], context: StepContext) -> tuple[s
 
 
 async def start_all(names: tuple[str, ...], context: StepContext) -> None:
-    """All at once, except on a first start, where one member must listen before the others
-    start. A pod takes too long to be waited for."""
+    """Start them at once. In a new cluster, let one listen first, unless that takes long."""
     first, *others = in_order_of_asking(names, context)
     await context.driver(first).start()
-    if others and not context.recorded.formed and context.wanted.pods is None:
+    if others and not context.recorded.formed and context.wanted.abilities.starts_promptly:
         await listens(first, context)
     await gather_all(*(context.driver(name).start() for name in others))
 

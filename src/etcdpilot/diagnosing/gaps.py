@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.peer_urls import unconfirmed_peer_urls
+from etcdpilot.diagnosing.pod_rules import with_pod_gaps
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.etcd.comparison import TOO_LARGE
@@ -41,19 +42,15 @@ def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
 
         yield from start_gaps(evidence)
     yield from evidence.unseen_certificates
-    yield from place_gaps(evidence)
+    yield from with_pod_gaps(host_gaps(evidence), evidence)
     if len(answering) > 1:
         yield from missing("whether all members hold the same data", answering, "hash")
     if answering:
         yield from deep_gaps(evidence)
 
 
-def place_gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
-    if evidence.pods is not None and not evidence.managed:
-        from etcdpilot.diagnosing.pod_faults import pod_gaps
-
-        yield from pod_gaps(evidence.pods)
-    elif evidence.installed:
+def host_gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
+    if evidence.installed:
         yield from other_hosts(evidence)
     elif not evidence.hosts:
         yield "the hosts: this cluster is reached only through its endpoints"

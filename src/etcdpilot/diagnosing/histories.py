@@ -104,9 +104,7 @@ def keeping(kept: History, histories: Sequence[History], evidence: ClusterEviden
     steps = Remedy(title, *(giving_up(each, evidence) for each in others))
     if evidence.managed:
         return Remedy(steps, *(Command("member replace {}", each.name) for each in others))
-    again = (
-        Command("doctor") if evidence.installed or evidence.pods else Command("doctor --host HOST…")
-    )
+    again = Command("doctor") if evidence.installed else Command("doctor --host HOST…")
     return Remedy(
         steps,
         standing_alone(kept, evidence),
@@ -150,7 +148,7 @@ def standing_alone(kept: History, evidence: ClusterEvidence) -> Remedy:
     copy = kept[0]
     entry = next((each for each in copy.members if as_hex(each.id) == copy.member_id), None)
     if 2 * len(kept) <= sum(not each.is_learner for each in copy.members):
-        if evidence.manager.owns_members or evidence.pods or len(kept) > 1:
+        if evidence.manager.owns_members or len(kept) > 1:
             return evidence.manager.recovery
         return alone_again(MemberEvidence(copy.name, copy.url, entry), evidence, is_saved=False)
     if entry is None or copy.place is None or entry.is_at(copy.place.peer_urls):

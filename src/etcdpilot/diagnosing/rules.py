@@ -27,6 +27,7 @@ from etcdpilot.diagnosing import (
 from etcdpilot.diagnosing.causes import with_causes_first
 from etcdpilot.diagnosing.cluster_state import CLUSTER, with_workable_advice
 from etcdpilot.diagnosing.histories import with_histories
+from etcdpilot.diagnosing.pod_rules import with_pod_findings
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.generations import Outdatedness
@@ -97,12 +98,7 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
         from etcdpilot.diagnosing.starts import with_failed_starts
 
         found = with_failed_starts(found, evidence)
-    if evidence.pods is not None:
-        from etcdpilot.diagnosing.pod_faults import with_pod_faults
-        from etcdpilot.diagnosing.pod_risks import pod_risks
-
-        found = with_pod_faults(found, evidence, evidence.pods)
-        found += pod_risks(evidence, evidence.pods)
+    found = with_pod_findings(found, evidence)
     if evidence.desired is None or not evidence.desired.restoring:
         found = with_histories(found, evidence)
     down = {finding.where for finding in found if finding.rule in ("CLU-004", "DATA-001")}

@@ -1,4 +1,4 @@
-"""What the planner may know about how a member runs. It reads no paths, units or processes itself.
+"""What plans and steps may know about how a member runs, in place of its paths, unit or pod.
 
 What a platform can do at all is in `model/spec/abilities.py`, and its I/O is in `drivers/`.
 """
@@ -8,11 +8,13 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from typing import ClassVar
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import FileSpec
+from etcdpilot.model.spec.wording import Wording
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
@@ -32,6 +34,7 @@ class BackupTimer:
 @dataclass(frozen=True)
 class Platform(ABC):
     wanted: ClusterSpec
+    wording: ClassVar[Wording]
 
     # What a member consists of.
 
@@ -54,6 +57,14 @@ class Platform(ABC):
     @abstractmethod
     def data_place(self, member: MemberSpec) -> str:
         """Where the cluster file wants its data."""
+
+    def observed_data_place(self, member: MemberSpec, host: HostObservation) -> str:
+        """Name the place that `host.data` describes, so that a person can find it."""
+        return self.data_place(member)
+
+    def state_place(self) -> str:
+        """Name where the platform keeps the only state. Return "" if the users keep it."""
+        return ""
 
     @abstractmethod
     def marker_place(self, member: MemberSpec) -> str: ...
@@ -91,6 +102,24 @@ class Platform(ABC):
         self, member: MemberSpec, host: HostObservation, changed: Sequence[FileSpec]
     ) -> str:
         """Why it must restart for these files although its options stay, or empty."""
+
+    def may_restart_changed(self, host: HostObservation) -> bool:
+        """Tell whether a plain restart may bring in settings that were written before."""
+        return False
+
+    # What has become of its process.
+
+    @abstractmethod
+    def ignores_start(self, host: HostObservation) -> bool:
+        """Tell whether a start would leave it running as it is."""
+
+    @abstractmethod
+    def process_mark(self, host: HostObservation) -> str:
+        """Return what tells the process of a running member from its next one."""
+
+    @abstractmethod
+    def was_ended_from_outside(self, host: HostObservation, boot: str) -> bool:
+        """Tell whether a process that ran during `boot` has ended through no fault of etcd."""
 
     # Whose a service or a place is.
 

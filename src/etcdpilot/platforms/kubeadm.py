@@ -41,6 +41,10 @@ class StaticPods(SystemdServices):
     ) -> str:
         return ""
 
+    def may_restart_changed(self, host: HostObservation) -> bool:
+        """Assume so, because only kubeadm knows it."""
+        return True
+
     def has_service(self, host: HostObservation) -> bool:
         return True
 

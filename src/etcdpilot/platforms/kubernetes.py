@@ -18,6 +18,7 @@ from etcdpilot.model.spec.pods import (
     object_name,
     pod_name,
 )
+from etcdpilot.model.spec.wording import FOR_PODS
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
@@ -28,6 +29,8 @@ from etcdpilot.rendering.process_options import options_in_force
 
 
 class MemberPods(Platform):
+    wording = FOR_PODS
+
     def service_files(self, member: MemberSpec, options: Options) -> tuple[FileSpec, ...]:
         documents = {
             pods.STATEFUL_SET_FILE: pods.stateful_set(self.wanted, member, options),
@@ -55,6 +58,12 @@ class MemberPods(Platform):
     def data_place(self, member: MemberSpec) -> str:
         """Which generation it is depends on the claims that exist."""
         return "its volume"
+
+    def observed_data_place(self, member: MemberSpec, host: HostObservation) -> str:
+        return f"pvc/{host.pod.claim}" if host.pod else self.data_place(member)
+
+    def state_place(self) -> str:
+        return f"the Secret {self.wanted.name}-state"
 
     def marker_place(self, member: MemberSpec) -> str:
         return f"configmap/{self.name_of(member)}"
@@ -88,9 +97,23 @@ class MemberPods(Platform):
     ) -> str:
         if any(posixpath.basename(file.path) == pods.STATEFUL_SET_FILE for file in changed):
             return "its pod changes"
-        if host.pod is not None and host.pod.is_outdated:
+        if self.may_restart_changed(host):
             return "its pod is older than its settings or its trusted CAs"
         return ""
+
+    def may_restart_changed(self, host: HostObservation) -> bool:
+        return host.pod is not None and host.pod.is_outdated
+
+    def ignores_start(self, host: HostObservation) -> bool:
+        return host.pod is not None and host.pod.is_ready
+
+    def process_mark(self, host: HostObservation) -> str:
+        """Use its start, because each process in a pod has the same PID."""
+        return f"{host.started} {host.service.restarts}"
+
+    def was_ended_from_outside(self, host: HostObservation, boot: str) -> bool:
+        """Tell whether its pod was replaced, as by a drain."""
+        return not host.service.restarts and (host.runs or not host.service.log_tail)
 
     def has_service(self, host: HostObservation) -> bool:
         return host.runs or bool(host.service.fragment)

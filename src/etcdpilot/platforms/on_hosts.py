@@ -8,6 +8,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.files import FileSpec, InstalledFile, Text
+from etcdpilot.model.spec.wording import FOR_HOSTS
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.platforms.interface import Platform
 from etcdpilot.rendering.certificate_files import files_owner
@@ -17,6 +18,8 @@ from etcdpilot.rendering.schedule import enabled_timer, member_schedule
 
 
 class HostPlatform(Platform):
+    wording = FOR_HOSTS
+
     def guard_files(self, member: MemberSpec) -> tuple[FileSpec, ...]:
         owner = files_owner(self.wanted, member)
         return (FileSpec(guard_path(member), 0o755, owner, Text(guard_text(member))),)
@@ -36,6 +39,16 @@ class HostPlatform(Platform):
 
     def marker_place(self, member: MemberSpec) -> str:
         return member.paths.marker
+
+    def ignores_start(self, host: HostObservation) -> bool:
+        return host.runs
+
+    def process_mark(self, host: HostObservation) -> str:
+        assert host.process is not None
+        return str(host.process.pid)
+
+    def was_ended_from_outside(self, host: HostObservation, boot: str) -> bool:
+        return host.machine.boot != boot
 
     def is_same_place(self, one: MemberSpec, other: MemberSpec) -> bool:
         return (one.host, one.paths.data) == (other.host, other.paths.data)

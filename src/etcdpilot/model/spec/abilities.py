@@ -34,6 +34,10 @@ class Abilities:
     needs_host: bool
     # Members share an address, so etcdpilot chooses their ports.
     picks_ports: bool
+    # Clients use one address for all voters, which stays when members come and go.
+    balances_clients: bool
+    # A replacement gets a new volume by itself, so an automatic one needs no spare host.
+    provisions_volumes: bool
     # The members' files and data are in the folder of the cluster file.
     lives_in_its_folder: bool
     # Root owns the members' files, so that etcd cannot change them.
@@ -44,6 +48,8 @@ class Abilities:
     runs_binaries_in_place: bool
     # A member can be enabled, and then starts without etcdpilot.
     starts_at_boot: bool
+    # A member listens within about a second of its start, so the others can wait for that.
+    starts_promptly: bool
     # A member that was stopped does not start at boot, and one that was started does.
     stays_stopped: bool
     # Something else decides on the members, their release and their options. etcdpilot follows it,
@@ -67,6 +73,8 @@ class Abilities:
     start_seconds: float
     # How long a member that has failed is still waited for, because it is started again.
     retry_seconds: float
+    # How long a member may answer before its process can be observed.
+    report_seconds: float
     # How long a file that was written may take to reach a member that runs.
     delivery_seconds: float
     # How long the first member with a change is watched, unless the user says otherwise.
@@ -80,11 +88,14 @@ OF_LOCAL_PROCESSES = Abilities(
     has_shell=True,
     needs_host=False,
     picks_ports=True,
+    balances_clients=False,
+    provisions_volumes=False,
     lives_in_its_folder=True,
     installs_as_root=False,
     installs_binaries=False,
     runs_binaries_in_place=True,
     starts_at_boot=False,
+    starts_promptly=True,
     stays_stopped=False,
     follows_manager=False,
     records_generation=True,
@@ -96,6 +107,7 @@ OF_LOCAL_PROCESSES = Abilities(
     machine="host",
     start_seconds=60.0,
     retry_seconds=0.0,
+    report_seconds=0.0,
     delivery_seconds=0.0,
     watch_seconds=0.0,
 )
@@ -107,11 +119,14 @@ OF_SYSTEMD = Abilities(
     has_shell=True,
     needs_host=True,
     picks_ports=False,
+    balances_clients=False,
+    provisions_volumes=False,
     lives_in_its_folder=False,
     installs_as_root=True,
     installs_binaries=True,
     runs_binaries_in_place=False,
     starts_at_boot=True,
+    starts_promptly=True,
     stays_stopped=False,
     follows_manager=False,
     records_generation=True,
@@ -123,6 +138,7 @@ OF_SYSTEMD = Abilities(
     machine="host",
     start_seconds=120.0,
     retry_seconds=15.0,  # three starts: systemd restarts a member every five seconds
+    report_seconds=0.0,
     delivery_seconds=0.0,
     watch_seconds=15.0,
 )
@@ -144,11 +160,14 @@ OF_PODS = Abilities(
     has_shell=False,
     needs_host=False,
     picks_ports=False,
+    balances_clients=True,
+    provisions_volumes=True,
     lives_in_its_folder=False,
     installs_as_root=False,
     installs_binaries=False,
     runs_binaries_in_place=False,
     starts_at_boot=False,  # there is nothing to enable: a member that was started stays so
+    starts_promptly=False,
     stays_stopped=True,
     follows_manager=False,
     records_generation=False,  # there is only one state, in a Secret
@@ -160,6 +179,7 @@ OF_PODS = Abilities(
     machine="node",
     start_seconds=300.0,  # with a new volume, and the download of the image
     retry_seconds=35.0,  # three starts: the kubelet waits 10 s, then 20 s
+    report_seconds=20.0,  # the kubelet reports a container some time after its start
     delivery_seconds=120.0,  # the kubelet compares the Secrets of a pod once in 60 to 90 s
     watch_seconds=15.0,
 )
@@ -171,11 +191,14 @@ OF_EXTERNAL_CLUSTERS = Abilities(
     has_shell=False,
     needs_host=True,
     picks_ports=False,
+    balances_clients=False,
+    provisions_volumes=False,
     lives_in_its_folder=False,
     installs_as_root=False,
     installs_binaries=False,
     runs_binaries_in_place=False,
     starts_at_boot=False,
+    starts_promptly=True,
     stays_stopped=False,
     follows_manager=False,
     records_generation=False,
@@ -187,6 +210,7 @@ OF_EXTERNAL_CLUSTERS = Abilities(
     machine="host",
     start_seconds=120.0,
     retry_seconds=15.0,
+    report_seconds=0.0,
     delivery_seconds=0.0,
     watch_seconds=0.0,
 )

@@ -12,6 +12,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.files import FileSpec, LeafCertificate
+from etcdpilot.model.spec.wording import FOR_HOSTS, Wording
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.adoption_steps import MoveIntoService
 from etcdpilot.model.steps.certificate_steps import (
@@ -235,7 +236,7 @@ class RenameData(KeepsMembership):
 
     data: tuple[tuple[str, str], ...]
     suffix: str
-    in_pods: bool = field(default=False, compare=False)
+    wording: Wording = field(default=FOR_HOSTS, compare=False)
 
     traits = Trait.NEEDS_NO_MEMBERS | Trait.ENDS_CLUSTER
     signs = False
@@ -249,9 +250,7 @@ class RenameData(KeepsMembership):
         return tuple(dict.fromkeys(member for member, _ in self.data))
 
     def __str__(self) -> str:
-        if self.in_pods:
-            return f"label the volumes of {listed(self.members)} as set aside; none is deleted"
-        return f"rename the data directories of {listed(self.members)}: their names get the suffix .{self.suffix}"
+        return self.wording.set_all_aside.format(members=listed(self.members), suffix=self.suffix)
 
 
 @dataclass(frozen=True, slots=True)
@@ -260,7 +259,7 @@ class FreeHosts(KeepsMembership):
     not used any more."""
 
     files: tuple[tuple[str, tuple[str, ...]], ...]
-    in_pods: bool = field(default=False, compare=False)
+    wording: Wording = field(default=FOR_HOSTS, compare=False)
 
     traits = Trait.NEEDS_NO_MEMBERS
     signs = False
@@ -274,13 +273,8 @@ class FreeHosts(KeepsMembership):
         return tuple(member for member, _ in self.files)
 
     def __str__(self) -> str:
-        if self.in_pods:
-            return f"delete the StatefulSet, the settings and the certificates of {listed(self.members)}"
-        where = "its host" if len(self.files) == 1 else "their hosts"
-        return (
-            f"remove the service, configuration, certificates and unused etcd binaries of {listed(self.members)} from "
-            f"{where}"
-        )
+        hosts = "its host" if len(self.files) == 1 else "their hosts"
+        return self.wording.uninstall.format(members=listed(self.members), hosts=hosts)
 
 
 @dataclass(frozen=True, slots=True)
@@ -290,20 +284,18 @@ class MoveDataAside(OfMember, KeepsMembership, HasReason):
     member: str
     path: str
     because: str
-    in_pods: bool = field(default=False, compare=False)
+    wording: Wording = field(default=FOR_HOSTS, compare=False)
 
     traits = Trait.NONE
     signs = False
 
     @property
     def action(self) -> str:
-        if self.in_pods:
-            return f"label the old volume of {self.member} as set aside"
-        return f"rename the data of {self.member} in {self.path}"
+        return self.wording.set_aside.format(member=self.member, path=self.path)
 
     @property
     def title(self) -> str:
-        return self.action if self.in_pods else f"rename the old data of {self.member}"
+        return self.wording.set_aside_title.format(member=self.member)
 
 
 @dataclass(frozen=True, slots=True)

@@ -165,16 +165,16 @@ def static_pod_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Itera
     """Static pods beside services, during `migrate`. They can only leave."""
     if inputs.wanted.abilities.follows_manager:
         return
-    pods = {each.name for each in inputs.wanted.members if each.is_static_pod}
+    static_pods = {each.name for each in inputs.wanted.members if each.is_static_pod}
     for step in steps:
-        changed = pods & set(step.hosts)
+        changed = static_pods & set(step.hosts)
         if changed and step.traits & (Trait.INSTALLS | Trait.RESTARTS):
             expired = expired_originals(inputs, Purpose.SERVER, Purpose.PEER)
             yield Refusal(
                 f"{listed(tuple(sorted(changed)))} cannot be changed by etcdpilot.",
                 "The kubelet starts this member as a static pod.",
                 renewing_originals(inputs, expired)
-                if pods.intersection(expired)
+                if static_pods.intersection(expired)
                 else Remedy("Move the cluster to other hosts:", Command("migrate --to HOST …")),
             )
             return

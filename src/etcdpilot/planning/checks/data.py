@@ -61,8 +61,9 @@ def data_refusals(
 
 
 def set_aside(wanted: ClusterSpec, name: str, because: str) -> MoveDataAside:
-    place = platform_of(wanted).data_place(wanted.machine(name))
-    return MoveDataAside(name, place, because, in_pods=wanted.pods is not None)
+    platform = platform_of(wanted)
+    place = platform.data_place(wanted.machine(name))
+    return MoveDataAside(name, place, because, platform.wording)
 
 
 def ours(wanted: ClusterSpec, host: HostObservation) -> bool:
@@ -110,7 +111,7 @@ def foreign(wanted: ClusterSpec, member: MemberSpec) -> Refusal:
 
 
 def of_somebody(wanted: ClusterSpec, member: MemberSpec, host: HostObservation) -> Refusal:
-    place = f"pvc/{host.pod.claim}" if host.pod else platform_of(wanted).data_place(member)
+    place = platform_of(wanted).observed_data_place(member, host)
     whose = f"Its cluster ID is {host.data.cluster_id}. " if host.data.cluster_id else ""
     return Refusal(
         f"The data directory of {member.name} contains the data of another cluster: {place}.",

@@ -148,9 +148,9 @@ def of_another_state(inputs: PlanningInput, names: tuple[str, ...]) -> Refusal:
         without = Remedy("If it is lost for good, take over without it:", THIS_COPY)
         if way_to_free(inputs, names):  # that would bring a destroyed cluster back
             without = Remedy()
-    if wanted.pods is not None:
+    if state_place := platform_of(wanted).state_place():
         return Refusal(
-            f"The members of {wanted.name} exist, but the Secret {wanted.name}-state does not have their state.",
+            f"The members of {wanted.name} exist, but {state_place} does not have their state.",
             "It was deleted or replaced. Members that run are not affected.",
             Remedy(
                 "Import your copy of the state:",

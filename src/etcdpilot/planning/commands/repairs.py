@@ -36,7 +36,7 @@ def find_problems(inputs: PlanningInput) -> Iterator[AutomaticChange]:
     wanted, membership = inputs.wanted, inputs.observed.membership
     if any(alarm.type is AlarmType.NOSPACE for alarm in inputs.observed.etcd.alarms):
         yield AutomaticChange(Action.NOSPACE)
-    spare = "" if wanted.pods is None else NEW_VOLUME
+    spare = NEW_VOLUME if wanted.abilities.provisions_volumes else ""
     without_data = lost_data(inputs) if spare and membership.quorum.holds else {}
     for name, entry in sorted(inputs.entries.items()):
         state, member_id = membership.state_of(name), as_hex(entry.id)

@@ -76,6 +76,7 @@ from etcdpilot.planning.commands.recover_quorum import nothing_to_recover
 from etcdpilot.planning.converge.members import is_used_again, needs_binary
 from etcdpilot.planning.converge.returned import returned_warnings, set_aside_steps
 from etcdpilot.platforms.member_files import wanted_files
+from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.options import InitialCluster
 
 
@@ -333,9 +334,8 @@ def snapshot_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
 def warnings(inputs: RestoreInput) -> Iterator[Advice]:
     source, restore = inputs.restore.source, inputs.restore
     if inputs.recorded.formed and not inputs.begun:
-        kept = (
-            f"The present data is {'set aside' if inputs.wanted.pods else 'renamed'}, not deleted."
-        )
+        wording = platform_of(inputs.wanted).wording
+        kept = f"The present data is {wording.data_is_kept}, not deleted."
         yield (
             f"The cluster will only have the keys in {source.name}: newer writes are lost. {kept}"
             if source.old_logs is None

@@ -106,7 +106,7 @@ def free(
             data += ((member.name, timer.snapshots),)
     if data:
         suffix = f"{inputs.wanted.name}-{inputs.now:%Y%m%dT%H%M%SZ}"
-        yield RenameData(data, suffix, in_pods=inputs.wanted.pods is not None)
+        yield RenameData(data, suffix, platform.wording)
     if ours:
         yield free_hosts(inputs, ours)
 
@@ -121,7 +121,7 @@ def free_hosts(inputs: PlanningInput, machines: list[MemberSpec]) -> FreeHosts:
     installed = platform_of(inputs.wanted).installed_paths
     return FreeHosts(
         tuple((each.name, installed(each, inputs.files[each.name])) for each in machines),
-        in_pods=inputs.wanted.pods is not None,
+        platform_of(inputs.wanted).wording,
     )
 
 

@@ -53,7 +53,7 @@ def client_urls(inputs: PlanningInput) -> set[str]:
 def changes_client_urls(inputs: PlanningInput, steps: tuple[Step, ...]) -> bool:
     known = client_urls(inputs)
     wanted = {url for member in inputs.wanted.members for url in member.advertise_client_urls}
-    if inputs.wanted.pods is not None:  # clients use the Service, so only the scheme counts
+    if inputs.wanted.abilities.balances_clients:  # their address stays, so only the scheme counts
         known, wanted = ({url.partition(":")[0] for url in urls} for urls in (known, wanted))
     return bool(steps and known) and known != wanted
 
@@ -63,7 +63,9 @@ def client_warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[
     if changes_client_urls(inputs, steps):
         others = " that are not listed under `consumers`" if inputs.wanted.consumers else ""
         yield f"The client URLs change. Clients{others} need the new ones: " + Command("env")
-    known = client_urls(inputs) if inputs.wanted.pods is None else set()
+    if inputs.wanted.abilities.balances_clients:  # no client reaches a learner
+        return
+    known = client_urls(inputs)
     for step in steps:
         if isinstance(step, StartLearner) and known & set(
             inputs.wanted.member(step.member).advertise_client_urls
@@ -111,7 +113,7 @@ def unreachable_joiner_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             f"{member.name} cannot join the cluster, because its {inputs.wanted.abilities.machine} cannot be reached.",
             inputs.observed.unreachable[member.name],
             Remedy(
-                f"Start the {'node' if inputs.wanted.pods else 'host, or correct its address in the cluster file'}, and "
+                f"{platform_of(inputs.wanted).wording.reach_machine}, and "
                 "run this again. If the machine is gone for good, replace or remove the member:",
                 Command("member replace {} HOST", member.name),
                 Command("member remove {}", member.name),
@@ -324,4 +326,4 @@ def same_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def in_place(inputs: PlanningInput) -> str:
-    return "under the same name" if inputs.wanted.pods else "on the same host"
+    return platform_of(inputs.wanted).wording.same_place

@@ -84,7 +84,7 @@ def returned_warnings(inputs: PlanningInput) -> Iterator[str]:
         yield (
             f"{listed(names)} {'is' if len(names) == 1 else 'are'} back with the data {BEFORE}. Writes that the old "
             f"cluster has accepted since then are not in {inputs.wanted.name}. They are only in the data that is "
-            + ("set aside." if inputs.wanted.pods else "renamed, which stays on the hosts.")
+            f"{platform_of(inputs.wanted).wording.data_is_kept_in_place}."
         )
 
 

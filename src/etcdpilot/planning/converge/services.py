@@ -155,13 +155,8 @@ def restarts_alone(
         if pid and not is_as_found(inputs.wanted, host):  # it has the files for its service already
             yield MoveIntoService(name, pid, because=reasons[name])
         else:
-            yield RestartMember(name, because=reasons[name], is_change=starts_changed(host))
-
-
-def starts_changed(host: HostObservation) -> bool:
-    """Whether a restart brings in settings that were written before. With static pods only their
-    manager knows that, so it is assumed."""
-    return host.node is not None or (host.pod is not None and host.pod.is_outdated)
+            is_change = platform_of(inputs.wanted).may_restart_changed(host)
+            yield RestartMember(name, because=reasons[name], is_change=is_change)
 
 
 def reason_to_restart(inputs: PlanningInput, name: str, changed: tuple[FileSpec, ...]) -> str:
