@@ -39,7 +39,8 @@ if TYPE_CHECKING:
 def down(call: Invocation, name: str | None, meant: str | None) -> None:
     """Stop every member. The data is kept. `up` starts the members again."""
     from etcdpilot.workflows.change import operations
-    from etcdpilot.workflows.change.execute import Change, Goal, execute
+    from etcdpilot.workflows.change.execute import execute
+    from etcdpilot.workflows.change.interface import Change, Goal
 
     chosen = select_cluster(
         str(LOCAL_FOLDER / name / "cluster.yaml") if name else call.file, call.state

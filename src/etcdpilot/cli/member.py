@@ -40,7 +40,7 @@ from etcdpilot.workflows.context.selected_cluster import SelectedCluster, requir
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.status import Status
-    from etcdpilot.workflows.change.execute import Change
+    from etcdpilot.workflows.change.interface import Change
 
 UNKNOWN = "The members of this cluster are not known here."
 

@@ -41,7 +41,7 @@ from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.workflows.change.execute import ChangeOutcome
+    from etcdpilot.workflows.change.interface import ChangeOutcome
 
 
 DEFAULT_NAME = "dev"
@@ -207,7 +207,8 @@ def require_same_settings(chosen: SelectedCluster, requested: UpOptions) -> None
 
 def bring_up(chosen: SelectedCluster, etcd_text: str, shown: Format) -> None:
     from etcdpilot.workflows.change import operations
-    from etcdpilot.workflows.change.execute import Change, execute
+    from etcdpilot.workflows.change.execute import execute
+    from etcdpilot.workflows.change.interface import Change
 
     if etcd_text and shown is Format.TEXT:
         click.echo(etcd_text)

@@ -18,7 +18,7 @@ from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.change.execute import Change, ChangeOutcome
+    from etcdpilot.workflows.change.interface import Change, ChangeOutcome
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 
@@ -27,7 +27,8 @@ def change_cluster(
 ) -> ChangeOutcome:
     """Carry out a change after which the cluster matches its file, and print its new state."""
     from etcdpilot.planning.converge.repair_first import WHOLE
-    from etcdpilot.workflows.change.execute import execute, require_complete
+    from etcdpilot.workflows.change.execute import execute
+    from etcdpilot.workflows.change.final_checks import require_complete
 
     if change.command.split()[0] == "member":  # these cannot confirm the removal of other members
         change = replace(change, waived=change.waived | {WHOLE})

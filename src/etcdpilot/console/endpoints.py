@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.spec.managers import Manager
-    from etcdpilot.workflows.change.execute import Change, ChangeOutcome, Dialog
+    from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Dialog
     from etcdpilot.workflows.context.cluster_context import ClusterContext
     from etcdpilot.workflows.context.over_pods import FoundPods
 
@@ -367,7 +367,8 @@ async def execute_on(
 
 
 async def preview_on(chosen: SelectedCluster | ExternalCluster, change: Change) -> Plan:
-    from etcdpilot.workflows.change.execute import plan_if_allowed, preview
+    from etcdpilot.workflows.change.execute import preview
+    from etcdpilot.workflows.change.plan_loop import plan_if_allowed
 
     if isinstance(chosen, ExternalCluster):
         async with opened(chosen, chosen) as context:

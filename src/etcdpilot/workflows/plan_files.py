@@ -31,8 +31,9 @@ from etcdpilot.model.spec.cluster import Archive, Directory
 from etcdpilot.releases.local_binaries import PROGRAMS
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.change import operations
-from etcdpilot.workflows.change.execute import Change, plan_if_allowed
+from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.change.outdated_copies import if_current
+from etcdpilot.workflows.change.plan_loop import plan_if_allowed
 from etcdpilot.workflows.context import cluster_context, cluster_file
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
@@ -142,7 +143,7 @@ class SavedPlan:
 
 def applying(chosen: SelectedCluster, saved: SavedPlan | None, waived: frozenset[str]) -> Change:
     """The change of `apply`. With a saved plan, exactly that one is carried out."""
-    from etcdpilot.workflows.change.execute import Change, Origin
+    from etcdpilot.workflows.change.interface import Change, Origin
 
     if saved is None:
         return Change("apply", waived=waived)

@@ -27,7 +27,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.backup.backup_schedule import end_schedule
-from etcdpilot.workflows.change.execute import CurrentFile
+from etcdpilot.workflows.change.interface import CurrentFile
 from tests.extent import examples
 
 FLOW = """\

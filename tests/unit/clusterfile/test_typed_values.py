@@ -12,7 +12,7 @@ from etcdpilot.clusterfile.load import load, load_file
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.releases import RECOMMENDED
 from etcdpilot.model.etcd.typed_releases import completed
-from etcdpilot.workflows.change.execute import replace_text
+from etcdpilot.workflows.change.edited_file import replace_text
 from tests.saved_forms import TEXTS
 
 MEMBERS = "members:\n" + "".join(f"  - {{name: m{n}, host: 10.0.0.{n}}}\n" for n in (1, 2, 3))

@@ -43,14 +43,9 @@ from etcdpilot.state.records import ADDRESSES, IDENTITY, Identity
 from etcdpilot.state.restores import note_former, token_hash
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change import planning_input as looking
-from etcdpilot.workflows.change.execute import (
-    Change,
-    ChangeOutcome,
-    CurrentFile,
-    Goal,
-    execute,
-    require_complete,
-)
+from etcdpilot.workflows.change.execute import execute
+from etcdpilot.workflows.change.final_checks import require_complete
+from etcdpilot.workflows.change.interface import Change, ChangeOutcome, CurrentFile, Goal
 from etcdpilot.workflows.context import cluster_context, cluster_file
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
@@ -145,7 +140,7 @@ async def test_a_change_is_complete_if_the_plan_that_was_carried_out_is(
 
     monkeypatch.setattr(operations, "apply", applied)
     monkeypatch.setattr(operations, "plan", plan)
-    monkeypatch.setattr("etcdpilot.workflows.change.execute.status_of_cluster", status)
+    monkeypatch.setattr("etcdpilot.workflows.change.final_checks.status_of_cluster", status)
     outcome = await execute(file, file.parent / "state", Change("apply", plan=plan), Agreeing())
     if comes_back:
         require_complete(outcome)
@@ -204,7 +199,7 @@ async def test_the_next_run_forgets_a_replacement_that_was_complete_when_it_was_
     async def status(site: ClusterContext) -> None:
         return None
 
-    monkeypatch.setattr("etcdpilot.workflows.change.execute.status_of_cluster", status)
+    monkeypatch.setattr("etcdpilot.workflows.change.final_checks.status_of_cluster", status)
     await execute(file, file.parent / "state", Change("apply", plan=plan), Agreeing())
     assert file.read_text() == text
 
@@ -230,7 +225,7 @@ def steps_succeed(monkeypatch: pytest.MonkeyPatch) -> None:
         return status_with(WELL)
 
     monkeypatch.setattr(operations, "apply", applied)
-    monkeypatch.setattr("etcdpilot.workflows.change.execute.status_of_cluster", status)
+    monkeypatch.setattr("etcdpilot.workflows.change.final_checks.status_of_cluster", status)
 
 
 @pytest.mark.usefixtures("steps_succeed")

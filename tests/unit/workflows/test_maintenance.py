@@ -58,7 +58,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.state.upkeep import TASKS, only_run
 from etcdpilot.workflows.change import operations
-from etcdpilot.workflows.change.execute import CurrentFile
+from etcdpilot.workflows.change.interface import CurrentFile
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.members.destroy import archive
 from etcdpilot.workflows.plan_files import applying_proposal

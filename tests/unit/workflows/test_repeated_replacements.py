@@ -16,7 +16,7 @@ from etcdpilot.planning.commands.repairs import other_changes
 from etcdpilot.planning.commands.up import is_housekeeping
 from etcdpilot.planning.converge.membership import REDUCED_REDUNDANCY
 from etcdpilot.state.records import MACHINES
-from etcdpilot.workflows.change.execute import CurrentFile
+from etcdpilot.workflows.change.interface import CurrentFile
 from etcdpilot.workflows.context import cluster_file
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.machines import document_of, former_machines, left_machines

@@ -40,7 +40,8 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import MACHINES, Identity
 from etcdpilot.state.upkeep import HISTORY
 from etcdpilot.workflows.change import operations, planning_input
-from etcdpilot.workflows.change.execute import Change, CurrentFile, Goal, require_no_refusals
+from etcdpilot.workflows.change.interface import Change, CurrentFile, Goal
+from etcdpilot.workflows.change.plan_loop import require_no_refusals
 from etcdpilot.workflows.context import machines
 from etcdpilot.workflows.upkeep import repairs
 from etcdpilot.workflows.upkeep.repairs import repair_problems

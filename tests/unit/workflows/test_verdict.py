@@ -10,9 +10,9 @@ from etcdpilot.model.errors import ClusterFailed, LeftUnhealthy
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.planning.commands.verdict import verdict
-from etcdpilot.workflows.change import execute as executing
-from etcdpilot.workflows.change import operations
-from etcdpilot.workflows.change.execute import Change, Goal, execute
+from etcdpilot.workflows.change import final_checks, operations
+from etcdpilot.workflows.change.execute import execute
+from etcdpilot.workflows.change.interface import Change, Goal
 from tests.unit.workflows.sample_changes import (
     ONE_DOWN,
     STEP,
@@ -70,8 +70,8 @@ async def test_a_change_fails_if_a_member_stays_down_after_its_last_step(
 
     monkeypatch.setattr(operations, "apply", applied)
     monkeypatch.setattr(operations, "plan", nothing_left)
-    monkeypatch.setattr(executing, "status_of_cluster", status)
-    monkeypatch.setattr(executing, "SETTLING_SECONDS", 60 if recovers else 0)
+    monkeypatch.setattr(final_checks, "status_of_cluster", status)
+    monkeypatch.setattr(final_checks, "SETTLING_SECONDS", 60 if recovers else 0)
     change = Change("apply", plan=planned, goal=goal)
     running = execute(file, file.parent / "state", change, Agreeing())
     if recovers:

@@ -26,7 +26,7 @@ from etcdpilot.model.reports.progress import report
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.change.execute import Change, ChangeOutcome, Dialog
+    from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Dialog
     from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
 
 NO_AGENT = (

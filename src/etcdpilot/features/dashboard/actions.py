@@ -18,7 +18,7 @@ from etcdpilot.model.steps.steps import RestartMember
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.model.plans.runs import RecordedRun
-    from etcdpilot.workflows.change.execute import Change
+    from etcdpilot.workflows.change.interface import Change
 
 WITHOUT_HOSTS = ("move-leader", "defrag")  # what can be done through etcd alone
 
@@ -198,7 +198,7 @@ def addition(action: DashboardAction, cluster: WatchedCluster) -> Change:
 def simple_change(action: DashboardAction) -> Change:
     from etcdpilot.planning.commands.space import Worth
     from etcdpilot.workflows.change import operations
-    from etcdpilot.workflows.change.execute import Change, Goal
+    from etcdpilot.workflows.change.interface import Change, Goal
     from etcdpilot.workflows.members import membership, restart, space
     from etcdpilot.workflows.members.upgrade import upgrade_to
     from etcdpilot.workflows.pki import certificates

@@ -151,7 +151,7 @@ class Planner:
         return task
 
     async def _make(self, proposal: PlanForAction) -> None:
-        from etcdpilot.workflows.change.execute import require_no_refusals
+        from etcdpilot.workflows.change.plan_loop import require_no_refusals
 
         try:
             async with change_for(proposal.action, self.cluster) as change:
@@ -167,7 +167,8 @@ class Planner:
         asyncio.get_running_loop().call_soon(self.cluster.news.tell)  # once this task is done
 
     async def _carry_out(self, proposal: PlanForAction, dialog: Approving) -> None:
-        from etcdpilot.workflows.change.execute import Goal, require_complete
+        from etcdpilot.workflows.change.final_checks import require_complete
+        from etcdpilot.workflows.change.interface import Goal
 
         proposal.error = None
         try:

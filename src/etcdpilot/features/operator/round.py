@@ -37,13 +37,10 @@ from etcdpilot.model.steps.steps import StartMembers
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import begun
 from etcdpilot.state.upkeep import read_proposals
-from etcdpilot.workflows.change.execute import (
-    Change,
-    execute,
-    plan_if_allowed,
-    require_complete,
-    require_no_refusals,
-)
+from etcdpilot.workflows.change.execute import execute
+from etcdpilot.workflows.change.final_checks import require_complete
+from etcdpilot.workflows.change.interface import Change
+from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
 from etcdpilot.workflows.context import cluster_context
 from etcdpilot.workflows.context.resources import ETCD_CLUSTER, cluster_of, is_paused
 from etcdpilot.workflows.doctor import status_verdict

@@ -20,7 +20,8 @@ from etcdpilot.planning.commands.maintenance import (
 )
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import HISTORY, TASKS
-from etcdpilot.workflows.change.execute import Change, ChangeOutcome, Dialog, execute
+from etcdpilot.workflows.change.execute import execute
+from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Dialog
 from etcdpilot.workflows.context import cluster_context
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 from etcdpilot.workflows.upkeep.maintenance import run_alone

@@ -23,7 +23,8 @@ from etcdpilot.rendering.schedule import member_schedule, on_members, timer_unit
 from etcdpilot.state.records import FORMER, SCHEDULES
 from etcdpilot.state.schedules import has_timer, note_members
 from etcdpilot.workflows.change import planning_input
-from etcdpilot.workflows.change.execute import Change, CurrentFile, Edit, Goal, replace_text
+from etcdpilot.workflows.change.edited_file import replace_text
+from etcdpilot.workflows.change.interface import Change, CurrentFile, Edit, Goal
 from etcdpilot.workflows.context import cluster_file
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 
@@ -34,7 +35,7 @@ if TYPE_CHECKING:
     from etcdpilot.libs.yaml_text import Setting
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.state.directory import LockedState
-    from etcdpilot.workflows.change.execute import ChangeOutcome
+    from etcdpilot.workflows.change.interface import ChangeOutcome
     from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 

@@ -24,7 +24,8 @@ from etcdpilot.workflows.backup import restore_plans
 from etcdpilot.workflows.backup.backups import store_of
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.backup.revisions import present_floor
-from etcdpilot.workflows.change.execute import Agreement, Change, Goal, Planner, execute
+from etcdpilot.workflows.change.execute import execute
+from etcdpilot.workflows.change.interface import Agreement, Change, Goal, Planner
 
 if TYPE_CHECKING:
     from etcdpilot.backups.plain_snapshot import BackupInput
@@ -34,7 +35,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.survivors import Survivor
     from etcdpilot.model.state.restore_record import Restore, RestoreSource
     from etcdpilot.workflows.backup.survivors import SurvivorCollector
-    from etcdpilot.workflows.change.execute import Dialog
+    from etcdpilot.workflows.change.interface import Dialog
     from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
     from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 

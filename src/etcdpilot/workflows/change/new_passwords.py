@@ -13,7 +13,7 @@ from etcdpilot.state.users import new_password, password_record
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.workflows.change.execute import Change, CurrentFile
+    from etcdpilot.workflows.change.interface import Change, CurrentFile
 
 
 def with_new_passwords(change: Change, names: Sequence[str]) -> Change:

@@ -14,7 +14,7 @@ from etcdpilot.observing.recorded_state import remember
 from etcdpilot.planning.commands.root_password import ANYWAY, root_password_plan
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.users import password_record
-from etcdpilot.workflows.change.execute import Change, ChangeOutcome, Goal
+from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Goal
 from etcdpilot.workflows.change.planning_input import look
 
 if TYPE_CHECKING:

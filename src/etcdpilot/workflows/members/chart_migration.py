@@ -38,7 +38,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IDENTITY, MACHINES, OPERATIONS, ROOT_PASSWORDS, Identity
 from etcdpilot.state.users import password_record
 from etcdpilot.workflows.change import operations
-from etcdpilot.workflows.change.execute import Change, ChangeOutcome, CurrentFile, Goal
+from etcdpilot.workflows.change.interface import Change, ChangeOutcome, CurrentFile, Goal
 from etcdpilot.workflows.change.planning_input import look_at_whole_cluster
 from etcdpilot.workflows.context.adopted_state import assume_member
 from etcdpilot.workflows.context.cluster_context import ClusterContext

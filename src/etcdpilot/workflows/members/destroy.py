@@ -35,7 +35,8 @@ from etcdpilot.state.store import RecordDirectory, keep_here
 from etcdpilot.state.upkeep import only_run
 from etcdpilot.workflows.backup.restore_plans import require_known
 from etcdpilot.workflows.change import planning_input
-from etcdpilot.workflows.change.execute import Agreement, Change, Dialog, Goal, execute
+from etcdpilot.workflows.change.execute import execute
+from etcdpilot.workflows.change.interface import Agreement, Change, Dialog, Goal
 from etcdpilot.workflows.change.open_operations import forget_destruction
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 from etcdpilot.workflows.context.machines import left_machines

@@ -19,7 +19,7 @@ from etcdpilot.planning.converge.membership import ABSENT
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import MACHINES, OPERATIONS
 from etcdpilot.workflows.change import operations
-from etcdpilot.workflows.change.execute import Change, CurrentFile, Goal
+from etcdpilot.workflows.change.interface import Change, CurrentFile, Goal
 from etcdpilot.workflows.change.status import status_of_cluster
 from etcdpilot.workflows.context import cluster_context, cluster_file
 from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -29,7 +29,7 @@ from etcdpilot.workflows.members import external_members
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.workflows.change.execute import Planner
+    from etcdpilot.workflows.change.interface import Planner
     from etcdpilot.workflows.context.cluster_context import LockedContext
 
 

@@ -20,7 +20,7 @@ from etcdpilot.model.spec.consumers import Program
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.planning.converge.consumer_needs import no_restart_refusal
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows.change.execute import Change, ChangeOutcome, CurrentFile
+from etcdpilot.workflows.change.interface import Change, ChangeOutcome, CurrentFile
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.machines import former_machines
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import SpecError
 from etcdpilot.workflows.change import operations
-from etcdpilot.workflows.change.execute import Change, Goal
+from etcdpilot.workflows.change.interface import Change, Goal
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan

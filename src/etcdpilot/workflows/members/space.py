@@ -16,7 +16,7 @@ from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.commands.space import Worth, defrag_plan, nospace_plan
 from etcdpilot.state.paused import paused_programs
 from etcdpilot.workflows.change import planning_input
-from etcdpilot.workflows.change.execute import Change, Goal
+from etcdpilot.workflows.change.interface import Change, Goal
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.members.restart import require_members
 

@@ -23,7 +23,7 @@ from etcdpilot.planning.checks.versions import LEAVE_FROM, releases_on_the_way
 from etcdpilot.planning.commands.v2_store import V2Terms
 from etcdpilot.releases.local_binaries import HERE, has_own_directory
 from etcdpilot.releases.shelf import Shelf
-from etcdpilot.workflows.change.execute import Change, ChangeOutcome, CurrentFile
+from etcdpilot.workflows.change.interface import Change, ChangeOutcome, CurrentFile
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.members.v2_store import has_to_end_v2, stages_without_v2
 

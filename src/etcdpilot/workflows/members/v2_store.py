@@ -17,7 +17,7 @@ from etcdpilot.model.etcd.v2_api import ENABLE_V2, V2Content
 from etcdpilot.model.inputs import EXPORT_LINE
 from etcdpilot.model.knowledge import Known
 from etcdpilot.planning.commands.v2_store import V2Copies, V2Terms, drop_plan, forgetting_plan
-from etcdpilot.workflows.change.execute import Change, CurrentFile, Goal
+from etcdpilot.workflows.change.interface import Change, CurrentFile, Goal
 from etcdpilot.workflows.change.planning_input import look, record_identity
 
 if TYPE_CHECKING:

@@ -22,7 +22,7 @@ from etcdpilot.state.clients import issued_clients, note_announced
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RETIRED_AUTHORITIES
 from etcdpilot.workflows.change import planning_input
-from etcdpilot.workflows.change.execute import Change, ChangeOutcome, Goal
+from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Goal
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 from etcdpilot.workflows.pki.certificates import RESTART, with_new_certificates
 

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.state.recorded_state import IssuedClient
     from etcdpilot.observing.certificates.member_hosts import Hosts
     from etcdpilot.pki.client_options import ClientOptions
-    from etcdpilot.workflows.change.execute import Change, ChangeOutcome, NextStage
+    from etcdpilot.workflows.change.interface import Change, ChangeOutcome, NextStage
     from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 PORT_SECONDS = 3.0
@@ -98,7 +98,7 @@ def rescue(*, new_authority: bool) -> Change:
     """
 
     def stage(*, new_authority: bool = False, then: NextStage | None = None) -> Change:
-        from etcdpilot.workflows.change.execute import Change, Goal  # not for `pki status`
+        from etcdpilot.workflows.change.interface import Change, Goal  # not for `pki status`
 
         plan = partial(plan_rescue, new_authority=new_authority)
         return Change("pki rescue", plan=plan, goal=Goal.KEEP_HEALTHY, then=then)
@@ -199,7 +199,7 @@ class Renewed:
 def renewal(show: Callable[[Renewed], None] = lambda renewed: None) -> Change:
     """Issue all leaves again, without restarts."""
     from etcdpilot.state.clients import issued_clients
-    from etcdpilot.workflows.change.execute import Change, Goal  # not for `pki status`
+    from etcdpilot.workflows.change.interface import Change, Goal  # not for `pki status`
 
     before: list[IssuedClient] = []
 

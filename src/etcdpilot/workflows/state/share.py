@@ -208,7 +208,7 @@ def outdated_versions(
 
 def write_signer(path: Path, text: str, vault: Vault, signer: str) -> None:
     from etcdpilot.clusterfile.edit import set_state_signer
-    from etcdpilot.workflows.change.execute import replace_text
+    from etcdpilot.workflows.change.edited_file import replace_text
 
     if vault.settings.signed_by != signer:
         edited = set_state_signer(text, signer, file_name=str(path), folder=str(folder_of(path)))

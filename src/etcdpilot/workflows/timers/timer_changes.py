@@ -25,7 +25,7 @@ from etcdpilot.workflows.timers.store_access import require_store_credentials
 
 if TYPE_CHECKING:
     from etcdpilot.rendering.schedule import Job
-    from etcdpilot.workflows.change.execute import Edit
+    from etcdpilot.workflows.change.interface import Edit
     from etcdpilot.workflows.context.selected_cluster import SelectedCluster
     from etcdpilot.workflows.timers.systemd_timer import Installed
 

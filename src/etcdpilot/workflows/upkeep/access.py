@@ -55,7 +55,7 @@ async def ask_members(context: ClusterContext) -> None:
 
 async def plan(context: ClusterContext) -> None:
     """Raises what a renewal of certificates would be refused for."""
-    from etcdpilot.workflows.change.execute import require_no_refusals
+    from etcdpilot.workflows.change.plan_loop import require_no_refusals
     from etcdpilot.workflows.pki.certificates import renew_due
 
     require_no_refusals(await renew_due(context))

@@ -33,7 +33,7 @@ from etcdpilot.workflows.upkeep.unattended import (
 )
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.change.execute import ChangeOutcome
+    from etcdpilot.workflows.change.interface import ChangeOutcome
 
 
 async def run(

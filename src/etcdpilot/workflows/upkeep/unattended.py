@@ -35,7 +35,7 @@ from etcdpilot.planning.commands.repairs import (
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import HISTORY, drop_proposal, save_proposal
 from etcdpilot.workflows.change import operations, planning_input
-from etcdpilot.workflows.change.execute import Change, CurrentFile, Goal, Origin
+from etcdpilot.workflows.change.interface import Change, CurrentFile, Goal, Origin
 from etcdpilot.workflows.context.cluster_context import with_retired
 from etcdpilot.workflows.context.machines import note_second_replacement
 from etcdpilot.workflows.members.membership import assume_replacement
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.reports.diagnosis import Diagnosis
     from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.workflows.change.execute import ChangeOutcome, Dialog
+    from etcdpilot.workflows.change.interface import ChangeOutcome, Dialog
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 COMMAND = "upkeep run"

@@ -1,0 +1,105 @@
+"""Edits the cluster file in memory, and writes it once the user has agreed."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from etcdpilot.files.atomic_writes import write_again
+from etcdpilot.files.user_files import folder_of, read_bytes, read_text
+from etcdpilot.libs.saved_text import saved_like
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.errors import StalePlanError
+from etcdpilot.model.inputs import CLUSTER_FILE
+from etcdpilot.rendering import first_release
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.workflows.change.interface import (
+    Change,
+    CurrentFile,
+    Origin,
+)
+from etcdpilot.workflows.change.outdated_copies import outdated_first
+from etcdpilot.workflows.context import cluster_context, cluster_file
+
+if TYPE_CHECKING:
+    from etcdpilot.model.errors import Problem
+    from etcdpilot.model.spec.cluster import ClusterSpec
+
+
+@dataclass(frozen=True, slots=True)
+class EditedFile:
+    """Holds the cluster file as it was read, and as a stage wants it. It is not written yet."""
+
+    path: Path
+    before: str
+    text: str
+    wanted: ClusterSpec
+    warnings: tuple[Problem, ...]
+    wanted_before: ClusterSpec
+
+    @property
+    def differs(self) -> bool:
+        return self.text != self.before
+
+
+async def read_and_edit(path: Path, state: StateFolder, change: Change) -> EditedFile:
+    """Read the cluster file, and apply the edit of `change` in memory.
+
+    Raises Refused if such a change belongs to kubeadm, or to the operator's resource.
+    """
+    before = read_text(path)
+    text = before
+    wanted, warnings = cluster_file.interpret(text, path)
+    wanted_before = wanted
+    if wanted.abilities.follows_manager:
+        from etcdpilot.planning.commands.kubeadm import left_to_manager
+
+        if refusal := left_to_manager(change.command, wanted):
+            raise refusal.error
+    if change.edit is not None:
+        if wanted.adopted is not None and state.identity() is None:
+            # Its first records must have the members and the release from before the edit.
+            async with cluster_context.open_cluster(wanted, state):
+                pass
+        async with outdated_first(wanted, state, change.waived):
+            text = await change.edit(CurrentFile(path, before, wanted, state))
+        wanted, warnings = cluster_file.interpret(text, path)
+    if wanted.pods is not None:
+        from etcdpilot.workflows.context.resources import require_consent_of_resource
+
+        await require_consent_of_resource(wanted, change.command, edits=text != before)
+    if change.origin is Origin.FIRST_RELEASE:
+        wanted = first_release.as_it_read(wanted)
+    return EditedFile(path, before, text, wanted, warnings, wanted_before)
+
+
+def replace_text(path: Path, before: str, after: str) -> None:
+    """Write the edited cluster file. Raises StalePlanError if somebody else has changed it."""
+    if after == before:
+        return
+    place = path.resolve()
+    if read_text(place) != before:
+        raise StalePlanError(
+            f"{path} was changed while this command was waiting. Nothing was done.",
+            remedy="Run the same command again. It uses the new file.",
+        )
+    write_again(place, saved_like(read_bytes(place, CLUSTER_FILE), after))
+
+
+def forget_replaced(path: Path, text: str, wanted: ClusterSpec) -> str:
+    """Remove `retire` from the cluster file once the old members have left. Return the new text."""
+    if not any(member.retire for member in wanted.members):
+        return text  # without importing the parser of cluster files, which takes 0.2 s
+    from etcdpilot.clusterfile.edit import set_member
+
+    folder = str(folder_of(path))
+    cleaned = text
+    for member in wanted.members:
+        if member.retire:
+            cleaned = set_member(
+                cleaned, member.name, "retire", None, file_name=str(path), folder=folder
+            )
+    with suppress(StalePlanError):  # edited by somebody meanwhile; the next command removes it
+        replace_text(path, text, cleaned)
+    return cleaned

@@ -1,0 +1,100 @@
+"""Checks after the last step that the cluster is healthy, and that it matches its file."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import HostFailed, LeftUnhealthy, StalePlanError
+from etcdpilot.model.etcd.learners import without_learners
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.upgrade_first import UpgradeFirst, workable
+from etcdpilot.planning.commands.apply import unfinished
+from etcdpilot.planning.commands.verdict import verdict
+from etcdpilot.workflows.change.interface import (
+    ChangeOutcome,
+    Goal,
+)
+from etcdpilot.workflows.change.plan_loop import (
+    Stage,
+    require_no_refusals,
+)
+from etcdpilot.workflows.change.status import status_of_cluster
+
+if TYPE_CHECKING:
+    from etcdpilot.model.reports.status import Status
+    from etcdpilot.model.spec.cluster import ClusterSpec
+
+
+SETTLING_SECONDS = 10.0  # for an election, or a busy member, right after the last step
+
+
+async def final_status(stage: Stage, last: Plan, *, needs_more: bool = False) -> Status | None:
+    """Return the status that a stage ends with, if it has one. It is judged if steps were taken."""
+    goal = stage.change.goal
+    if stage.context.done and goal is not Goal.STOP:
+        return await judge_health(stage, last, needs_more=needs_more)
+    if goal is Goal.MATCH_FILE:
+        return await status_of_cluster(stage.context)
+    return None
+
+
+async def judge_health(stage: Stage, last: Plan, *, needs_more: bool) -> Status:
+    """Wait until the cluster is as healthy as the `last` plan expects, and return its status.
+
+    Raises ClusterFailed if it stays worse, so that no further change follows. Any other problem
+    goes to `dialog.conclude`. So does this one if the cluster `needs_more` steps, because
+    `require_complete` explains that better.
+    """
+    context = stage.context
+    deadline = context.clock.monotonic() + SETTLING_SECONDS
+    while True:
+        status = await status_of_cluster(context)
+        unhealthy = verdict(status, last, context.done)
+        if unhealthy is None and stage.change.shortfall is not None:
+            unhealthy = await stage.change.shortfall(context)
+        if unhealthy is None or isinstance(unhealthy, LeftUnhealthy) or needs_more:
+            stage.dialog.conclude(unhealthy)
+            return status
+        if context.clock.monotonic() > deadline:
+            raise unhealthy
+        await context.clock.sleep(0.2)
+
+
+def require_complete(outcome: ChangeOutcome) -> None:
+    """Raise an error unless the cluster matches its file.
+
+    It is HostFailed if members are still down because their hosts cannot be reached, Refused if
+    they are down for another reason, and StalePlanError if more steps have become necessary.
+    """
+    if down := unfinished(outcome.wanted, outcome.last):
+        if outcome.remaining is not None:
+            require_no_refusals(outcome.remaining)  # such as a member that has lost its data
+        raise unreachable_hosts_error(outcome.wanted, down)
+    if outcome.remaining is not None and outcome.remaining.steps:
+        raise StalePlanError(
+            "All agreed steps are done, but the cluster has changed meanwhile and needs more steps.",
+            remedy=Remedy("To see these steps and carry them out:", Command("apply")),
+        )
+
+
+def unreachable_hosts_error(wanted: ClusterSpec, names: tuple[str, ...]) -> HostFailed:
+    """Explain that these members stay down, and advise to start their machines or replace them."""
+    machine = wanted.abilities.machine
+    replacement = Command("member replace {}", names[0])
+    if wanted.abilities.needs_host:
+        replacement = replacement.plus("HOST")
+    remedy = Remedy(
+        f"Start the {machine} and run this again. If the machine is gone for good, replace the member:",
+        replacement,
+    )
+    old_release = without_learners((str(wanted.version),))
+    upgrade = UpgradeFirst.of(wanted, old_release, names) if old_release else None
+    verb = "does" if len(names) == 1 else "do"
+    return HostFailed(
+        names[0],
+        f"{listed(names)} {verb} not answer, and the {machine} cannot be reached.",
+        why="Everything else matches the cluster file.",
+        remedy=workable(remedy, upgrade),
+    )

@@ -1,0 +1,126 @@
+"""Defines what `execute` takes and returns: a `Change`, a `Dialog` and a `ChangeOutcome`."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from enum import Enum, auto
+from pathlib import Path
+from typing import TYPE_CHECKING, Protocol
+
+from etcdpilot.files.user_files import folder_of
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.errors import ClusterFailed, LeftUnhealthy
+from etcdpilot.model.plans.events import Event
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.workflows.change import operations
+from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
+
+if TYPE_CHECKING:
+    from etcdpilot.model.reports.status import Status
+    from etcdpilot.model.spec.cluster import ClusterSpec
+
+
+@dataclass(frozen=True, slots=True)
+class CurrentFile:
+    """Holds the cluster file as it was read under the lock, for an edit."""
+
+    path: Path
+    text: str
+    wanted: ClusterSpec
+    state: StateFolder
+
+    @property
+    def folder(self) -> str:
+        return str(folder_of(self.path))
+
+    @property
+    def place(self) -> dict[str, str]:
+        """Return the keyword arguments for the functions that edit the file."""
+        return {"file_name": str(self.path), "folder": self.folder}
+
+
+Planner = Callable[[ClusterContext], Awaitable[Plan]]
+Edit = Callable[[CurrentFile], Awaitable[str]]
+Shortfall = Callable[[ClusterContext], Awaitable[LeftUnhealthy | None]]
+NextStage = Callable[[LockedContext, "ChangeOutcome"], Awaitable["Change | None"]]
+
+
+class Goal(Enum):
+    """Says what is true after a change, and is therefore checked at its end."""
+
+    MATCH_FILE = auto()  # the cluster is healthy, and as its file says
+    KEEP_HEALTHY = auto()  # it is healthy; what else its file asks for is left to `apply`
+    STOP = auto()  # its members are stopped, so their health is not judged
+
+
+class Agreement(Enum):
+    """Says what the user agrees to."""
+
+    STEPS = auto()  # a new plan with other steps needs a new answer
+    GOAL = auto()  # one answer is enough, however the steps change
+    GOAL_AND_SEQUEL = auto()  # also asked without steps, because the command does more afterwards
+
+
+class Origin(Enum):
+    """Says where a change comes from."""
+
+    USER = auto()
+    UPKEEP = auto()  # the journal names `upkeep run` instead of a user
+    FIRST_RELEASE = auto()  # a plan that it has saved: the cluster file is read as it read it
+
+
+def record_nothing(context: ClusterContext) -> None:
+    """Write no record: most changes are planned again from the cluster file."""
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """Describes what a user wants to be changed.
+
+    `then` is called when the steps are done, and returns the next stage, if there is one. The locks
+    are taken for `command` and `lost` of the first stage.
+    """
+
+    command: str  # as typed, without options: "member remove etcd-2"
+    plan: Planner = operations.plan
+    edit: Edit | None = None  # of the cluster file; returns its new text
+    expected: Plan | None = None  # a saved plan: exactly this is carried out, or nothing
+    waived: frozenset[str] = frozenset()  # safety checks that the user has switched off by name
+    lost: frozenset[str] = frozenset()  # members whose machines are gone for good
+    # called after the user has agreed, before the first step
+    record: Callable[[LockedContext], None] = record_nothing
+    goal: Goal = Goal.MATCH_FILE
+    agreement: Agreement = Agreement.STEPS
+    origin: Origin = Origin.USER
+    then: NextStage | None = None
+    # what the steps have not achieved, although the cluster is healthy after them
+    shortfall: Shortfall | None = None
+
+
+class Dialog(Protocol):
+    """Shows plans and progress to the user, and asks. The terminal and the dashboard have one."""
+
+    def show_plan(self, plan: Plan) -> None: ...
+
+    async def ask(self, context: ClusterContext, plan: Plan) -> None:
+        """Return when the user agrees to the plan; raise Refused otherwise."""
+
+    def show_event(self, event: Event) -> None: ...
+
+    def conclude(self, unhealthy: ClusterFailed | None) -> None:
+        """Take the verdict after the last step. A command may go on with another change, but it
+        must end with the last `unhealthy`, unless that is None."""
+
+
+@dataclass(frozen=True, slots=True)
+class ChangeOutcome:
+    """Tells what one stage of a change has done."""
+
+    wanted: ClusterSpec
+    first: Plan  # the first plan that was made
+    last: Plan  # the one that was completed: another one if the cluster changed in the meantime
+    steps: int  # how many were carried out
+    status: Status | None = None
+    remaining: Plan | None = None  # what the cluster file still requires, if that was checked
+    edited: bool = False  # whether the command has changed the cluster file

@@ -1,0 +1,183 @@
+"""Plans, asks and applies, and does so again if the cluster has changed in the meantime."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import aclosing
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import StalePlanError
+from etcdpilot.model.plans.events import Done, Planned
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.plans.saved_plans import first_difference, without_reason
+from etcdpilot.model.state.installed import manager_of
+from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.planning.commands.external import without_hosts
+from etcdpilot.rendering import first_release
+from etcdpilot.state.runs import RunRecord
+from etcdpilot.workflows.change import operations
+from etcdpilot.workflows.change.generations import StageGenerations
+from etcdpilot.workflows.change.interface import (
+    Agreement,
+    Change,
+    Dialog,
+    Goal,
+)
+from etcdpilot.workflows.change.open_operations import (
+    close_described,
+    open_described,
+    require_allowed,
+)
+from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
+
+if TYPE_CHECKING:
+    pass
+
+
+# plans that are made when the cluster keeps changing, for example because members are starting
+ATTEMPTS = 5
+ATTEMPTS_PER_MEMBER = 2  # one with a fatal configuration ends and starts until it is corrected
+
+
+@dataclass(frozen=True, slots=True)
+class Stage:
+    """Holds one stage of a change, with the locked cluster and those who follow its progress."""
+
+    context: LockedContext
+    change: Change
+    dialog: Dialog
+    record: RunRecord
+    shows_empty: bool = True  # whether a plan that changes nothing is shown
+
+
+async def follow_plans(
+    stage: Stage,
+    after_agreement: Callable[[Plan], Awaitable[None]],
+    generations: StageGenerations | None = None,
+    *,
+    edits: bool = False,
+) -> tuple[Plan, Plan]:
+    """Plan, ask and apply until nothing is left to do. Return the first plan and the last one.
+
+    `after_agreement` is called once, before the first step. If the stage `edits` the cluster file,
+    the user is asked even about a plan without steps.
+    """
+    context = stage.context
+    change = stage.change
+    is_saved_plan = change.expected is not None
+    first: Plan | None = None
+    agreed: Plan | None = None
+    attempts = ATTEMPTS + ATTEMPTS_PER_MEMBER * len(context.wanted.members)
+    for attempt in range(1, attempts + 1):
+        plan = await plan_if_allowed(context, change)
+        agreed = await get_agreement(stage, plan, agreed, edits=edits)
+        if first is None:
+            first = plan
+            await after_agreement(plan)
+        context.state.keep_assumed()
+        if not plan.steps:
+            break
+        await record_beginning(stage, generations)
+        try:
+            await follow_plan(stage, plan, generations)
+            if not plan.continues or is_saved_plan:
+                break
+        except StalePlanError:
+            if attempt == attempts or is_saved_plan:
+                raise
+    assert first is not None
+    close_described(context, change.command, plan)
+    return first, plan
+
+
+async def plan_if_allowed(context: ClusterContext, change: Change) -> Plan:
+    """Make the plan of a change. Raises Refused if an open operation forbids its command."""
+    from etcdpilot.workflows.change.separate_histories import with_histories_checked
+
+    await require_allowed(context, change.command)
+    plan = await change.plan(context)
+    plan = await with_histories_checked(plan, context)
+    if context.wanted.has_hosts:
+        return plan
+    return without_hosts(plan, manager_of(context.installed))
+
+
+async def get_agreement(stage: Stage, plan: Plan, agreed: Plan | None, *, edits: bool) -> Plan:
+    """Show the plan and ask, unless the answer to the `agreed` plan holds for this one too.
+
+    Returns the last plan that the user has agreed to. Raises Refused if the plan is not safe or the
+    user declines, and StalePlanError if it differs from the saved plan.
+    """
+    change = stage.change
+    if agreed is None:
+        require_as_saved(plan, change.expected)
+    elif not plan.refusals and is_covered(plan, agreed, change.agreement):
+        return agreed
+    if stage.shows_empty or not plan.changes_nothing:
+        stage.dialog.show_plan(plan)
+    require_no_refusals(plan)
+    if plan.steps or edits or change.agreement is Agreement.GOAL_AND_SEQUEL:
+        await stage.dialog.ask(stage.context, plan)
+    return plan
+
+
+def is_covered(plan: Plan, agreed: Plan, agreement: Agreement) -> bool:
+    """Tell whether the user has agreed to the goal, or to each step that is not harmless."""
+    if agreement is not Agreement.STEPS:
+        return True
+    agreed_steps = [without_reason(each.step) for each in agreed.steps]
+    return all(
+        Trait.HARMLESS in each.step.traits or without_reason(each.step) in agreed_steps
+        for each in plan.steps
+    )
+
+
+def require_no_refusals(plan: Plan) -> None:
+    """Raise Refused with the first reason why the plan may not be carried out."""
+    if plan.refusals:
+        raise plan.refusals[0].error
+
+
+def require_as_saved(plan: Plan, saved: Plan | None) -> None:
+    """Raise StalePlanError if there is a saved plan, and this one differs from it."""
+    if saved is None:
+        return
+    expected = first_release.with_present_guard(saved)
+    if difference := first_difference(expected, plan):
+        raise StalePlanError(
+            "The saved plan is out of date. Nothing was done.",
+            why=f"Since it was made, {difference}.",
+            remedy=Remedy("Create a new plan and check it:", Command("plan --out plan.json")),
+        )
+
+
+async def record_beginning(stage: Stage, generations: StageGenerations | None) -> None:
+    """Record that steps will follow, so that the next command knows of an interruption."""
+    if generations is not None:
+        await generations.begin()
+    stage.change.record(stage.context)
+    if stage.change.goal is Goal.MATCH_FILE:
+        open_described(stage.context, stage.change.command)
+
+
+async def follow_plan(
+    stage: Stage, plan: Plan, generations: StageGenerations | None = None, *, steps_before: int = 0
+) -> None:
+    """Apply a plan, and show and record its events. Its steps are numbered after `steps_before`.
+
+    Raises Refused if somebody asks to stop. The current step is finished first.
+    """
+    stage.record.begin(plan)
+    events = operations.apply(stage.context, plan, stage.record.require_going_on)
+    async with aclosing(events):
+        async for event in events:
+            stage.record.note(event)
+            if generations is not None and isinstance(event, Done):
+                await generations.after_step()
+            if not steps_before:
+                stage.dialog.show_event(event)
+            elif not isinstance(event, Planned):
+                stage.dialog.show_event(replace(event, number=steps_before + event.number))
