@@ -20,6 +20,7 @@ from etcdpilot.features.lint.command import PATIENCE
 from etcdpilot.model.codes.codes import FINDINGS, PROMISES, Explanation
 from etcdpilot.model.codes.diagnosis_codes import DIAGNOSES
 from etcdpilot.model.codes.lint_codes import LINT_FINDINGS
+from etcdpilot.model.codes.refusal_codes import REFUSALS
 from etcdpilot.model.inputs import INPUT_KINDS
 from etcdpilot.observing.starts.causes import CAUSES
 
@@ -256,6 +257,9 @@ def codes_page() -> str:
         "Each title is a rule. etcdpilot refused a change because it would have broken this rule."
     )
     parts += [code_text(name, each) for name, each in PROMISES.items() if each.todo]
+    parts.append("## Other refusals")
+    parts.append("With `-o json`, every refusal has a `code`: one of those above, or one of these.")
+    parts += [code_text(name, each) for name, each in REFUSALS.items()]
     return "\n\n".join(parts) + "\n"
 
 

@@ -185,6 +185,7 @@ def kept_authorities(options: ClientOptions, state: StateFolder, *, renews: bool
             f"{options.trusted} already exists.",
             why="It has CAs that are not those of this cluster, so it is not overwritten.",
             remedy="Choose another directory, or pass --force.",
+            code="REF-046",
         )
     return b""
 
@@ -200,4 +201,5 @@ def require_free(options: ClientOptions, before: IssuedClient | None) -> None:
         f"{there[0]} already exists.",
         why="It was not issued by this command, so it is not overwritten.",
         remedy="Choose another name or directory, or pass --force.",
+        code="REF-046",
     )

@@ -288,6 +288,7 @@ class ClusterLock:
             why=f"This command could lock only {taken} of {len(self.names)} hosts. Could not reach the hosts of: "
             f"{', '.join(missing)}.",
             remedy="Start those hosts, then run this again." + self._way_without(missing),
+            code="I18",
         )
 
     def _way_without(self, missing: list[str]) -> Advice:

@@ -82,6 +82,7 @@ async def require_voters(step: AddLearner, context: StepContext) -> None:
         f"{step.member} cannot join while {described(down)}.",
         why="etcd accepts no new member until the failed voters run again, or are removed.",
         remedy=remedy,
+        code="I5",
     )
 
 

@@ -141,4 +141,5 @@ def refuse_strays(names: set[str], restore: Restore, context: StepContext) -> No
                 *(Command("destroy --only-host {}", host) for host in left if host not in used),
                 Command.recorded(restore.verb).option("--lost", *restore.lost),
             ),
+            code="REF-044",
         )

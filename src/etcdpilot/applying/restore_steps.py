@@ -70,6 +70,7 @@ def record(context: StepContext) -> Restore:
         raise Refused(
             "There is no interrupted restore to continue.",
             remedy=Remedy("To start a restore:", Command("restore FILE")),
+            code="REF-011",
         )
     return found
 

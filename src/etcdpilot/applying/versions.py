@@ -91,7 +91,7 @@ def source_refusals(wanted: ClusterSpec, agreed: Plan) -> Iterator[Refusal]:
         elif receivers(wanted, agreed) and is_here(wanted.source):
             provide_now(wanted.source, wanted.version, "")
     except SpecError as error:
-        yield Refusal(error.what, error.why or "No host was changed.", error.advice)
+        yield Refusal(error.what, error.why or "No host was changed.", error.advice, "REF-013")
 
 
 async def fetch_programs(agreed: Plan, wanted: ClusterSpec, hosts: ClusterHosts) -> None:

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Protocol
 
 from etcdpilot.backups.keyring import Keyring
-from etcdpilot.model.errors import HostFailed, Refused, SpecError
+from etcdpilot.model.errors import HostFailed, NamedRefusal, SpecError
 
 # Valid on every file system; not an option, a hidden file or a parent directory.
 PART = r"[A-Za-z0-9][A-Za-z0-9._-]{0,199}"
@@ -52,8 +52,10 @@ class FileLocked(StoreFailed):
     """A retention rule of the store forbids deleting or replacing the file."""
 
 
-class AlreadyThere(Refused):
+class AlreadyThere(NamedRefusal):
     """A file with this name exists, and is not overwritten."""
+
+    code = "REF-046"
 
 
 class SnapshotStore(Protocol):

@@ -16,7 +16,7 @@ from datetime import datetime
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.errors import NamedRefusal, SpecError
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import FORMER, LINEAGE_SUFFIX, SAVED_CLUSTER
 
@@ -25,10 +25,11 @@ REQUESTED: ContextVar[str] = ContextVar("requested_lineage", default="")
 ANOTHER_CLUSTER = "another"
 
 
-class UnclearLineage(Refused):
+class UnclearLineage(NamedRefusal):
     """The user has to say whose backups are meant."""
 
-    promise = "BAK-010"
+    code = "BAK-010"
+    promise = code
 
 
 @dataclass(frozen=True, slots=True)

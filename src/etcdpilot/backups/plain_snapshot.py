@@ -21,7 +21,7 @@ from etcdpilot.libs.salvage.places import find_places, unread_wal_notes
 from etcdpilot.libs.salvage.results import Salvage, Unsalvageable
 from etcdpilot.libs.snapshot.values import Fault, FaultKind, Manifest
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.errors import HostFailed, Refused, SpecError
+from etcdpilot.model.errors import HostFailed, NamedRefusal, SpecError
 from etcdpilot.model.units import plural
 
 ACCEPTED = (
@@ -45,8 +45,10 @@ class BackupInput:
     keyring: Keyring = field(default_factory=Keyring)
 
 
-class NoSnapshot(Refused):
+class NoSnapshot(NamedRefusal):
     """No snapshot can be made of the input. `fault` says so to `backup verify`."""
+
+    code = "REF-038"
 
     def __init__(self, what: str, fault: Fault, remedy: Advice, name: str = "") -> None:
         why = re.sub(r"^(it|its|the)\b", lambda word: word[0].title(), f"{fault.what}.")

@@ -46,6 +46,7 @@ async def choose_source(connection: ClusterConnection) -> str:
                 f"{name} to {status.cluster_id:x}" for name, status in candidates.items()
             ),
             remedy="Choose one with --member NAME.",
+            code="I1",
         )
     foremost = max(status.raft_applied_index for status in candidates.values())
     return max(candidates, key=lambda name: worth(candidates[name], foremost))

@@ -126,6 +126,7 @@ def free_host(call: Invocation, name: str | None, host: str, meant: str | None) 
         raise Refused(
             f"The members of {chosen.wanted.name} run in pods, so there is no host to free.",
             remedy=Remedy("To delete the objects of members that have left:", Command("apply")),
+            code="REF-010",
         )
     cluster = name or (chosen.wanted.name if chosen is not None else "")
     if not cluster:
@@ -140,6 +141,7 @@ def free_host(call: Invocation, name: str | None, host: str, meant: str | None) 
             f"{host} was not freed. Nothing was changed.",
             why="This must be confirmed with the address of the host.",
             remedy=f"To confirm, add this to your command:\n    --yes-i-mean {host}",
+            code="REF-001",
         )
         confirm_name(context, meant, question=question, refused=refused, host=host)
 
@@ -155,6 +157,7 @@ def confirm(context: ClusterContext, meant: str | None) -> None:
         f"{name} was not destroyed. Nothing was changed.",
         why="This must be confirmed with the name of the cluster.",
         remedy=f"To confirm, add this to your command:\n    --yes-i-mean {name}",
+        code="REF-001",
     )
     members = context.wanted.members
     question = (

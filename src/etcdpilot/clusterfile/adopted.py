@@ -214,6 +214,7 @@ def require_manageable(member: FoundMember) -> None:
                 f"{quoted(member.name)} on {member.login.host} cannot be managed by etcdpilot.",
                 why=why,
                 remedy=remedy,
+                code="REF-035",
             )
 
 

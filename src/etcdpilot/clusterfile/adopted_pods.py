@@ -75,4 +75,5 @@ def require_kubeadm(member: FoundMember, directory: str, cluster: AdoptedCluster
             "Move the cluster to other hosts, while it is in use:",
             Command("migrate --to HOST").option("--from", *hosts),
         ),
+        code="REF-035",
     )

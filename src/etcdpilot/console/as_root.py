@@ -30,7 +30,11 @@ def continue_as_root(instead: Advice = "", *, yes: bool = False) -> None:
                 os.execvp("sudo", command)
     else:  # as sudo would tell root who has typed the command
         command = ["env", f"SUDO_UID={os.getuid()}", f"SUDO_GID={os.getgid()}", *command]
-    raise Refused(what, remedy=Remedy("Run this as root:", Command.shell("{}", command), instead))
+    raise Refused(
+        what,
+        remedy=Remedy("Run this as root:", Command.shell("{}", command), instead),
+        code="REF-048",
+    )
 
 
 def own_call() -> list[str]:

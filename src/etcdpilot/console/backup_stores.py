@@ -236,5 +236,8 @@ def opened_snapshot(snapshot: BackupInput) -> Iterator[BoltFile]:
             else Command("backup verify {}", name),
         )
         raise Refused(
-            f"{name} is not a snapshot of etcd, or it is damaged.", why=str(error), remedy=remedy
+            f"{name} is not a snapshot of etcd, or it is damaged.",
+            why=str(error),
+            remedy=remedy,
+            code="REF-038",
         ) from None

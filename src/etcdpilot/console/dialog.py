@@ -103,10 +103,11 @@ def confirm(question: str) -> None:
         raise Refused(
             "Confirmation required, but there is no terminal. Nothing was changed.",
             remedy="Pass --yes.",
+            code="REF-001",
         )
     if not ask(question):
         # The text must also be true if an earlier part of the command has changed something.
-        raise Refused("This was not carried out, because you answered no.")
+        raise Refused("This was not carried out, because you answered no.", code="REF-002")
 
 
 def ask(question: str) -> bool:
@@ -163,6 +164,7 @@ def require_named_removals(plan: Plan, named: Collection[str]) -> None:
             f"{', '.join(unnamed)} would leave the cluster, because the cluster file does not contain it any more.",
             why="The line may be missing by mistake, so this needs its own confirmation.",
             remedy=Remedy("To confirm, run:", Command("apply").option("--allow-removal", *unnamed)),
+            code="REF-003",
         )
 
 
@@ -185,6 +187,6 @@ def confirm_name(
             )
         if meant != name:
             typed = f"`{clean(meant)}`" if meant else "nothing"
-            raise Refused(f"You typed {typed}, not `{name}`. Nothing was changed.")
+            raise Refused(f"You typed {typed}, not `{name}`. Nothing was changed.", code="REF-001")
     if meant != name:
         raise refused

@@ -121,7 +121,10 @@ def plan_document(plan: Plan, cluster: Selection | None = None) -> dict[str, Any
             {**step_document(each.step), "leaves": membership_document(each.leaves)}
             for each in plan.steps
         ],
-        "refusals": [asdict(each) | remedy_fields(each.remedy, cluster) for each in plan.refusals],
+        "refusals": [
+            asdict(each) | {"invariant": each.invariant} | remedy_fields(each.remedy, cluster)
+            for each in plan.refusals
+        ],
         "warnings": [rendered(each, cluster) for each in plan.warnings],
         "files": [asdict(change) for change in plan.changes],
     }

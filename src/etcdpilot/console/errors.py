@@ -14,7 +14,7 @@ from etcdpilot.console.advice import selection
 from etcdpilot.console.text import clean, indented, more_about, wrapped
 from etcdpilot.files.atomic_writes import NO_ROOM, no_room
 from etcdpilot.model.advice import Remedy, remedy_fields
-from etcdpilot.model.errors import EtcdpilotError, InternalError, SpecError
+from etcdpilot.model.errors import EtcdpilotError, InternalError, Refused, SpecError
 from etcdpilot.model.selection import Selection
 
 
@@ -99,6 +99,8 @@ def document(error: EtcdpilotError, cluster: Selection) -> dict[str, object]:
         **remedy_fields(error.advice, cluster),
         "exit_code": error.exit_code,
     }
+    if isinstance(error, Refused):
+        found["code"] = error.code
     if isinstance(error, SpecError):
         found["problems"] = [
             {

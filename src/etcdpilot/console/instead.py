@@ -76,6 +76,7 @@ def refuse_external(file: Path, access: ClientAccess | None, command_path: str) 
         f"{mention(command)} needs the hosts of the members, and etcdpilot does not manage them.",
         why=f"{file} says `hosts: {{kind: external}}`, so only etcd itself can be reached.",
         remedy=instead_of(command, manager, has_file=True),
+        code="REF-010",
     )
 
 
@@ -95,7 +96,12 @@ def refuse_in_pods(command_path: str) -> None:
     }
     for start, (why, remedy) in table.items():
         if f" {start} " in f"{command_path} ":
-            raise Refused(f"{mention(start)} is not for members in pods.", why=why, remedy=remedy)
+            raise Refused(
+                f"{mention(start)} is not for members in pods.",
+                why=why,
+                remedy=remedy,
+                code="REF-010",
+            )
 
 
 def name_own_etcd(missing: SpecError, command_path: str) -> None:

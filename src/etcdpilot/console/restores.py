@@ -67,6 +67,7 @@ def confirm_restore(meant: str | None, *, yes: bool) -> Question:
             f"{name} was not restored.",
             why=f"Restoring a cluster on real {context.wanted.abilities.machine}s must be confirmed with its name.",
             remedy=f"To confirm, add this to your command:\n    --yes-i-mean {name}",
+            code="REF-001",
         )
         count = len(context.wanted.members)
         where = (

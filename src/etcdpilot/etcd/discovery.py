@@ -154,7 +154,9 @@ def no_token(token: str, why: str) -> Refused:
     again = Remedy(
         "Create a new token and write it into the cluster file:", Command("discovery new --help")
     )
-    return Refused("The discovery token cannot be used.", why=f"{token}: {why}.", remedy=again)
+    return Refused(
+        "The discovery token cannot be used.", why=f"{token}: {why}.", remedy=again, code="REF-021"
+    )
 
 
 def no_service(url: str, why: str) -> Refused:
@@ -162,7 +164,9 @@ def no_service(url: str, why: str) -> Refused:
         "Correct bootstrap.discovery.url, or run your own discovery service:",
         Command("discovery serve"),
     )
-    return Refused("The discovery service cannot be used.", why=f"{url}: {why}.", remedy=serve)
+    return Refused(
+        "The discovery service cannot be used.", why=f"{url}: {why}.", remedy=serve, code="REF-021"
+    )
 
 
 def full(token: str, there: Registered) -> Refused:
@@ -174,6 +178,7 @@ def full(token: str, there: Registered) -> Refused:
             "Create a new token for a new cluster. To add a member to the cluster that used the token:",
             Command("member add NAME HOST"),
         ),
+        code="REF-021",
     )
 
 

@@ -62,6 +62,7 @@ def require_trusted(path: Path, what: str, *, there: bool = False) -> None:
                 "path:",
                 Command.shell("export {}={}", SAFE, found.place),
             ),
+            code="REF-047",
         )
 
 

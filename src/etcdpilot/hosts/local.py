@@ -317,6 +317,7 @@ def refuse_sudo(folder: Path) -> None:
             "Members on this machine do not need root.",
             why=f"With sudo, their files in {folder} would belong to root, and you could not use them without sudo.",
             remedy="Run the same command without sudo.",
+            code="REF-048",
         )
 
 

@@ -95,21 +95,39 @@ class MissingExtra(SpecError):
 
 
 class Refused(EtcdpilotError):
-    """The change is not safe, or another command has the lock."""
+    """The change is not safe, or another command has the lock. `code` names the kind of
+    refusal, and is explained in `model/codes/`."""
 
     exit_code = 3
 
+    def __init__(self, what: str, *, code: str = "", why: str = "", remedy: Advice = "") -> None:
+        super().__init__(what, why=why, remedy=remedy)
+        self.code = code
 
-class Busy(Refused):
+
+class NamedRefusal(Refused):
+    """A kind of refusal with a class of its own, which must set `code`."""
+
+    def __init__(self, what: str, *, why: str = "", remedy: Advice = "") -> None:
+        super().__init__(what, code=self.code, why=why, remedy=remedy)
+
+
+class Busy(NamedRefusal):
     """Another etcdpilot is changing the cluster."""
 
+    code = "I16"
 
-class NotInCharge(Refused):
+
+class NotInCharge(NamedRefusal):
     """Another machine has taken over the management of the cluster."""
 
+    code = "REF-045"
 
-class Outdated(Refused):
+
+class Outdated(NamedRefusal):
     """The state or the cluster file of this machine is older than the last change."""
+
+    code = "TOOL-005"
 
 
 class StalePlanError(EtcdpilotError):

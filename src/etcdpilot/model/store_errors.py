@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcdpilot.model.errors import HostFailed, Refused
+from etcdpilot.model.errors import HostFailed, NamedRefusal
 
 
 class StoreSilent(HostFailed):
@@ -13,5 +13,7 @@ class WriteConflict(HostFailed):
     """The condition of a write was false: somebody else has written since it was read."""
 
 
-class StateUnavailable(Refused):
+class StateUnavailable(NamedRefusal):
     """The shared state cannot be used for a change."""
+
+    code = "TOOL-006"

@@ -125,6 +125,7 @@ def require_sound(verdict: Verdict, name: str, terms: Terms) -> None:
                 "If it is a copy of member/snap/db, the last writes may be missing. To use it anyway:",
                 Command("restore {} --without-checksum", name, again=True),
             ),
+            code="REF-038",
         )
     raise damaged(name, "\n".join(str(fault) for fault in faults))
 
@@ -153,6 +154,7 @@ def damaged(name: str, why: str) -> Refused:
             Command("backup list"),
             salvaging if Path(name).exists() else "",
         ),
+        code="REF-038",
     )
 
 
@@ -177,6 +179,7 @@ def of_another_cluster(tables: Tables, name: str, terms: Terms) -> Refused:
             "To restore it anyway:",
             Command("restore {} --of-another-cluster", [] if terms.moment else [name], again=True),
         ),
+        code="REF-039",
     )
 
 
@@ -198,6 +201,7 @@ async def require_unchanged(source: RestoreSource) -> None:
                 "Bring the file back, or start again with another snapshot:",
                 Command("restore FILE"),
             ),
+            code="REF-040",
         ) from None
     if sha256 != source.sha256:
         raise Refused(
@@ -206,6 +210,7 @@ async def require_unchanged(source: RestoreSource) -> None:
             remedy=Remedy(
                 "To start again with the present file:", Command("restore {}", source.path)
             ),
+            code="REF-040",
         )
 
 

@@ -87,6 +87,7 @@ class StaticPods(SystemdServices):
                         f"Write that as {key} of {member.name}. Or describe the cluster again:",
                         Command("adopt {} > cluster.yaml", [x.host for x in self.wanted.members]),
                     ),
+                    "REF-012",
                     members=(member.name,),
                 )
 

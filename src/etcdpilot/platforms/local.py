@@ -88,6 +88,7 @@ class LocalProcesses(HostPlatform):
             f"{entry.name} is called {member.name} in the cluster file, but a local member cannot be renamed.",
             "Its data is in a directory with its name. Nothing was changed.",
             f"Call it {entry.name} again in the cluster file.",
+            "REF-012",
         )
 
     def option_refusals(

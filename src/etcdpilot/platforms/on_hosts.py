@@ -70,6 +70,7 @@ class HostPlatform(Platform):
             f"Port {ports} of {member.host} is already in use, but {member.name} needs it.",
             "Another program listens there.",
             f"Stop that program, or change client-port or peer-port of {member.name} in the cluster file.",
+            "REF-016",
             members=(member.name,),
         )
 

@@ -173,6 +173,7 @@ def renamed_service(
             f"{member.name} runs as {own.unit}, but the cluster file names the service {member.service.unit}.service.",
             "The service of an existing member cannot be renamed.",
             f"Set service.unit of {member.name} to {own.unit.removesuffix('.service')} again in the cluster file.",
+            "REF-012",
             members=(member.name,),
         )
 

@@ -66,5 +66,6 @@ def environment_refusals(
             f"{path} on the host of {member.name} sets {listed(twice + unsupported)}, which is not allowed there.",
             " ".join(reasons),
             f"{remove}Remove `env-file` from the cluster file, and run this again.",
+            "REF-019",
             members=(member.name,),
         )

@@ -80,6 +80,7 @@ def require_v2(wanted: ClusterSpec, store: V2Store | None) -> None:
             f"etcd {wanted.version} has no v2 API any more.",
             why="It was removed in 3.6, and from etcdctl too.",
             remedy="Unset ETCDCTL_API, and use a command of the v3 API, such as `endpoint health`.",
+            code="CONS-006",
         )
     if store is V2Store.OFF:
         raise Refused(
@@ -90,4 +91,5 @@ def require_v2(wanted: ClusterSpec, store: V2Store | None) -> None:
                 "API, set `enable-v2: true` under etcd.options and run:",
                 Command("apply"),
             ),
+            code="CONS-006",
         )

@@ -170,6 +170,7 @@ def import_state(
                 remedy="Destroy that cluster, or choose another namespace."
                 if state.places.is_shared
                 else "Rename that directory, then run the same command again.",
+                code="I1",
             )
     paused: tuple[str, ...] = ()
     with suppress(SpecError):

@@ -87,6 +87,7 @@ class RunRecord:
             raise Refused(
                 f"Stopped after step {done} of {steps}, as requested.",
                 remedy="To continue, run the same command again.",
+                code="REF-002",
             )
 
     def end(self, error: BaseException | None) -> None:

@@ -119,7 +119,7 @@ def test_the_automatic_failover_is_resumed_if_the_cluster_changes_between_two_st
 def test_the_automatic_failover_is_resumed_if_a_user_stops_the_command():
     def stop(done: int, steps: int) -> None:
         if (done, steps) == (2, 5):
-            raise Refused("Stopped as requested.")
+            raise Refused("Stopped as requested.", code="REF-002")
 
     async def run() -> None:
         async for _ in carry_out(

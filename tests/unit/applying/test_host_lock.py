@@ -284,7 +284,9 @@ async def test_a_recently_confirmed_lock_is_not_checked_again(hosts: Hosts) -> N
 
 
 @pytest.mark.parametrize(
-    "ending", [Refused("It was declined."), asyncio.CancelledError(), None], ids=repr
+    "ending",
+    [Refused("It was declined.", code="REF-002"), asyncio.CancelledError(), None],
+    ids=repr,
 )
 async def test_the_lock_is_released_however_a_command_ends(
     hosts: Hosts, ending: BaseException | None

@@ -129,9 +129,10 @@ def test_with_json_output_an_error_is_the_last_line(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr("sys.argv", ["etcdpilot", "-o", "json", "apply"])
-    show(Refused("No.", why="Because.", remedy="Do this:\n    etcdpilot status"))
+    show(Refused("No.", why="Because.", remedy="Do this:\n    etcdpilot status", code="REF-002"))
     (line,) = capsys.readouterr().out.splitlines()
     assert json.loads(line)["error"]["exit_code"] == 3
+    assert json.loads(line)["error"]["code"] == "REF-002"
 
 
 def test_an_error_with_a_code_names_the_command_that_explains_it(

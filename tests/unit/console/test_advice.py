@@ -189,7 +189,7 @@ def test_a_suggested_command_overrides_the_variable_of_another_state(folder, mon
 
 def test_a_suggested_command_has_the_options_that_complete_variables(folder, monkeypatch, capsys):
     def refuse(*_):
-        raise Refused("No.", remedy=Remedy(Command("doctor")))
+        raise Refused("No.", remedy=Remedy(Command("doctor")), code="REF-002")
 
     (folder / "cluster.yaml").unlink()
     monkeypatch.setattr("etcdpilot.console.endpoints.ExternalCluster.config", refuse)
@@ -207,7 +207,9 @@ def test_an_error_can_be_copied_and_sent_to_another_process(clone):
 
 def test_a_suggested_command_has_the_login_but_not_its_password(folder, monkeypatch, capsys):
     def refuse(*_):
-        raise Refused("No.", remedy=Remedy(Command("status"), Command("kv get k", again=True)))
+        raise Refused(
+            "No.", remedy=Remedy(Command("status"), Command("kv get k", again=True)), code="REF-002"
+        )
 
     monkeypatch.setattr("etcdpilot.console.endpoints.ExternalCluster.config", refuse)
     options = ["--endpoints", "127.0.0.1:1", "--cacert", "x.db", "--user"]

@@ -12,7 +12,7 @@ from etcdpilot.model.state.membership import Membership
 
 def plan_with(text: str, files: int = 1) -> Plan:
     change = FileChange("etcd-0", f"/etc/{text}", "changed", f"---\n+++\n+{text}\n{text}")
-    refusal = Refusal(text, text, text)
+    refusal = Refusal(text, text, text, "REF-016")
     return Plan("prod", Membership(), (), (refusal,), (text,), (change,) * files)
 
 

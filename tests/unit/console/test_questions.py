@@ -37,7 +37,9 @@ def test_a_mistyped_name_of_the_cluster_is_repeated(monkeypatch: pytest.MonkeyPa
     def ask() -> None:
         monkeypatch.setattr(sys.stdin, "isatty", lambda: True)
         shop = SimpleNamespace(wanted=SimpleNamespace(name="shop", pods=None))
-        confirm_name(shop, None, question="It stops.", refused=Refused("No terminal."))  # type: ignore[arg-type]
+        confirm_name(
+            shop, None, question="It stops.", refused=Refused("No terminal.", code="REF-002")
+        )  # type: ignore[arg-type]
 
     error = CliRunner().invoke(ask, input="y\n").exception
     assert str(error).startswith("You typed `y`, not `shop`. Nothing was changed.")

@@ -461,7 +461,11 @@ FAULTS: dict[str, Fault] = {
         cluster_evidence(
             dead(2),
             **desired(
-                {"refusals": (Refusal("Port 2379 is in use.", "", "Stop it.", members=("m2",)),)}
+                {
+                    "refusals": (
+                        Refusal("Port 2379 is in use.", "", "Stop it.", "REF-016", members=("m2",)),
+                    )
+                }
             ),
         ),
         "CLU-004",
@@ -580,7 +584,7 @@ FAULTS: dict[str, Fault] = {
     ),
     "a file of somebody else is in the way": (
         cluster_evidence(
-            **desired({"refusals": (Refusal("There is another etcd.", "", "Stop it."),)})
+            **desired({"refusals": (Refusal("There is another etcd.", "", "Stop it.", "REF-016"),)})
         ),
         "TOOL-003",
         "cluster",

@@ -159,12 +159,14 @@ def test_a_plan_shows_the_quorum_only_after_steps_that_change_it() -> None:
 def test_a_refused_change_shows_no_steps_that_cannot_run(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    plan = replace(plan_for(RestartMember("a", "x")), refusals=(Refusal("No.", "", "Try later."),))
+    plan = replace(
+        plan_for(RestartMember("a", "x")), refusals=(Refusal("No.", "", "Try later.", "REF-016"),)
+    )
     terminal = Terminal(confirm_steps(yes=True))
     terminal.show_plan(plan)
     assert capsys.readouterr().out == "", "the error message shows the only refusal"
     terminal.show_plan(
-        replace(plan, refusals=(*plan.refusals, Refusal("Also no.", "", "Nor then.")))
+        replace(plan, refusals=(*plan.refusals, Refusal("Also no.", "", "Nor then.", "REF-016")))
     )
     assert capsys.readouterr().out == "✗ Also no.\n  Nor then.\n"
     assert "restart a" in plan_text(plan)

@@ -54,7 +54,7 @@ def plan_of(*steps: Step) -> Plan:
         "prod",
         STATES,
         planned,
-        (Refusal("no", "because", "do"),),
+        (Refusal("no", "because", "do", "REF-016"),),
         ("beware",),
         (FileChange("a", "/x", "new"),),
     )
@@ -70,6 +70,16 @@ def test_a_saved_plan_is_read_back_without_its_secrets() -> None:
     assert "hush" not in text
     assert plan_from_document(json.loads(text)) == without_secrets(WHOLE)
     assert first_difference(plan_from_document(json.loads(text)), WHOLE) == ""
+
+
+@pytest.mark.parametrize(("code", "invariant"), [("I2", "I2"), ("REF-016", "")])
+def test_a_refusal_that_was_saved_without_a_code_is_the_same(code: str, invariant: str) -> None:
+    plan = replace(WHOLE, refusals=(Refusal("no", "because", "do", code),))
+    document = plan_to_document(plan)
+    (stored,) = document["plan"]["refusals"]
+    assert stored.pop("code") == code
+    assert stored["invariant"] == invariant
+    assert first_difference(plan_from_document(document), plan) == ""
 
 
 def values(kind: type) -> st.SearchStrategy[Any]:

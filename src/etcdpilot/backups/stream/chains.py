@@ -29,15 +29,17 @@ from etcdpilot.backups.stream.segments import (
     segment_name,
 )
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import Refused
+from etcdpilot.model.errors import NamedRefusal
 from etcdpilot.model.reports.stream import Recording, in_utc
 
 READ_AHEAD, BYTES_AHEAD = 16, 4 << 20
 MOST_DAMAGED = 20  # segments in a row that are reported one by one
 
 
-class BrokenChain(Refused):
+class BrokenChain(NamedRefusal):
     """A segment or a base is missing, damaged or not authentic. `why` names it."""
+
+    code = "REF-041"
 
     def __init__(self, why: str) -> None:
         super().__init__(

@@ -216,6 +216,7 @@ def compare(path: Path, expected: KeysHash, gathered: Gathered) -> tuple[str, ..
                 "To use the changes anyway, add --ignore-hash. Or choose an earlier moment, or a snapshot:",
                 Command("backup list"),
             ),
+            code="REF-041",
         )
     notes = [f"Checked: it gives etcd's hash of keys at revision {expected.revision}."]
     if expected.revision < revision:

@@ -69,7 +69,9 @@ class SegmentKeys:
         except WrongKey:
             raise no_key(name, None, has_keys=True) from None
         except (NotOpened, zstd.ZstdError) as error:
-            raise Refused(f"The segment {name} cannot be opened.", why=f"{error}.") from None
+            raise Refused(
+                f"The segment {name} cannot be opened.", why=f"{error}.", code="REF-041"
+            ) from None
 
     def sign(self, digest: str) -> str:
         """The signature, and the key that has made it. Empty if this cluster signs nothing."""

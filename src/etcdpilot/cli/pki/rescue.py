@@ -77,6 +77,7 @@ def ask_for_rescue(context: ClusterContext, *, lost: bool, yes: bool, meant: str
         f"Nothing was changed on {name}.",
         why="The keys of its CAs are not here, so its state cannot be checked, and a rescue stops every member.",
         remedy=f"To confirm, add this to your command:\n    --yes-i-mean {name}",
+        code="REF-001",
     )
     confirm_name(
         context,

@@ -111,6 +111,7 @@ class Logins:
                     Command("dashboard --port {} --new-link", self.port, selects=False),
                     "To start a second one, choose another --port.",
                 ),
+                code="REF-016",
             ) from None
 
     def is_served(self) -> bool:

@@ -342,6 +342,7 @@ class Dashboard:
             raise Refused(
                 "This dashboard is read-only.",
                 remedy="To change clusters here, start it with --allow-changes.",
+                code="REF-050",
             )
         if int(request.headers.get("content-length", LARGEST_FORM + 1)) > LARGEST_FORM:
             raise SpecError("This is too large for a form.")
@@ -374,6 +375,7 @@ class Dashboard:
             raise Refused(
                 f"{cluster.name} was not restored.",
                 why="The name that was typed is not the name of this cluster.",
+                code="REF-001",
             )
         run = await self.planners[cluster.slug].approve(action, str(form.get("approve", "")))
         return address(cluster, f"plans/{run}") if run else plan_address(cluster, action)

@@ -183,7 +183,9 @@ def delete(
         sys.exit(0 if asyncio.run(list_doomed(where, key, prefix, output == "json")) else 1)
     if prefix and not key and not where.yes:
         raise Refused(
-            "This would delete all keys of the cluster.", remedy="To delete them, add --yes."
+            "This would delete all keys of the cluster.",
+            remedy="To delete them, add --yes.",
+            code="REF-001",
         )
 
     async def do() -> Any:

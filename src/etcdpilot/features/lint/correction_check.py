@@ -21,14 +21,16 @@ from etcdpilot.features.lint.shell import Scanner
 from etcdpilot.features.lint.starts import Texts
 from etcdpilot.features.lint.texts import ByPlace, Edit, LintFinding, Place
 from etcdpilot.features.lint.units import command_words, read_unit, variables_in
-from etcdpilot.model.errors import Refused
+from etcdpilot.model.errors import NamedRefusal
 from etcdpilot.model.etcd.etcd_options import option
 
 RESET = "Environment="  # without a value, it drops all variables before it
 
 
-class UnsafeCorrection(Refused):
+class UnsafeCorrection(NamedRefusal):
     """The corrections would change something else, too."""
+
+    code = "REF-049"
 
     def __init__(self, name: str, effect: str) -> None:
         super().__init__(

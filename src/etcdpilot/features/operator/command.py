@@ -198,7 +198,11 @@ def approve(call: Invocation, resource: str, digest: str | None) -> None:
     call.print_result(plan, plan_text(approval))
     approving = Command("operator approve {} {}", resource, approval.digest)
     if digest is None and not sys.stdin.isatty():
-        raise Refused("The plan is not approved yet.", remedy=Remedy("To approve it:", approving))
+        raise Refused(
+            "The plan is not approved yet.",
+            remedy=Remedy("To approve it:", approving),
+            code="REF-004",
+        )
     if digest is None:
         confirm(f"Carry out this plan on {name.key}?")
     elif digest != approval.digest:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from etcdpilot.features.operator.approval import Approval, ApprovalState
 from etcdpilot.model.advice import Advice, Command, Remedy, rendered
-from etcdpilot.model.errors import EtcdpilotError, SpecError
+from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.spec.resources import APPROVE, ResourceName
 
@@ -49,7 +49,8 @@ class StatusProblem:
     def of_error(cls, reason: str, error: EtcdpilotError) -> StatusProblem:
         problems = error.problems if isinstance(error, SpecError) else ()
         why = Remedy(error.why, *(f"{each.path} — {each.what}" for each in problems))
-        return cls(reason, error.what, why, error.advice, error.promise)
+        code = error.code if isinstance(error, Refused) else ""
+        return cls(reason, error.what, why, error.advice, code)
 
     @classmethod
     def of_finding(cls, finding: Finding) -> StatusProblem:

@@ -24,7 +24,9 @@ def waiting_plan(api: KubeApi, name: ResourceName, resource: KubeObject) -> Appr
         if approval is not None and approval.is_open and approval.asked == asked:
             if approval.state is ApprovalState.WAITING:
                 return approval
-            raise Refused(f"The plan {approval.digest} is approved already, and runs.")
+            raise Refused(
+                f"The plan {approval.digest} is approved already, and runs.", code="REF-005"
+            )
         if not asked or is_paused(resource) or status.get("failedRequest") == asked:
             break
         time.sleep(1)
@@ -37,7 +39,7 @@ def no_plan(name: ResourceName, resource: KubeObject) -> Refused:
     what = f"No plan of {name.key} waits for approval."
     if is_paused(resource):
         going_on = Remedy("To end the pause:", name.annotate(PAUSED, None))
-        return Refused(what, why="The operator is paused.", remedy=going_on)
+        return Refused(what, why="The operator is paused.", remedy=going_on, code="REF-005")
     problems = resource.get("status", {}).get("problems", ())
     return Refused(
         what,
@@ -45,4 +47,5 @@ def no_plan(name: ResourceName, resource: KubeObject) -> Refused:
             text for each in problems[:1] for text in (each["what"], each.get("why", ""))
         ),
         remedy=Remedy("To see what the operator has done:", name.kubectl("describe")),
+        code="REF-005",
     )

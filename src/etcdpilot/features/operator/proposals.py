@@ -25,7 +25,7 @@ from etcdpilot.features.operator.conditions import approval_needed, for_reader
 from etcdpilot.features.operator.requests import DESTROY, RESTORE, OperatorRequest, read_request
 from etcdpilot.features.operator.sources import source_of
 from etcdpilot.features.operator.status_writer import ResourceReport, StatusDialog
-from etcdpilot.model.errors import Refused, StalePlanError
+from etcdpilot.model.errors import NamedRefusal, StalePlanError
 from etcdpilot.model.reports.survivors import RECOVER_QUORUM
 from etcdpilot.model.spec.resources import APPROVE, REQUEST
 from etcdpilot.state.directory import StateFolder
@@ -51,8 +51,10 @@ if TYPE_CHECKING:
 WAITING, RUNNING = ApprovalState.WAITING, ApprovalState.RUNNING
 
 
-class AwaitsApproval(Refused):
+class AwaitsApproval(NamedRefusal):
     """The plan is in the status now."""
+
+    code = "REF-004"
 
 
 @dataclass

@@ -10,6 +10,7 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.codes.diagnosis_codes import DIAGNOSES
 from etcdpilot.model.codes.explanation import Explanation as Explanation
 from etcdpilot.model.codes.lint_codes import LINT_FINDINGS
+from etcdpilot.model.codes.refusal_codes import REFUSALS
 
 # What etcdpilot promises. A refusal names the promise that the change would break. No message names
 # those without `todo`.
@@ -136,7 +137,7 @@ PROMISES: dict[str, Explanation] = {
         "One command changes a cluster at a time",
         "A second command that would change the cluster stops and names the first.",
         "Each would plan with members that the other is just changing.",
-        "",
+        "Wait until the first command has ended, and run yours again.",
     ),
     "I17": Explanation(
         "Files are replaced as a whole",
@@ -383,4 +384,4 @@ FINDINGS: dict[str, Explanation] = {
     ),
 }
 
-EXPLANATIONS = {**DIAGNOSES, **FINDINGS, **LINT_FINDINGS, **PROMISES}
+EXPLANATIONS = {**DIAGNOSES, **FINDINGS, **LINT_FINDINGS, **PROMISES, **REFUSALS}

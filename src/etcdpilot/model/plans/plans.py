@@ -65,19 +65,24 @@ class PlannedStep:
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """Why a plan may not be carried out. `invariant`: a code of `model/codes/codes.py`. `members`:
+    """Why a plan may not be carried out. `code`: one of `model/codes/codes.py`. `members`:
     those that cannot start because of it."""
 
     what: str
     why: str
     remedy: Advice
-    invariant: str = ""
+    code: str = ""
     members: tuple[str, ...] = ()
+
+    @property
+    def invariant(self) -> str:
+        """Return the code if it is that of a promise or a finding. Texts show only those."""
+        return "" if self.code.startswith("REF-") else self.code
 
     @property
     def error(self) -> Refused:
         number = f" [{self.invariant}]" if self.invariant else ""
-        error = Refused(self.what + number, why=self.why, remedy=self.remedy)
+        error = Refused(self.what + number, code=self.code, why=self.why, remedy=self.remedy)
         error.promise = self.invariant
         return error
 

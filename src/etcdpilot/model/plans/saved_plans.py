@@ -38,7 +38,13 @@ def plan_to_document(
 ) -> dict[str, Any]:
     """`change`: what `upkeep run` proposes. Without it, the plan is one of `apply`. `files`:
     digests of files that it relies on."""
-    document = {"format": FORMAT, "version": VERSION, "plan": encode(without_secrets(plan))}
+    document: dict[str, Any] = {
+        "format": FORMAT,
+        "version": VERSION,
+        "plan": encode(without_secrets(plan)),
+    }
+    for stored, refusal in zip(document["plan"]["refusals"], plan.refusals, strict=True):
+        stored["invariant"] = refusal.invariant
     more = {"change": encode(change) if change else None, "files": files}
     return document | {name: value for name, value in more.items() if value}
 
@@ -65,8 +71,24 @@ def plan_from_document(document: object) -> Plan:
         raise ValueError(
             f"it has version {document.get('version')!r}, but this etcdpilot reads version {VERSION}"
         )
-    plan: Plan = decode(Plan, document.get("plan"))
+    plan: Plan = decode(Plan, with_codes(document.get("plan")))
     return plan
+
+
+def with_codes(stored: Any) -> Any:
+    """Give a code to each refusal of a stored plan. Earlier releases wrote only `invariant`."""
+
+    def with_code(refusal: Any) -> Any:
+        if not isinstance(refusal, dict):
+            return refusal
+        others = dict(refusal)
+        invariant = others.pop("invariant", "")
+        return {"code": invariant or "TOOL-003"} | others
+
+    match stored:
+        case {"refusals": list(refusals)}:
+            return stored | {"refusals": [with_code(each) for each in refusals]}
+    return stored
 
 
 def without_secrets(plan: Plan) -> Plan:
@@ -110,11 +132,13 @@ def first_difference(saved: Plan, now: Plan) -> str:
         return f"it had {len(saved.steps)} steps, and now there are {len(now.steps)}"
     if found_on_hosts(saved) != found_on_hosts(now):
         return "files on the hosts have changed"
-    return (
-        ""
-        if saved.refusals == now.refusals
-        else "the reasons why it cannot be carried out have changed"
-    )
+    if refusals_without_codes(saved) != refusals_without_codes(now):
+        return "the reasons why it cannot be carried out have changed"
+    return ""
+
+
+def refusals_without_codes(plan: Plan) -> list[tuple[object, ...]]:
+    return [(each.what, each.why, each.remedy, each.members) for each in plan.refusals]
 
 
 def found_on_hosts(plan: Plan) -> list[tuple[object, ...]]:

@@ -43,6 +43,7 @@ def with_addresses(wanted: ClusterSpec, found: Addresses) -> ClusterSpec:
             "Two members have the same address on their interfaces.",
             why=f"{error}.",
             remedy="Set `interface:` to the one that connects the hosts, or set `address:` for each member.",
+            code="REF-017",
         ) from error
 
 
@@ -60,6 +61,7 @@ def address_on(member: MemberSpec, observed: Iterable[tuple[str, str]]) -> str:
             why=f"It is not clear which of them {member.name} should use.",
             remedy="Write the right address instead of the interface:\n"
             f"    - {{name: {member.name}, host: {member.host}, address: {own[0]}}}",
+            code="REF-017",
         )
     raise Refused(
         f"{member.host} has no address on {member.interface}.",
@@ -67,4 +69,5 @@ def address_on(member: MemberSpec, observed: Iterable[tuple[str, str]]) -> str:
         + (", ".join(f"{address} on {interface}" for interface, address in there) or "none")
         + ".",
         remedy=f"Correct the interface of {member.name}, or set its `address:`.",
+        code="REF-017",
     )

@@ -64,6 +64,7 @@ def token_of(pod: PodSettings) -> tuple[str, str]:
             f"The keys for the tokens of {pod.name} are not in one Secret.",
             why="The new members need them, to accept the tokens that clients have.",
             remedy="Mount the files that its `auth-token` names from one Secret.",
+            code="REF-035",
         )
     settings |= {k: posixpath.join(TOKEN_PATH, x.key) for k, x in places.items() if x}
     return ",".join((kind, *map("=".join, settings.items()))), min(secrets, default="")

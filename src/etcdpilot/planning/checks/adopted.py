@@ -50,6 +50,7 @@ def not_taken_over(name: str, why: str) -> Refusal:
             "Restart the members. etcdpilot installs its files when it restarts them:",
             Command("restart"),
         ),
+        "REF-036",
     )
 
 
@@ -176,5 +177,6 @@ def static_pod_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Itera
                 renewing_originals(inputs, expired)
                 if static_pods.intersection(expired)
                 else Remedy("Move the cluster to other hosts:", Command("migrate --to HOST …")),
+                "REF-009",
             )
             return

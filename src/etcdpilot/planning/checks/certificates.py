@@ -30,6 +30,7 @@ def open_peer_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
             "could join as a member and change all data.",
             "Remove `authorities: single` from the cluster file, or give all members one common name with\n"
             "    tls: {subject: {CN: NAME}}\nTo accept this, write\n    tls: {clients-may-be-peers: true}",
+            "REF-022",
         )
 
 
@@ -52,6 +53,7 @@ def unaccepted_peer_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                     f"It accepts only members whose certificates have the common name {accepted}.",
                     "Give all members this common name: add it to `tls` in the cluster file, and run this again:\n"
                     f"    subject: {{CN: {accepted}}}",
+                    "REF-026",
                     members=(member.name,),
                 )
                 return

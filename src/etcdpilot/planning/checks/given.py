@@ -37,6 +37,7 @@ def given_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 f"The CA in {source_name(finding.where)} {finding.what}.",
                 finding.why,
                 remedy_for_authority(given),
+                "REF-023",
             )
     unusable = [pair for pair in recorded.given.pairs if stopping_findings(pair)]
     if given.imported and unusable:
@@ -66,6 +67,7 @@ def installed_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             "The members run, but etcdpilot cannot ask them for their state, so a change could stop a healthy cluster. "
             f"{UNTOUCHED}",
             "Install new certificates on the hosts, and run this again. etcd reads them without a restart.",
+            "REF-026",
         )
     for member in inputs.wanted.members:
         host = inputs.observed.reachable.get(member.name)
@@ -82,6 +84,7 @@ def installed_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 "etcdpilot does not issue the certificates of this cluster, and this member cannot start without them. "
                 f"{UNTOUCHED}",
                 "Install these files, or correct their paths in tls-files of the member, and run this again.",
+                "REF-025",
                 members=(member.name,),
             )
 
@@ -126,6 +129,7 @@ def nothing_imported() -> Refusal:
             Command("pki request"),
             Command("pki import --ca CA.crt FILES…"),
         ),
+        "REF-025",
     )
 
 
@@ -176,6 +180,7 @@ def refusal(pair: GivenPair, remedy: Advice, more: str = "") -> Refusal:
         f"{pair_name[0].upper()}{pair_name[1:]} {first.what}.",
         " ".join(filter(None, why)),
         remedy,
+        "REF-026",
         members=(pair.owner,),
     )
 
@@ -241,5 +246,6 @@ def clock_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 f"from {pair.facts.not_before:%Y-%m-%d %H:%M} to {pair.facts.not_after:%Y-%m-%d %H:%M}.",
                 f"It would refuse every handshake. {UNTOUCHED}",
                 f"Set the clock of {inputs.wanted.member(pair.owner).host} right, and run this again.",
+                "REF-018",
                 members=(pair.owner,),
             )

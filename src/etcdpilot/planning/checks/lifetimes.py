@@ -234,6 +234,7 @@ def late_clock_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterato
                 f"It shows {clock:%Y-%m-%d %H:%M} UTC. A certificate that is issued now would not be valid there yet, so every "
                 "connection would be rejected. Nothing was changed.",
                 f"Correct the wrong clock (timedatectl on {inputs.wanted.machine(name).host}), and run this again.",
+                "REF-018",
                 members=(name,),
             )
 

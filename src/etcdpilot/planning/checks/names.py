@@ -44,6 +44,7 @@ def settled_names(wanted: ClusterSpec, observed: NamesObservation) -> ResolvedBo
                 "To check them:",
                 Command("dns check"),
             ),
+            code="DNS-001",
         )
     known = peers_in_dns(wanted, observed)
     own = ((member.name, member.advertise_peer_urls[0]) for member in wanted.members)

@@ -114,6 +114,7 @@ def node_refusals(inputs: PlanningInput, steps: Steps) -> Iterator[Refusal]:
                 "Put it back as /etc/kubernetes/etcd.yaml. If it is lost, copy that of another node, and correct the "
                 "name and the addresses in it. Then run this again."
             ),
+            "REF-019",
             members=lacking,
         )
     if keyless := tuple(x for x in nodes if x in renewed and not nodes[x].has_ca_key):
@@ -125,5 +126,6 @@ def node_refusals(inputs: PlanningInput, steps: Steps) -> Iterator[Refusal]:
                 "To see which:",
                 Command("pki status"),
             ),
+            "REF-024",
             members=keyless,
         )

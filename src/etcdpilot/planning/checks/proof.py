@@ -58,6 +58,7 @@ def login_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[R
             f"etcdpilot cannot log in to {inputs.wanted.name}.",
             f"{name} runs and has a quorum, but {refused.why}.",
             refused.remedy,
+            "REF-028",
         )
 
 
@@ -67,6 +68,7 @@ def proxy_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[R
             f"{inputs.wanted.name} cannot be changed through a gRPC proxy.",
             "The proxy hides the member list, and may pass each request to another member.",
             "Use the client URL of a member as the endpoint. The proxy has them in its option `--endpoints`.",
+            "REF-020",
         )
 
 
@@ -131,6 +133,7 @@ def full_disk_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator
                 f"The disk of {name} is full, so it would not start again after a restart.",
                 f"{host.machine.free_bytes // MiB} MiB are free where its data is, {ROOM_TO_START // MiB} MiB are needed.",
                 f"Free space on the host of {name}, and run this again.",
+                "REF-015",
                 members=(name,),
             )
 

@@ -22,6 +22,7 @@ def signer_refusals(recorded: RecordedState) -> Iterator[Refusal]:
             "tls.signer names the same CA for peers and for clients.",
             "Whoever has a client certificate could join as a member and change all data.",
             "Set tls.signer.peers to another CA.",
+            "REF-022",
         )
 
 
@@ -33,6 +34,7 @@ def unusable(observed: SignerObservation) -> Iterator[Refusal]:
             f"The signer {first.where} {first.what}.",
             " ".join(filter(None, why)),
             "Set tls.signer to the certificate of a CA, with its key or a command, and run this again.",
+            "REF-023",
         )
 
 
@@ -67,6 +69,7 @@ def no_other_signer(recorded: RecordedState) -> Refusal | None:
                 "tls.signer names the CA that is already in use.",
                 f"A rotation replaces {name} with another one.",
                 "Set tls.signer to the new CA, and run this again.",
+                "REF-023",
             )
     return None
 

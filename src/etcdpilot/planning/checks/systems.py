@@ -29,6 +29,7 @@ def system_refusals(inputs: PlanningInput, steps: Collection[Step]) -> Iterator[
             "The links to etcd's binaries are in `paths.bin`, and the binaries in `libexec` beside it.",
             "Choose a directory that root can write to. On Flatcar, write `bin: /opt/bin` below hosts.paths in "
             "the cluster file.",
+            "REF-014",
             members=names,
         )
 
@@ -46,6 +47,7 @@ def unfit_system_refusals(inputs: PlanningInput, members: Collection[str]) -> It
                 "already runs on the old ones, save its data, and restore it on the new ones:",
                 Command("backup save --host HOST", selects=False),
             ),
+            "REF-014",
             members=names,
         )
     yield from sandbox_refusals(inputs, members)
@@ -55,6 +57,7 @@ def unfit_system_refusals(inputs: PlanningInput, members: Collection[str]) -> It
             f"Tools are missing on {listed(names)}: {listed(tuple(lacking.split()))}.",
             "etcdpilot needs them to install and change a member.",
             f"Install {listed(tuple(packages))} there, and run this again.",
+            "REF-014",
             members=names,
         )
 
@@ -72,6 +75,7 @@ def sandbox_refusals(inputs: PlanningInput, members: Collection[str]) -> Iterato
             f"sandbox needs {OLDEST_FOR_SANDBOX}.",
             "etcd would not start with the filter of system calls in its unit.",
             "Write `sandbox: false` below hosts.service in the cluster file, and run this again.",
+            "REF-014",
             members=names,
         )
 

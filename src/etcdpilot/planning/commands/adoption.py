@@ -133,6 +133,7 @@ def require_one_cluster(readings: Sequence[MemberReading]) -> None:
                 "Name only the hosts of the cluster that has your data. Its other members count as missing:",
                 *(adopt_only(group, f"# {key}") for key, group in sorted(clusters.items())),
             ),
+            code="I1",
         )
 
 
@@ -152,6 +153,7 @@ def require_no_copies(readings: Sequence[MemberReading]) -> None:
                     adopt_only([each for each in readings if each is not other]),
                     adopt_only([each for each in readings if each is not one]),
                 ),
+                code="REF-034",
             )
 
 
@@ -177,6 +179,7 @@ def require_no_split(readings: Sequence[MemberReading], live: Sequence[MemberEnt
             adopt_only(others),
             adopt_only(alone[:1]),
         ),
+        code="REF-034",
     )
 
 
@@ -208,6 +211,7 @@ def from_options(
                 f"The data of {quoted(each.member.name)} on {each.host} cannot be read, and no member answers.",
                 why=f"{each.start.data.why}.",
                 remedy="Correct that, and run this again.",
+                code="REF-033",
             )
     starts = {
         as_hex(cluster_id(x.id for x in first)): first
@@ -235,6 +239,7 @@ def from_options(
             Command("init HOST…"),
             Command("restore FILE --of-another-cluster"),
         ),
+        code="REF-033",
     )
 
 
@@ -255,6 +260,7 @@ def entry_of(
         remedy=Remedy("Leave this host out:", adopt_only(others))
         if others
         else Remedy("Name their hosts:", Command("adopt HOST… > cluster.yaml")),
+        code="REF-034",
     )
 
 
@@ -288,6 +294,7 @@ def unread_members(
                 "Write it as MEMBER=HOST, or leave it out:" if entries else "Leave it out:",
                 adopt_only([each.reading for each in read if each.reading]),
             ),
+            code="REF-033",
         )
 
 

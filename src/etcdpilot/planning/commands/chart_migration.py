@@ -74,12 +74,14 @@ def file_refusals(inputs: PlanningInput, chart: OldChart) -> Iterator[Refusal]:
             f"The members of statefulset/{chart.name} use http, so the new ones must too.",
             "Its clients have no certificates. You can change to TLS afterwards.",
             "Write `tls: {mode: off}` into the cluster file.",
+            "REF-037",
         )
     if not wanted.encrypted and "https" in schemes:
         yield Refusal(
             f"The members of statefulset/{chart.name} use TLS, so the new ones must too.",
             "Its clients would be cut off.",
             "Write `tls.secrets` into the cluster file again.",
+            "REF-037",
         )
     yield from given_refusals(inputs)
     if len(wanted.members) < 2:
@@ -103,6 +105,7 @@ def file_refusals(inputs: PlanningInput, chart: OldChart) -> Iterator[Refusal]:
             "The new members would not accept the tokens of the old ones.",
             "Clients keep their tokens when they move to another member.",
             f"Set `auth-token: {chart.token}` below `etcd.options` in the cluster file.",
+            "REF-037",
         )
     if chart.naming_pods:
         yield Refusal(

@@ -145,6 +145,7 @@ def no_other_authority() -> Refusal:
         "etcdpilot does not replace the CA of kubeadm.",
         "kubeadm gives it to every node that joins. An expired one is renewed with the same key.",
         Remedy("To renew all that has expired:", Command("pki rescue")),
+        "REF-009",
     )
 
 
@@ -160,6 +161,7 @@ def left_to_manager(command: str, wanted: ClusterSpec) -> Refusal | None:
             "etcdpilot does not set passwords in the static pods of kubeadm.",
             "That needs a temporary etcd in place of a member.",
             "Sign a client certificate with the CN root with etcd's CA. It logs in as root without a password.",
+            "REF-009",
         )
     hosts = [word for each in wanted.members for word in ("--from", each.host)]
     moving = Command(
@@ -184,4 +186,5 @@ def left_to_manager(command: str, wanted: ClusterSpec) -> Refusal | None:
         f"{mention(asked.verb)} is not for {wanted.name}, because {manager.name} manages its members and their release.",
         f"Nothing was changed. etcdpilot notices what {manager.name} changes.",
         steps,
+        "REF-009",
     )

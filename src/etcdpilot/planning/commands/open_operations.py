@@ -96,6 +96,7 @@ def refusal_by(operation: OpenOperation, cluster: str) -> Refusal:
             f"The restore from {operation.restore.source.name} is not finished.",
             "The old cluster was stopped, and the new one has not started yet.",
             Remedy("Continue it:", operation.command),
+            "REF-007",
         )
     if operation.kind is OperationKind.DESTROY:
         return Refusal(
@@ -105,9 +106,11 @@ def refusal_by(operation: OpenOperation, cluster: str) -> Refusal:
                 "Finish it. It renames all data, and says at its end how to bring the cluster back:",
                 operation.command,
             ),
+            "REF-007",
         )
     return Refusal(
         f"The {operation.kind.value} of {cluster} is not finished.",
         f"It began at {operation.rotation.began}." if operation.rotation else "It was interrupted.",
         Remedy("Finish it first:", operation.command),
+        "REF-007",
     )

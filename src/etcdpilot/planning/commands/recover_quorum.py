@@ -112,6 +112,7 @@ def quorum_refusals(inputs: PlanningInput, verb: str, lost: tuple[str, ...]) -> 
             f"No member of {inputs.wanted.name} has data left.",
             f"No {inputs.wanted.abilities.machine} that can be reached has data of this cluster.",
             Remedy("Restore the newest backup:", Command("restore latest").option("--lost", *gone)),
+            "REF-042",
         )
 
 

@@ -123,6 +123,7 @@ def other_changes(plan: Plan, member: str) -> Iterator[Refusal]:
                 f"{member} is not replaced, because other changes are due.",
                 f"They need this step: {each.step}.",
                 Remedy("Carry them out first:", Command("apply")),
+                "REF-008",
             )
             return
 

@@ -191,6 +191,7 @@ def no_rescue_now(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Ref
                 "To import its state directory:",
                 Command("state import FILE"),
             ),
+            "REF-011",
         )
         return
     yield from too_few_hosts(wanted, observed)
@@ -205,6 +206,7 @@ def no_rescue_now(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Ref
                 Command("pki renew"),
                 Command("pki rotate-ca"),
             ),
+            "REF-011",
         )
     if not new_authority and not under_way:
         yield from no_authority_to_sign(inputs)
@@ -238,6 +240,7 @@ def no_authority_to_sign(inputs: PlanningInput) -> Iterator[Refusal]:
                     "ca.crt:",
                     Command("pki rescue --new-ca"),
                 ),
+                "REF-024",
             )
         elif kept.facts.not_after <= inputs.now:
             yield Refusal(
@@ -247,6 +250,7 @@ def no_authority_to_sign(inputs: PlanningInput) -> Iterator[Refusal]:
                     "Create a new CA. Every client then needs a new certificate and the new ca.crt:",
                     Command("pki rescue --new-ca"),
                 ),
+                "REF-023",
             )
 
 

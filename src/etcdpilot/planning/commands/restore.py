@@ -328,6 +328,7 @@ def snapshot_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
             f"{source.name} was taken with etcd's auth enabled, but {inputs.wanted.name} has no TLS.",
             "The restored cluster could not be checked, because etcdpilot uses a certificate to log in as root.",
             "Restore it into a cluster with TLS.",
+            "REF-028",
         )
 
 

@@ -56,6 +56,7 @@ def no_member(inputs: PlanningInput) -> Refusal:
             "The password of root can only be set on the host of a member.",
             "The hosts of the working members cannot be reached.",
             Remedy("To see the cause:", Command("check hosts")),
+            "REF-010",
         )
     return Refusal(
         f"Cannot set the password of root: {inputs.wanted.name} has no quorum.",

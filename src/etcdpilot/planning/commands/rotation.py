@@ -175,6 +175,7 @@ def other_change_refusal(
             "If all certificates have expired:",
             Command("pki rescue"),
         ),
+        "REF-008",
     )
 
 
@@ -195,11 +196,13 @@ def none_of_ours(wanted: ClusterSpec) -> Refusal:
             f"{wanted.name} has no certificates.",
             "tls.mode is off.",
             Remedy("Set tls.mode to mutual in the cluster file, then run:", Command("apply")),
+            "REF-011",
         )
     return Refusal(
         f"The certificates of {wanted.name} are not issued by etcdpilot.",
         "The cluster file contains their paths.",
         Remedy("Replace these files, then run:", Command("apply")),
+        "REF-011",
     )
 
 
@@ -365,6 +368,7 @@ def lockout_refusal(clients: tuple[IssuedClient, ...], *, can_renew: bool) -> Re
             "If these clients are no longer used, or may lose access:",
             Command("pki rotate-ca --allow-client-lockout", again=True),
         ),
+        "REF-027",
     )
 
 

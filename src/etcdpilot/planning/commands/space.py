@@ -267,6 +267,7 @@ def no_room(observed: Observation, names: list[str]) -> Iterator[Refusal]:
                 f"The disk of {name} has no room for a second copy of the database.",
                 f"{host.value.machine.free_bytes // MIB} MiB are free there, {needed // MIB} MiB are needed.",
                 f"Free space on {name}, and run this again.",
+                "REF-015",
             )
 
 

@@ -273,6 +273,7 @@ def loopback_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                     "Give it another address first:",
                     Command("member update {} {}", member.name, member.host),
                 ),
+                "REF-017",
             )
 
 

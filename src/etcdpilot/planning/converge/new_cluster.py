@@ -128,5 +128,6 @@ def room_refusals(wanted: ClusterSpec, observed: Observation) -> Iterator[Refusa
                 f"The disk of {name} is too full for a new member.",
                 f"{free >> 20} MiB are free where its data will be, {ROOM_TO_BEGIN >> 20} MiB are needed.",
                 f"Free space on the host of {name}, or choose another directory with `paths.data`.",
+                "REF-015",
                 members=(name,),
             )

@@ -117,7 +117,7 @@ def ways_to_replace(refused: Plan, inputs: PlanningInput) -> Iterator[Advice]:
     """If a step is unsafe without the lost members: starting them is not possible."""
     lost = lost_members(inputs)
     unsafe = next(filter(None, map(broken_promise, refused.steps)), None)
-    if not lost or unsafe is None or unsafe.invariant == "I8":  # which says so itself
+    if not lost or unsafe is None or unsafe.code == "I8":  # which says so itself
         return
     is_gone = lost[0] in inputs.observed.unreachable
     yield Remedy(

@@ -93,6 +93,7 @@ def access_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
         "The members are not allowed to take snapshots.",
         "etcd's access control is on, and only a user with the role root may take snapshots.",
         here,
+        "REF-032",
     )
 
 

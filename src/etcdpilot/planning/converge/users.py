@@ -168,6 +168,7 @@ def user_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refu
                 f"{found.why}\nWithout a user, etcd would reject it.",
                 found.remedy
                 or "Start its host. If the consumer is no longer used, remove it from `consumers` in the cluster file.",
+                "REF-029",
             )
 
 
@@ -186,6 +187,7 @@ def unknown_user_refusals(auth: AuthSpec, observed: AuthObservation) -> Iterator
                 "Add them to `auth` in the cluster file. To remove one that is not needed:",
                 removal(others),
             ),
+            "REF-030",
         )
 
 
@@ -204,6 +206,7 @@ def unknown_password_refusals(
             f"This machine does not have the password of {listed(tuple(map(quoted, names)))}.",
             f"{needs[names[0]]}. A new one would lock out the clients that use the present one.",
             way_to_password(names),
+            "REF-031",
         )
 
 
@@ -230,6 +233,7 @@ def operator_refusals(
             "With authentication, etcdpilot would lose its access to the cluster.",
             f"Only the user root may manage a cluster. The client certificate is for {operator.common_name or 'no user'}.",
             "Use a certificate with the common name root (tls.given.operator-cert).",
+            "REF-028",
         )
 
 
@@ -239,6 +243,7 @@ def release_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
             f"Clients could not work with etcd {wanted.version} once authentication is enabled.",
             "This release shows the member list only to root, and clients such as Patroni need it.",
             Remedy("Upgrade to a newer release first:", Command("upgrade VERSION")),
+            "REF-029",
         )
 
 
@@ -254,6 +259,7 @@ def member_backup_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             "With authentication, the members could not take their backups any more.",
             "Only the user root may take a backup, and the members have no certificate for it.",
             Remedy(f"{remedy}", Command("backup schedule --on-members --remove")),
+            "REF-032",
         )
 
 

@@ -374,6 +374,7 @@ def accepted_loss(
             "To recover without these writes, which then remain only in the renamed data:",
             replace(command_of(options, named), again=True).plus("--accept-data-loss"),
         ),
+        code="REF-043",
     )
 
 

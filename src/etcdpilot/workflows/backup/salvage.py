@@ -113,7 +113,9 @@ def require_new(*files: Path, order: SalvageOrder, places: DataPlaces) -> None:
     for file in files:
         if os.path.lexists(file):
             raise Refused(
-                f"{file} exists already.", remedy="Choose another name, or move that file."
+                f"{file} exists already.",
+                remedy="Choose another name, or move that file.",
+                code="REF-046",
             )
         if not file.parent.is_dir():
             raise SpecError(f"Cannot write {file}: there is no directory {file.parent}.")
@@ -121,6 +123,7 @@ def require_new(*files: Path, order: SalvageOrder, places: DataPlaces) -> None:
             raise Refused(
                 f"Cannot write {file} into {inside[0]}: a salvage never changes its input.",
                 remedy="Choose a file elsewhere, best on another disk.",
+                code="REF-046",
             )
 
 
@@ -141,6 +144,7 @@ def not_in_use(places: DataPlaces) -> Iterator[None]:
                     "Stop that member, then run this command again. If it answers, take a backup instead:",
                     Command("backup save FILE --endpoints URL"),
                 ),
+                code="REF-044",
             ) from None
         except OSError:
             pass  # a file system without locks

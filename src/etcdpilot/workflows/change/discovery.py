@@ -157,6 +157,7 @@ def require_room(wanted: ClusterSpec, token: str, there: discovery.Registered) -
                 "member:",
                 Command("member add NAME HOST"),
             ),
+            code="REF-021",
         )
     own = {id_of(member, token) for member in wanted.members}
     if any(each not in own for each, _ in there.members):

@@ -151,6 +151,7 @@ async def start(context: ClusterContext) -> Plan:
             f"{context.wanted.name} does not exist yet, and `up` cannot create it on other machines.",
             why="`up` starts stopped members, and creates new clusters on this machine only.",
             remedy=Remedy("To create it on its hosts:", Command("apply")),
+            code="TOOL-004",
         )
     starting = start_plan(inputs)
     if starting.steps:

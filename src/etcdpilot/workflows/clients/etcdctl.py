@@ -207,6 +207,7 @@ def require_loopback_named(chosen: SelectedCluster) -> None:
             "etcdctl cannot reach these members from here with their present certificates.",
             why="It would connect to them by 127.0.0.1, which their certificates do not name.",
             remedy=f"Use {mention('kv')} instead, or run etcdctl on one of the hosts.",
+            code="REF-026",
         )
 
 

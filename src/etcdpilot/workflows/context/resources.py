@@ -123,6 +123,7 @@ def spec_is_changed_there(name: ResourceName, command: str) -> Refused:
         remedy=Remedy(
             "Change it where it comes from, or here. The operator does the rest:", change
         ),
+        code="REF-009",
     )
 
 
@@ -139,4 +140,5 @@ def needs_pause(name: ResourceName, *, has_own_file: bool) -> Refused:
             "Or pause the operator:" if has_own_file else "Pause it first:",
             name.annotate(PAUSED, "true"),
         ),
+        code="REF-009",
     )

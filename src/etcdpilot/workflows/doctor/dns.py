@@ -55,6 +55,7 @@ async def wait_for(chosen: SelectedCluster, spec: ClusterSpec, name: str, second
                         "Run the same command again when they are there. To see what is missing:",
                         Command("dns check"),
                     ),
+                    code="DNS-001",
                 )
             await context.clock.sleep(0.5)
 

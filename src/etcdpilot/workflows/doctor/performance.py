@@ -57,6 +57,7 @@ async def measure_performance(
             f"The cluster is busy: {others:.0f} writes per second. Nothing was measured.",
             why="The measurement could slow down its clients.",
             remedy="Run it at a quieter time. To measure in spite of that, add --busy.",
+            code="REF-053",
         )
     lease = await client.leases.grant(int(seconds) + SECONDS_TO_CLEAN)
     found = Measurement(f"{PREFIX}{secrets.token_hex(4)}/")
@@ -80,6 +81,7 @@ async def load_of_others(client: CoreClient) -> float | None:
                 f"etcd has raised an alarm: {alarms[0].type.value}. Nothing was measured.",
                 why="It refuses writes, or members hold different data.",
                 remedy="See what to do about it: " + Command("doctor"),
+                code="I22",
             )
     member = client.at(client.endpoints[0])
     try:

@@ -39,6 +39,7 @@ async def put(
         raise Refused(
             "The key was not written.",
             why=f"The key is at revision {there}, not at {if_revision}. Revision 0 means that it does not exist.",
+            code="REF-051",
         )
     return answer.header
 
@@ -214,6 +215,7 @@ class KeyImport:
             f"The value of {pair.key[:200]!r} is too large for this etcd: {len(pair.value)} bytes.",
             why=no.text,
             remedy=f"Set a larger max-request-bytes for the members, then import with {' '.join(self.again)}.",
+            code="REF-052",
         )
 
     def _put(self, pair: Pair) -> Put:

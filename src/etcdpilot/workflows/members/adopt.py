@@ -103,6 +103,7 @@ async def describe(asked: AdoptionOptions) -> Adoption:
             "An etcd on these hosts runs with options that cannot be read.",
             why=f"{printable(str(error))}.",
             remedy="See how it was started, on each host:\n    ps -fC etcd",
+            code="REF-033",
         ) from error
 
 
@@ -200,6 +201,7 @@ def no_etcd(hosts: Hosts) -> Refused:
         f"No etcd was found on {listed(tuple(each.host for each in hosts))}.",
         why="`adopt` reads the options of running members, and those in systemd units and manifests.",
         remedy="If etcd was started by hand, start it in the same way, and run this again.",
+        code="REF-033",
     )
 
 
@@ -220,6 +222,7 @@ async def member_on(host: SshHost, login: HostArgument) -> FoundMember | None:
                 "cluster file by hand:",
                 Command("init HOST…"),
             ),
+            code="REF-033",
         )
     if not found:
         return None
@@ -235,6 +238,7 @@ def require_adoptable(member: FoundMember) -> None:
             f"The etcd on {member.login.host} runs {member.foreign_start}.",
             why="etcdpilot can only manage systemd services, and the static pods of kubeadm.",
             remedy=Remedy("Use it through its endpoints:", Command("status --endpoints URL")),
+            code="REF-035",
         )
 
 
@@ -324,6 +328,7 @@ async def require_all_that_work(
                 if asked.to_leave
                 else Command("adopt {} > cluster.yaml", logins, again=True),
             ),
+            code="REF-034",
         )
 
 
@@ -335,6 +340,7 @@ def oldest_release(readings: Sequence[MemberReading]) -> str:
         f"The release of etcd on {first.login.host} is not known.",
         why=f"No member answers, and neither its log nor {first.program or first.unit} shows it.",
         remedy="Install the binary of the release that ran there, and run this again.",
+        code="REF-033",
     )
 
 

@@ -92,12 +92,14 @@ def operator_credentials(wanted: ClusterSpec, old: ChartCertificates) -> TlsCred
         raise Refused(
             "The chart uses TLS, so the new members need certificates of its CA.",
             remedy="Name their Secrets in `tls.secrets` of the cluster file, and run this again.",
+            code="REF-025",
         )
     if problems := list(dict.fromkeys(problems_of(wanted, old))):
         raise Refused(
             "The new members have no certificates yet that the chart and its clients trust.",
             why="\n".join(problems),
             remedy=how_to_issue(wanted, old),
+            code="REF-025",
         )
     ca, certificate = (read_pem(Path(each)) for each in (given.client_ca, given.operator_cert))
     return TlsCredentials(ca, certificate, read_pem(Path(given.operator_key), is_key=True))

@@ -62,6 +62,7 @@ def require_own_way(context: ClusterContext, command: Command) -> None:
             why=f"It would not start a member that was added from here, and no node could join through {manager.name} "
             "until that member is removed.",
             remedy=Remedy("Do this instead:", steps),
+            code="REF-009",
         )
 
 

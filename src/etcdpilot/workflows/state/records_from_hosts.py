@@ -92,6 +92,7 @@ def of_another_cluster(name: str) -> Refused:
         f"This state belongs to another cluster named {name} than the one on the hosts.",
         why="That one was created anew. It was not restored from the cluster of this state.",
         remedy=Remedy("Import the state that it was created with:", Command("state import FILE")),
+        code="I1",
     )
 
 

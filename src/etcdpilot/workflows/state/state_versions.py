@@ -61,6 +61,7 @@ def newest_intact(vault: Vault, sight: VaultSight) -> SharedDocument:
                 "Check the cluster file and your key. Or run this on the machine that made the last change:",
                 Command("state revert"),
             ),
+            code="TOOL-006",
         )
     first, last = intact[0], intact[-1]
     return last if last.follows(first) and not first.follows(last) else first

@@ -86,6 +86,7 @@ def nothing_to_take_over(places: RecordPlaces) -> Refused:
         f"There is nothing to take over: the state is in {places.whole}.",
         why="Every machine with access to it manages the cluster. A copy may be older.",
         remedy=Remedy("To see the cluster:", Command("status")),
+        code="REF-011",
     )
 
 

@@ -108,6 +108,7 @@ def require_files_of_root(chosen: SelectedCluster, command: str) -> None:
                 f"The timer would run as root, and root does not trust {path}.",
                 why=found.why,
                 remedy=as_user(chosen, owner, command),
+                code="REF-047",
             )
     code = own_code()
     for place, number in code.items():
@@ -118,6 +119,7 @@ def require_files_of_root(chosen: SelectedCluster, command: str) -> None:
                 why=f"{place} belongs to {owner}.",
                 remedy="Install etcdpilot as root, for example in /opt/etcdpilot. Or:\n"
                 + as_user(chosen, owner, command),
+                code="REF-047",
             )
 
 

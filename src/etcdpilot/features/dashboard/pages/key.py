@@ -154,7 +154,9 @@ def edit_form(action: str, revision: int, text: str, *fields: Content) -> Html:
 def new_key_page(visit: Visit) -> Page:
     cluster, prefix = visit.cluster, visit.raw("prefix")
     if not visit.changes:
-        raise Refused("This dashboard is read-only.", remedy="Start it with --allow-changes.")
+        raise Refused(
+            "This dashboard is read-only.", remedy="Start it with --allow-changes.", code="REF-050"
+        )
     name = text_field(
         "name", "Key", value=prefix.decode(errors="replace"), required=True, class_="wide"
     )
@@ -229,6 +231,7 @@ async def change_key(visit: Visit, form: Mapping[str, str]) -> str | Page:
             "The key was not written, because somebody else has changed it meanwhile.",
             why=f"You saw revision {seen}." if int(seen) else "It did not exist when you saw it.",
             remedy="Open the key again, and check its new value.",
+            code="REF-051",
         )
     done = "deleted" if value is None else "written"
     cluster.writer.did(

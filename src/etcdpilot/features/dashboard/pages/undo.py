@@ -219,6 +219,7 @@ async def carry_out(visit: Visit, form: Mapping[str, str]) -> Page:
         raise Refused(
             "Nothing was changed, because this list of keys is out of date.",
             remedy="Go back, load the page again, and check the new list.",
+            code="REF-051",
         )
     cluster.questions.forget_all()  # a second click finds no plan
     failure = None

@@ -1,0 +1,332 @@
+"""The codes of refusals that neither a promise nor a finding describes."""
+
+from __future__ import annotations
+
+from etcdpilot.model.advice import Command
+from etcdpilot.model.codes.explanation import Explanation
+
+REFUSALS: dict[str, Explanation] = {
+    # Confirmation and approval
+    "REF-001": Explanation(
+        "A confirmation is missing",
+        "The command needs a yes, or the name of the cluster or host, and did not get it.",
+        "It changes, stops or deletes something that others may use.",
+        "Run it in a terminal, or pass the option that the message names.",
+    ),
+    "REF-002": Explanation(
+        "The change was declined or stopped",
+        "Somebody answered no, or asked the command to stop between two steps.",
+        "The remaining steps were not carried out.",
+        "To continue, run the same command again.",
+    ),
+    "REF-003": Explanation(
+        "A member would leave without being named",
+        "The cluster file no longer lists a voter.",
+        "Its line may be missing by mistake.",
+        "Add the line again, or run " + Command("member remove NAME") + ".",
+    ),
+    "REF-004": Explanation(
+        "A change waits for a person",
+        "The operator or the automatic maintenance may not make this change by itself.",
+        "The cluster stays as it is until somebody decides.",
+        "Read the plan or the reason. Then approve the change, or make it by hand.",
+    ),
+    "REF-005": Explanation(
+        "No plan waits for approval",
+        "The plan is approved already, or the operator has made none.",
+        "An approval is valid for one plan only.",
+        "Read the status of the EtcdCluster.",
+    ),
+    # The command does not fit the cluster
+    "REF-007": Explanation(
+        "An operation is not finished",
+        "An operation such as a restore or a CA rotation is still open.",
+        "Another change would start from a half-changed cluster.",
+        "Finish it with the command in the message.",
+    ),
+    "REF-008": Explanation(
+        "Other changes are due first",
+        "The cluster differs from its cluster file.",
+        "This command would make changes that you did not ask it for.",
+        "Run " + Command("apply") + " first.",
+    ),
+    "REF-009": Explanation(
+        "Another program manages this",
+        "kubeadm, k3s, RKE2, k0s, a chart or the operator owns what would change.",
+        "It would undo the change, or fail because of it.",
+        "Make the change with that program, as the message says.",
+    ),
+    "REF-010": Explanation(
+        "The command needs the hosts of the members",
+        "The members run in pods, or etcdpilot has no access to their hosts.",
+        "etcd's API alone cannot do this.",
+        "Use the other way that the message names.",
+    ),
+    "REF-011": Explanation(
+        "The command does not apply to this situation",
+        "For example, a running cluster needs no rescue, and a cluster without TLS has no CA to rotate.",
+        "The command would achieve nothing, or do harm.",
+        "Use the command in the message.",
+    ),
+    "REF-012": Explanation(
+        "A setting does not match the existing member",
+        "The cluster file has another name, service or option than the member.",
+        "etcdpilot cannot change this setting of an existing member.",
+        "Write the member's present value into the cluster file.",
+    ),
+    "REF-013": Explanation(
+        "The release of etcd is not available",
+        "The source of the binaries does not have the wanted release.",
+        "The change would fail after it has begun.",
+        "Put the release there, or correct `etcd.source` or `etcd.version`.",
+    ),
+    # Hosts and addresses
+    "REF-014": Explanation(
+        "A host lacks what etcdpilot needs",
+        "Its systemd is too old, a tool is missing, or the directory for binaries is read-only.",
+        "The member could not be installed or started.",
+        "Correct the host, or change the setting that the message names.",
+    ),
+    "REF-015": Explanation(
+        "A disk has too little free space",
+        "A start or a defragmentation needs more space than is free.",
+        "etcd ends when it cannot write.",
+        "Free space on that host.",
+    ),
+    "REF-016": Explanation(
+        "A port is in use",
+        "Another process has a port that is needed.",
+        "The member or the dashboard would not start.",
+        "Stop that process, or choose another port.",
+    ),
+    "REF-017": Explanation(
+        "A member has no usable address",
+        "Its address is missing, ambiguous, or valid only on its own host.",
+        "The other members could not reach it.",
+        "Correct its `interface` in the cluster file, or run "
+        + Command("member update NAME HOST")
+        + ".",
+    ),
+    "REF-018": Explanation(
+        "A certificate would be invalid by the clock of a host",
+        "The time on that host is outside the dates of the certificate.",
+        "Its TLS handshakes would fail.",
+        "Correct the clock.",
+    ),
+    "REF-019": Explanation(
+        "A file that starts a member cannot be used",
+        "Its static pod manifest is missing, or its environment file sets options that it must not set.",
+        "The member would not start.",
+        "Restore or correct the file that the message names.",
+    ),
+    "REF-020": Explanation(
+        "The endpoint is a gRPC proxy",
+        "The proxy hides the member list.",
+        "etcdpilot cannot verify that a change is safe.",
+        "Use the client URL of a member.",
+    ),
+    "REF-021": Explanation(
+        "Discovery cannot form this cluster",
+        "The service or the token cannot be used, or the token is for other members.",
+        "The members would wait forever, or join the wrong cluster.",
+        "Check the service, and use a new token for the right number of members.",
+    ),
+    # Certificates
+    "REF-022": Explanation(
+        "Clients could join as members",
+        "One CA would sign the certificates of both clients and peers.",
+        "Whoever has a client certificate could change all data.",
+        "Use a separate CA for peers.",
+    ),
+    "REF-023": Explanation(
+        "A CA cannot be used",
+        "It has expired, is not fit to sign, or is the one that the rotation should replace.",
+        "The members would not get the certificates that they need.",
+        "Name another CA in the cluster file, or run the command in the message.",
+    ),
+    "REF-024": Explanation(
+        "The key of a CA is missing",
+        "The key is not where the certificates would be signed.",
+        "No certificate can be issued that the members trust.",
+        "Copy or import the key. If it is lost, replace the CA.",
+    ),
+    "REF-025": Explanation(
+        "Certificates are missing",
+        "etcdpilot does not issue the certificates of this cluster, and has not got them.",
+        "A member cannot start without them.",
+        "Have them signed, then install or import them.",
+    ),
+    "REF-026": Explanation(
+        "A certificate would be rejected",
+        "Its dates, names, key or issuer do not fit its use.",
+        "Connections to or from the member would fail.",
+        "Have it issued again, with what the message asks for.",
+    ),
+    "REF-027": Explanation(
+        "Clients still need the old CA",
+        "They do not use a certificate of the new CA yet.",
+        "The last phase of the rotation would lock them out.",
+        "Give them their new certificates, then run " + Command("pki rotate-ca") + " again.",
+    ),
+    # Authentication
+    "REF-028": Explanation(
+        "etcdpilot cannot log in as root",
+        "etcd refuses its login now, or would after the change.",
+        "Only root may manage a cluster with authentication.",
+        "Use a client certificate with the common name root, or the login that the message asks for.",
+    ),
+    "REF-029": Explanation(
+        "Authentication would lock out clients",
+        "A consumer cannot get its login, or this release hides the member list from clients.",
+        "They would lose their access.",
+        "Start the consumer's host or upgrade etcd, as the message says.",
+    ),
+    "REF-030": Explanation(
+        "The cluster has users that the cluster file lacks",
+        "With `auth`, etcdpilot would remove them.",
+        "Their clients would lose their access.",
+        "Add them to `auth`, or remove them from the cluster.",
+    ),
+    "REF-031": Explanation(
+        "The password of a user is not on this machine",
+        "The change needs a password that the state does not have.",
+        "A new one would lock out the clients that use the present one.",
+        "Provide the password or replace it, as the message says.",
+    ),
+    "REF-032": Explanation(
+        "Members may not take backups",
+        "With authentication, only root may take a snapshot. The members have no certificate of root.",
+        "Their scheduled backups would fail.",
+        "Give them such a certificate, or take the backups from another machine.",
+    ),
+    # Adoption
+    "REF-033": Explanation(
+        "It is not clear which etcd to adopt",
+        "A host has no etcd or several, or the options, release or identity of a member cannot be read.",
+        "A cluster file with a guess could start a member with the wrong data.",
+        "Check the hosts that you named, and give what the message asks for.",
+    ),
+    "REF-034": Explanation(
+        "The hosts or pods do not match the member list",
+        "A member is missing among them, appears twice, or has left the cluster.",
+        "etcdpilot must know how each member runs.",
+        "Name exactly one host for each member, or repair the member list first.",
+    ),
+    "REF-035": Explanation(
+        "The members run in a way that cannot be taken over",
+        "etcdpilot cannot reproduce how they are started or configured.",
+        "They would not work after a restart or a move.",
+        "Change what the message names, or restore a backup into a new cluster.",
+    ),
+    "REF-036": Explanation(
+        "An adopted member still runs with its original files",
+        "etcdpilot installs its own files when it first restarts the member.",
+        "This change needs those files.",
+        "Run " + Command("restart") + ".",
+    ),
+    "REF-037": Explanation(
+        "The new members do not fit the chart",
+        "Their TLS mode or their auth tokens differ from those of the old members.",
+        "Clients would fail during the move.",
+        "Write the setting from the message into the cluster file.",
+    ),
+    # Backups and recovery
+    "REF-038": Explanation(
+        "A snapshot cannot be used",
+        "It is damaged, incomplete or not trusted, or it cannot be decrypted.",
+        "A restore could give wrong data.",
+        "Do what the message says, or choose another one from " + Command("backup list") + ".",
+    ),
+    "REF-039": Explanation(
+        "The snapshot is of another cluster",
+        "Its member list does not belong to this cluster.",
+        "A restore would replace all keys with those of the other cluster.",
+        "Choose another snapshot. If you mean this one, pass the option in the message.",
+    ),
+    "REF-040": Explanation(
+        "The snapshot of an unfinished restore is gone",
+        "The file cannot be read, or has changed.",
+        "All members must get the same data.",
+        "Put the file back, and repeat the restore.",
+    ),
+    "REF-041": Explanation(
+        "The recorded changes cannot be used",
+        "A segment or its snapshot is missing, damaged or not authentic.",
+        "The data of that moment cannot be rebuilt.",
+        "Choose another moment or store. " + Command("backup list") + " shows them.",
+    ),
+    "REF-042": Explanation(
+        "No member has data left",
+        "No host or volume that can be reached has data of this cluster.",
+        "A recovery needs the data of at least one member.",
+        "Run " + Command("restore latest") + ".",
+    ),
+    "REF-043": Explanation(
+        "A recovery would lose writes",
+        "A member has writes that the chosen data lacks.",
+        "They may have been acknowledged.",
+        "Choose the newer data, or pass `--accept-data-loss`.",
+    ),
+    "REF-044": Explanation(
+        "An etcd still runs with the old data",
+        "A restore or a salvage needs that member stopped.",
+        "It could accept writes that the result would lack.",
+        "Stop it, and run the same command again.",
+    ),
+    # This machine and its files
+    "REF-045": Explanation(
+        "Another machine manages the cluster",
+        "That machine has taken over the state.",
+        "Two machines with different states would undo each other's changes.",
+        "Work on that machine, or run " + Command("state take-over") + " here.",
+    ),
+    "REF-046": Explanation(
+        "Existing files would be changed",
+        "The output exists already, or would be written into the input.",
+        "What is there may still be needed.",
+        "Choose another name or directory.",
+    ),
+    "REF-047": Explanation(
+        "Other users can change a trusted file",
+        "The file, or a directory above it, is writable by somebody else.",
+        "They could make etcdpilot run their programs or trust their keys.",
+        "Correct the owner and the mode, or move the file.",
+    ),
+    "REF-048": Explanation(
+        "The command runs as the wrong user",
+        "It needs root, or must not run with sudo.",
+        "It would fail, or leave files that you cannot change.",
+        "Run it as the message says.",
+    ),
+    "REF-049": Explanation(
+        "A file cannot be corrected automatically",
+        "The corrections would change something else, too.",
+        "The member could start with other options than you meant.",
+        "Correct the findings by hand.",
+    ),
+    # Keys and measurements
+    "REF-050": Explanation(
+        "The dashboard is read-only",
+        "It was started without `--allow-changes`.",
+        "Its users may only look.",
+        "Start it with that option.",
+    ),
+    "REF-051": Explanation(
+        "A key has changed meanwhile",
+        "It is no longer at the revision that you saw.",
+        "The write would replace somebody else's.",
+        "Read it again, and repeat the change.",
+    ),
+    "REF-052": Explanation(
+        "A value is too large",
+        "It exceeds the largest request that this etcd accepts.",
+        "The key cannot be written.",
+        "Raise etcd's option `max-request-bytes`.",
+    ),
+    "REF-053": Explanation(
+        "The cluster is too busy for a measurement",
+        "Clients are writing to it.",
+        "The measurement could slow them down.",
+        "Measure at a quiet time, or pass the option in the message.",
+    ),
+}
