@@ -30,6 +30,7 @@ FILES = (
     "etcdpilot/libs/saved_text.py",
     "etcdpilot/libs/request_log.py",
     "etcdpilot/libs/values.py",
+    "etcdpilot/libs/varint.py",
     "etcdpilot/model/__init__.py",
     "etcdpilot/model/advice.py",
     "etcdpilot/model/etcd/__init__.py",

@@ -17,10 +17,10 @@ from etcdpilot.hosts.data_restore import PREPARE_SECONDS
 from etcdpilot.kube.errors import KubeUnreachable
 from etcdpilot.kube.interface import PodStream
 from etcdpilot.libs.identifiers import cluster_id, member_id
+from etcdpilot.libs.varint import varint
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.pods import BINARIES, PEER_PORT
 from etcdpilot.rendering.helper_pods import RECEIVER_TOKEN, RECEIVER_URL, SCRATCH
-from etcdpilot.rendering.marker import varint
 
 RECEIVED = f"{SCRATCH}/etcd/member/snap/{1:016x}.snap.db"
 PIECE = 1 << 18

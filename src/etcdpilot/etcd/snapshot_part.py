@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from etcdpilot.libs.varint import read_varint
+
 REMAINING, BLOB, VERSION = 2, 3, 4
 
 
@@ -31,8 +33,8 @@ class SnapshotPart:
         view, at, end = memoryview(message), 0, len(message)
         blob, remaining, version = view[:0], 0, ""
         while at < end:
-            tag, at = _number(message, at)
-            value, at = _number(message, at)
+            tag, at = read_varint(message, at, NotAnAnswer)
+            value, at = read_varint(message, at, NotAnAnswer)
             match tag >> 3, tag & 7:
                 case field, 2:  # bytes
                     content, at = view[at : at + value], at + value
@@ -47,15 +49,3 @@ class SnapshotPart:
                 case field, kind:
                     raise NotAnAnswer(f"field {field} is of wire type {kind}")
         return cls(blob, remaining, version)
-
-
-def _number(message: bytes, at: int) -> tuple[int, int]:
-    """A varint, and the position after it."""
-    value = shift = 0
-    try:
-        while (byte := message[at]) >= 0x80 and shift < 63:
-            value |= (byte & 0x7F) << shift
-            shift, at = shift + 7, at + 1
-    except IndexError:
-        raise NotAnAnswer("a number is cut off") from None
-    return value | byte << shift, at + 1

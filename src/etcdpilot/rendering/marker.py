@@ -18,6 +18,7 @@ import re
 from dataclasses import replace
 from typing import Any
 
+from etcdpilot.libs.varint import varint
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.member_refs import plain_name, read_member
 from etcdpilot.model.spec.cluster import PLAIN_NAME, ClusterSpec, MemberSpec
@@ -129,13 +130,3 @@ def wal_identity(marker: Marker) -> str:
     cluster = bytes((0x10, *varint(int(marker.cluster_id, 16))))
     own = dict(marker.member_ids).get(marker.member, "")
     return ((bytes((0x08, *varint(int(own, 16)))) if own else b"") + cluster).hex()
-
-
-def varint(number: int) -> bytes:
-    """Protobuf's base 128, lowest bits first."""
-    out = bytearray()
-    while number > 0x7F:
-        out.append(number & 0x7F | 0x80)
-        number >>= 7
-    out.append(number)
-    return bytes(out)

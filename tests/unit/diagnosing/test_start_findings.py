@@ -17,7 +17,8 @@ from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.diagnosing.starts import CODE_OF
 from etcdpilot.hosts.failed_start_scripts import listeners
 from etcdpilot.hosts.this_machine import LocalMachine
-from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT, encoded, framed
+from etcdpilot.libs.varint import varint
+from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT, framed
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import StartFault, StartQuestion
@@ -312,7 +313,7 @@ def write_wal(folder: Path, first: int, *records: tuple[int, int, int], sequence
     content, checksum = framed(CHECKSUM, 0, b""), 0
     for kind, term, index in ((METADATA, 1, 1), *records):
         tags = {METADATA: b"\x08\x10", ENTRY: b"\x10\x18", SNAPSHOT: b"\x10\x08"}[kind]
-        data = tags[:1] + encoded(term) + tags[1:] + encoded(index)
+        data = tags[:1] + varint(term) + tags[1:] + varint(index)
         content += framed(kind, checksum := extend(checksum, data), data)
     wal = folder / "a b'c/member/wal"
     wal.mkdir(parents=True, exist_ok=True)

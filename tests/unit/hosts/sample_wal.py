@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from google_crc32c import extend
 
-from etcdpilot.libs.wal.frames import encoded
+from etcdpilot.libs.varint import varint
 
 
 def log_of(*records: tuple[int, bytes]) -> bytes:
@@ -12,7 +12,7 @@ def log_of(*records: tuple[int, bytes]) -> bytes:
     content, checksum = b"", 0
     for kind, data in records:
         checksum = extend(checksum, data)
-        parts = (b"\x08", encoded(kind), b"\x10", encoded(checksum), b"\x1a", encoded(len(data)))
+        parts = (b"\x08", varint(kind), b"\x10", varint(checksum), b"\x1a", varint(len(data)))
         record = b"".join((*parts, data))
         padding = -len(record) % 8
         frame = len(record) | ((0x80 | padding) << 56 if padding else 0)

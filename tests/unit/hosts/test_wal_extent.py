@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.hosts.wal_extent import log_end
-from etcdpilot.libs.wal.frames import ENTRY, STATE, encoded
+from etcdpilot.libs.varint import varint
+from etcdpilot.libs.wal.frames import ENTRY, STATE
 from etcdpilot.model.reports.survivors import Survivor, losses
 from etcdpilot.model.state.old_logs import LogEnd
 from tests.unit.hosts.sample_wal import log_of
@@ -18,7 +19,7 @@ COMMITTED = (STATE, b"\x08\x02\x18\x01")
 
 def entry(index: int, value: bytes = b"") -> tuple[int, bytes]:
     value = value or b"value %d" % index
-    return ENTRY, b"\x10\x02\x18" + encoded(index) + b"\x22" + encoded(len(value)) + value
+    return ENTRY, b"\x10\x02\x18" + varint(index) + b"\x22" + varint(len(value)) + value
 
 
 def written(folder: Path, *files: bytes) -> Path:

@@ -7,16 +7,17 @@ from pathlib import Path
 import pytest
 from google_crc32c import extend
 
+from etcdpilot.libs.varint import varint
 from etcdpilot.libs.wal.entries import WalEntries
-from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT, STATE, encoded, framed
+from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT, STATE, framed
 
 Record = tuple[int, bytes]
 
 
 def entry(index: int, term: int = 2, size: int = 0) -> Record:
     value = b"value %d of term %d" % (index, term) + b"v" * size
-    head = b"\x10" + encoded(term) + b"\x18" + encoded(index)
-    return ENTRY, head + b"\x22" + encoded(len(value)) + value
+    head = b"\x10" + varint(term) + b"\x18" + varint(index)
+    return ENTRY, head + b"\x22" + varint(len(value)) + value
 
 
 def entries(first: int, last: int, term: int = 2) -> list[Record]:
@@ -24,7 +25,7 @@ def entries(first: int, last: int, term: int = 2) -> list[Record]:
 
 
 def commit(index: int) -> Record:
-    return STATE, b"\x08\x02\x18" + encoded(index)
+    return STATE, b"\x08\x02\x18" + varint(index)
 
 
 def file_of(*records: Record) -> bytes:

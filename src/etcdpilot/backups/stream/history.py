@@ -11,7 +11,8 @@ from etcdpilot.backups.stream.point_in_time import verified_base
 from etcdpilot.backups.stream.segments import records_in, split_body
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import records
-from etcdpilot.libs.snapshot.records import is_tombstone, key_of, key_value, revision_of, signed
+from etcdpilot.libs.snapshot.records import is_tombstone, key_of, key_value, revision_of
+from etcdpilot.libs.varint import signed
 from etcdpilot.model.etcd.answers import EventType, WatchEvent
 
 

@@ -7,7 +7,7 @@ import base64
 from collections.abc import Callable
 
 from etcdpilot.libs.kubernetes.schema import FieldRule, is_type, rules_of
-from etcdpilot.libs.kubernetes.wire import BYTES, VARINT, Field, Malformed, fields, shown, signed
+from etcdpilot.libs.kubernetes.wire import BYTES, VARINT, Field, Malformed, fields, shown
 from etcdpilot.libs.kubernetes.words import (
     duration,
     int_or_string,
@@ -17,6 +17,7 @@ from etcdpilot.libs.kubernetes.words import (
     strings,
     time,
 )
+from etcdpilot.libs.varint import signed
 
 Document = dict[str, object]
 

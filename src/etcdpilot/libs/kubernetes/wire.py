@@ -7,6 +7,7 @@ import base64
 from collections.abc import Iterator
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.libs.varint import read_varint, signed
 
 VARINT, FIXED64, BYTES = 0, 1, 2
 DEEPEST = 6
@@ -29,7 +30,7 @@ def fields(message: bytes) -> Iterator[Field]:
     """All fields in order. Raises Malformed if the bytes are not a message."""
     at = 0
     while at < len(message):
-        tag, at = _varint(message, at)
+        tag, at = read_varint(message, at, Malformed)
         number, wire_type = tag >> 3, tag & 7
         if not 0 < number < 1 << 29:
             raise Malformed(f"field number {number}")
@@ -40,12 +41,12 @@ def fields(message: bytes) -> Iterator[Field]:
 def _value(message: bytes, at: int, wire_type: int) -> tuple[int | bytes, int]:
     match wire_type:
         case 0:
-            return _varint(message, at)
+            return read_varint(message, at, Malformed)
         case 1 | 5:
             size = 8 if wire_type == FIXED64 else 4
             return int.from_bytes(_taken(message, at, size), "little"), at + size
         case 2:
-            size, at = _varint(message, at)
+            size, at = read_varint(message, at, Malformed)
             return _taken(message, at, size), at + size
         case _:  # groups have not been written for twenty years, and Kubernetes never wrote them
             raise Malformed(f"wire type {wire_type}")
@@ -55,23 +56,6 @@ def _taken(message: bytes, at: int, size: int) -> bytes:
     if at + size > len(message):
         raise Malformed("cut short")
     return message[at : at + size]
-
-
-def _varint(message: bytes, at: int) -> tuple[int, int]:
-    value = 0
-    for place in range(10):
-        if at + place >= len(message):
-            raise Malformed("cut short")
-        byte = message[at + place]
-        value |= (byte & 0x7F) << 7 * place
-        if byte < 0x80:
-            return value & (1 << 64) - 1, at + place + 1
-    raise Malformed("a number of more than ten bytes")
-
-
-def signed(value: int) -> int:
-    """A negative number is written as its 64 bits."""
-    return value - (1 << 64) if value >= 1 << 63 else value
 
 
 def shown(field: Field, depth: int = 0) -> object:

@@ -8,7 +8,8 @@ import re
 from datetime import UTC, datetime, timedelta
 
 from etcdpilot.libs.kubernetes.cbor import SELF_DESCRIBED, from_cbor
-from etcdpilot.libs.kubernetes.wire import Malformed, fields, signed
+from etcdpilot.libs.kubernetes.wire import Malformed, fields
+from etcdpilot.libs.varint import signed
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 UNITS = (("h", 3600 * 10**9), ("m", 60 * 10**9))

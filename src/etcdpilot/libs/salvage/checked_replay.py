@@ -12,7 +12,8 @@ from etcdpilot.libs.salvage.database import SalvagedState
 from etcdpilot.libs.salvage.gaps import Certainty, Gap, HistoryView
 from etcdpilot.libs.salvage.history import END, RecordHistory, RecordRow
 from etcdpilot.libs.snapshot.events import record_value
-from etcdpilot.libs.snapshot.records import key_value, signed
+from etcdpilot.libs.snapshot.records import key_value
+from etcdpilot.libs.varint import signed
 from etcdpilot.libs.wal.entries import RaftEntry
 
 FEW_CORRECTIONS = 20

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import Corrupt, Leaf
+from etcdpilot.libs.varint import read_varint
 
 REVISION = struct.Struct(">QcQ")
 LIVE_SIZE, TOMBSTONE_SIZE = 17, 18  # bytes of a record's name
@@ -81,14 +82,14 @@ def fields(message: bytes) -> Iterator[tuple[int, int | bytes]]:
     """
     at, end = 0, len(message)
     while at < end:
-        tag, at = _varint(message, at)
+        tag, at = read_varint(message, at, Corrupt)
         match tag & 7:
             case 0:
-                value, at = _varint(message, at)
+                value, at = read_varint(message, at, Corrupt)
                 yield tag >> 3, value
                 continue
             case 2:
-                size, at = _varint(message, at)
+                size, at = read_varint(message, at, Corrupt)
             case 1:
                 size = 8
             case 5:
@@ -99,23 +100,3 @@ def fields(message: bytes) -> Iterator[tuple[int, int | bytes]]:
             raise Corrupt("a field of a record goes beyond its end")
         yield tag >> 3, message[at : at + size]
         at += size
-
-
-def signed(value: int) -> int:
-    """A varint as the int64 that it stands for."""
-    return value - (1 << 64) if value >> 63 else value
-
-
-def _varint(message: bytes, at: int) -> tuple[int, int]:
-    value = shift = 0
-    while shift < 70:
-        try:
-            byte = message[at]
-        except IndexError:
-            raise Corrupt("a number in a record is cut off") from None
-        at += 1
-        value |= (byte & 0x7F) << shift
-        if byte < 0x80:
-            return value & 0xFFFFFFFFFFFFFFFF, at
-        shift += 7
-    raise Corrupt("a number in a record has more than 64 bits")

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, TypeVar
 
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Bucket, Corrupt
-from etcdpilot.libs.snapshot.records import fields, signed
+from etcdpilot.libs.snapshot.records import fields
 from etcdpilot.libs.snapshot.table_values import (
     AlarmKind,
     AppliedProgress,
@@ -20,6 +20,7 @@ from etcdpilot.libs.snapshot.table_values import (
     StoredUser,
     Tables,
 )
+from etcdpilot.libs.varint import signed
 
 T = TypeVar("T")
 PERMISSIONS = {0: "read", 1: "write", 2: "readwrite"}

@@ -15,6 +15,8 @@ from itertools import pairwise
 
 from google_crc32c import extend
 
+from etcdpilot.libs.varint import read_varint, varint
+
 METADATA, ENTRY, STATE, CHECKSUM, SNAPSHOT = 1, 2, 3, 4, 5
 SECTOR = 512
 # A record begins with its type and the tag of its checksum.
@@ -95,7 +97,7 @@ def is_torn(content: bytes, end: int, file_size: int) -> bool:
 
 def framed(kind: int, checksum: int, data: bytes) -> bytes:
     record = b"".join(
-        (b"\x08", encoded(kind), b"\x10", encoded(checksum), b"\x1a", encoded(len(data)), data)
+        (b"\x08", varint(kind), b"\x10", varint(checksum), b"\x1a", varint(len(data)), data)
     )
     padding = -len(record) % 8
     frame = len(record) | (0x80 | padding) << 56 if padding else len(record)
@@ -107,39 +109,19 @@ def number(message: bytes, key: int) -> int:
     return found if isinstance(found, int) else 0
 
 
-def encoded(value: int) -> bytes:
-    """As a varint."""
-    found = bytearray()
-    while value > 0x7F:
-        found.append(value & 0x7F | 0x80)
-        value >>= 7
-    return bytes((*found, value))
-
-
 def numbers_and_texts(message: bytes) -> dict[int, int | bytes]:
     """The last value of each varint and bytes field, up to the first one that cannot be read."""
     found: dict[int, int | bytes] = {}
     at = 0
     while at < len(message):
-        key, at = varint(message, at)
+        key, at = read_varint(message, at, None)
         number, kind = key >> 3, key & 7
         if kind == 0:
-            found[number], at = varint(message, at)
+            found[number], at = read_varint(message, at, None)
         elif kind == 2:
-            size, at = varint(message, at)
+            size, at = read_varint(message, at, None)
             found[number] = message[at : at + size]
             at += size
         else:
             break
     return found
-
-
-def varint(message: bytes, at: int) -> tuple[int, int]:
-    value = shift = 0
-    while at < len(message) and shift < 64:
-        byte = message[at]
-        value |= (byte & 0x7F) << shift
-        at, shift = at + 1, shift + 7
-        if byte < 0x80:
-            break
-    return value & 0xFFFF_FFFF_FFFF_FFFF, at

@@ -9,7 +9,7 @@ from etcdpilot.backups.export_lines import End, Head, Line, Pair
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import OutOfRange, live_keys, read_revisions
-from etcdpilot.libs.snapshot.records import signed
+from etcdpilot.libs.varint import signed
 from etcdpilot.model.errors import SpecError
 
 
