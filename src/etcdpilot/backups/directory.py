@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import fcntl
 import io
 import os
 import secrets
@@ -31,6 +30,7 @@ from etcdpilot.backups.interface import (
 )
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.files.atomic_writes import NO_ROOM
+from etcdpilot.files.file_locks import open_handle, try_lock
 from etcdpilot.files.permissions import is_trusted, make_directory
 from etcdpilot.libs.durable_files import rename_durably, sync
 
@@ -78,7 +78,7 @@ class DirectoryStore:
     async def delete(self, name: str) -> None:
         path = self._place(name)
         with self._failures(f"delete {name}"):
-            with _locked(path, fcntl.LOCK_EX) as is_free:
+            with _locked(path, shared=False) as is_free:
                 if not is_free:
                     raise InUse(self.url, f"{name} is being read by another command.")
                 await asyncio.to_thread(path.unlink)
@@ -89,7 +89,7 @@ class DirectoryStore:
         """The path of a file, which is not deleted while the block runs. None if it is missing, or
         if other users can change it."""
         path = self._place(name)
-        with _locked(path, fcntl.LOCK_SH) as is_held:
+        with _locked(path, shared=True) as is_held:
             is_file = path.is_file() and not path.is_symlink()
             yield path if is_held and is_file and is_trusted(path) else None
 
@@ -189,16 +189,14 @@ def give_name(draft: Path, path: Path) -> None:
 
 
 @contextmanager
-def _locked(path: Path, kind: int) -> Iterator[bool]:
+def _locked(path: Path, *, shared: bool) -> Iterator[bool]:
     """False only if another process has the lock: some file systems have no locks."""
     with ExitStack() as stack:
         is_held = True
-        try:
-            descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
-            stack.callback(os.close, descriptor)
-            fcntl.flock(descriptor, kind | fcntl.LOCK_NB)
-        except OSError as error:
-            is_held = not isinstance(error, BlockingIOError)
+        with suppress(OSError):
+            flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
+            handle = stack.enter_context(open_handle(path, flags))
+            is_held = try_lock(handle, shared=shared)
         yield is_held
 
 

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 import shutil
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+
+from etcdpilot.files.file_locks import open_handle, try_lock, wait_for_lock
 
 PREFIX = "etcdpilot-scratch-"
 IN_USE = "in-use"  # exists only once the directory is locked
@@ -23,7 +24,7 @@ def scratch_folder() -> Iterator[Path]:
     folder = Path(tempfile.mkdtemp(prefix=PREFIX))
     lock = os.open(folder, DIRECTORY)
     try:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+        wait_for_lock(lock)
         (folder / IN_USE).mkdir(mode=0o700)
         yield folder / IN_USE
     finally:
@@ -33,11 +34,6 @@ def scratch_folder() -> Iterator[Path]:
 
 def delete_abandoned() -> None:
     for mark in Path(tempfile.gettempdir()).glob(f"{PREFIX}*/{IN_USE}"):
-        with suppress(OSError):
-            lock = os.open(mark.parent, DIRECTORY)
-            try:
-                if os.fstat(lock).st_uid == os.geteuid():
-                    fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                    shutil.rmtree(mark.parent)
-            finally:
-                os.close(lock)
+        with suppress(OSError), open_handle(mark.parent, DIRECTORY) as lock:
+            if os.fstat(lock).st_uid == os.geteuid() and try_lock(lock):
+                shutil.rmtree(mark.parent)

@@ -8,7 +8,6 @@ a digest never gets programs that another one has downloaded from elsewhere.
 
 from __future__ import annotations
 
-import fcntl
 import os
 import shutil
 import tempfile
@@ -17,6 +16,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from etcdpilot.files.file_locks import try_lock, wait_for_lock
 from etcdpilot.files.permissions import make_private_directory, require_trusted
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
@@ -52,11 +52,9 @@ def one_at_a_time() -> Iterator[None]:
 
 
 def wait_for(handle: int) -> None:
-    try:
-        fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
+    if not try_lock(handle):
         report(DownloadProgress("Waiting for another etcdpilot that is getting etcd"))
-        fcntl.flock(handle, fcntl.LOCK_EX)
+        wait_for_lock(handle)
         report(None)
 
 

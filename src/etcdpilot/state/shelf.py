@@ -3,7 +3,6 @@ an object store in `backups/bucket_shelf.py`."""
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
 import json
 import os
@@ -16,6 +15,7 @@ from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
 from etcdpilot.files.atomic_writes import delete, write_private
+from etcdpilot.files.file_locks import try_lock
 from etcdpilot.libs.durable_files import make_directory, sync
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.store_errors import StoreSilent, WriteConflict
@@ -167,8 +167,8 @@ class DirectoryShelf:
 
     def _wait_for(self, handle: int) -> None:
         for _ in range(500):
-            with suppress(BlockingIOError):
-                return fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            if try_lock(handle):
+                return
             time.sleep(0.01)
         why = f"Another process has locked {self.root}/.writing for more than 5 s."
         raise StoreSilent(self.url, f"Could not write in {self.url}.", why=why)

@@ -5,7 +5,6 @@ Commands know a cluster by its local folder. `keep_elsewhere` gives such a folde
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 from collections.abc import Callable, Iterator, Mapping
@@ -15,6 +14,7 @@ from pathlib import Path
 from typing import Protocol
 
 from etcdpilot.files.atomic_writes import write_private
+from etcdpilot.files.file_locks import open_handle, try_lock, wait_for_lock
 from etcdpilot.files.permissions import (
     make_directory,
     make_private_directory,
@@ -169,12 +169,7 @@ class RecordDirectory:
                 handle = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
             except FileNotFoundError:
                 continue  # the directory was removed in this moment
-            try:
-                fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                if is_file_of(handle, path):
-                    return handle
-                os.close(handle)  # the process that held the lock has removed this file
-            except BlockingIOError:
+            if not try_lock(handle):
                 owner = holder_of(handle)
                 os.close(handle)
                 held_for = Holder(owner).held_for(now)
@@ -182,7 +177,10 @@ class RecordDirectory:
                     f"Another etcdpilot is changing this cluster: {owner}.",
                     why=f"It has held {path}{held_for and f' for {held_for}'}.",
                     remedy=f"Wait until it has finished, then run this again. {QUESTION}",
-                ) from None
+                )
+            if is_file_of(handle, path):
+                return handle
+            os.close(handle)  # the process that held the lock has removed this file
 
     def make(self) -> None:
         """Create the directory. Raises SpecError if that is not possible."""
@@ -210,12 +208,9 @@ def is_file_of(handle: int, path: Path) -> bool:
 @contextmanager
 def alone_in(folder: Path) -> Iterator[None]:
     """Wait until no other process creates this folder, or updates a note in it."""
-    handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        fcntl.flock(handle, fcntl.LOCK_EX)
+    with open_handle(folder, os.O_RDONLY | os.O_DIRECTORY) as handle:
+        wait_for_lock(handle)
         yield
-    finally:
-        os.close(handle)
 
 
 def holder_of(handle: int) -> str:

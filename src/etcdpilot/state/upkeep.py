@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import fcntl
-import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
 
+from etcdpilot.files.file_locks import open_handle, try_lock
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.plans.plans import Plan
@@ -81,13 +80,5 @@ def only_run(state: StateFolder) -> Iterator[bool]:
     """Whether no other run is at work on this machine. The kernel ends this when the process
     dies."""
     RecordDirectory(state.root).make()
-    handle = os.open(state.root / "upkeep.lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-    try:
-        try:
-            fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            yield False
-        else:
-            yield True
-    finally:
-        os.close(handle)
+    with open_handle(state.root / "upkeep.lock") as handle:
+        yield try_lock(handle)

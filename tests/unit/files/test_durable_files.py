@@ -25,6 +25,7 @@ TEMPORARY_FILES_CACHES_AND_LOCKS = (
     "drivers/pod_data.py",
     "features/confd/resource_update.py",
     "features/dashboard/access.py",
+    "files/file_locks.py",
     "files/scratch.py",
     "hosts/data_download.py",
     "hosts/port_reservations.py",
@@ -33,7 +34,6 @@ TEMPORARY_FILES_CACHES_AND_LOCKS = (
     "libs/snapshot/revision_bump.py",
     "releases/",
     "state/runs.py",
-    "state/upkeep.py",
     "testing/",
     "workflows/change/key_lock.py",
 )

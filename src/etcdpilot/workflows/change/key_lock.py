@@ -10,7 +10,6 @@ this machine is the lock.
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -23,6 +22,7 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import Denied, OutOfSpace, Rejected, Unavailable, UnknownOutcome
 from etcdpilot.etcd.keep_alive import KeptLease
 from etcdpilot.etcd.txn import Aspect, If, Put
+from etcdpilot.files.file_locks import try_lock
 from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.hosts.lock import STALE_SECONDS
 from etcdpilot.libs.identifiers import as_hex
@@ -223,11 +223,9 @@ def locked_file(path: Path, owner: str, clock: Clock) -> Iterator[None]:
     make_private_directory(path.parent, "The directory of locks")
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
     with os.fdopen(descriptor, "r+") as file:
-        try:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
+        if not try_lock(file.fileno()):
             holder = Holder.parse("", file.read(), "")
-            raise held_by_another(holder, "this machine", clock, expires=False) from None
+            raise held_by_another(holder, "this machine", clock, expires=False)
         file.truncate()
         file.write(owner)
         file.flush()
