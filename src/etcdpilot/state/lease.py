@@ -224,14 +224,11 @@ class ClusterLease:
         return LockLost(STOPPED, why=why, remedy=LOOK_FIRST)
 
     def _write(self, before: LeaseObject | None) -> None:
-        sent, now = (CLOCK.seconds(), time.time()), f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S.%fZ}"
-        is_ours = before is not None and identity_in(before) == self.identity
-        spec = {
-            "holderIdentity": self.identity,
-            "leaseDurationSeconds": LIFE_SECONDS,
-            "acquireTime": before["spec"].get("acquireTime") if before and is_ours else now,
-            "renewTime": now,
-        }
+        sent = (CLOCK.seconds(), time.time())
+        spec = renewed_spec(self.identity)
+        spec["acquireTime"] = spec["renewTime"]
+        if before is not None and identity_in(before) == self.identity:
+            spec["acquireTime"] = before["spec"].get("acquireTime")
         notes = {OWNER: self._owner, STEP: self.progress.line if self.progress else ""}
         self._ours = self.place.put(before, {"spec": spec}, notes)
         self._renewed = sent
@@ -250,6 +247,15 @@ def local_name(folder: Path) -> str:
     """Differs for a copy of the folder, whose lock of the kernel says nothing about the holder."""
     status = folder.stat()
     return f"{socket.gethostname()}/{status.st_dev:x}.{status.st_ino:x}/"
+
+
+def renewed_spec(identity: str) -> dict[str, Any]:
+    """Return the `spec` of a Lease that this holder takes or renews now."""
+    return {
+        "holderIdentity": identity,
+        "leaseDurationSeconds": LIFE_SECONDS,
+        "renewTime": f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S.%fZ}",
+    }
 
 
 def identity_in(lease: LeaseObject) -> str:

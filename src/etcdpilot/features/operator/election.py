@@ -10,14 +10,13 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from typing import NoReturn
 
 from etcdpilot.kube.errors import KubeConflict, KubeFailed, KubeUnreachable
 from etcdpilot.kube.interface import LEASE, KubeApi, KubeObject
 from etcdpilot.model.errors import LockLost
+from etcdpilot.state.lease import LIFE_SECONDS, identity_in, renewed_spec
 
-LIFE_SECONDS = 30
 GIVE_UP_SECONDS = 20.0  # without a renewal; less than its life, so that we stop first
 RENEW_SECONDS = 5.0
 LOOK_SECONDS = 2.0
@@ -40,7 +39,7 @@ class Leadership:
         while True:
             with suppress(KubeConflict, KubeUnreachable):
                 lease = await self.api.get(LEASE, self.namespace, self.name)
-                holder = (lease or {}).get("spec", {}).get("holderIdentity", "")
+                holder = identity_in(lease or {})
                 if lease is not None and lease["metadata"]["resourceVersion"] != seen:
                     seen, since = lease["metadata"]["resourceVersion"], time.monotonic()
                 if holder in ("", self.identity) or time.monotonic() - since > LIFE_SECONDS:
@@ -66,7 +65,7 @@ class Leadership:
     async def renew(self) -> bool:
         try:
             lease = await self.api.get(LEASE, self.namespace, self.name)
-            holder = (lease or {}).get("spec", {}).get("holderIdentity", "")
+            holder = identity_in(lease or {})
             if holder not in ("", self.identity):
                 self.lease = None
                 raise self.lost(f"{holder} holds it now.")
@@ -88,11 +87,7 @@ class Leadership:
             "kind": LEASE.name,
             "metadata": {"namespace": self.namespace, "name": self.name},
             **(before or {}),
-            "spec": {
-                "holderIdentity": holder,
-                "leaseDurationSeconds": LIFE_SECONDS,
-                "renewTime": f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S.%f}Z",
-            },
+            "spec": renewed_spec(holder),
         }
         self.lease = await (self.api.replace(lease) if before else self.api.create(lease))
 
