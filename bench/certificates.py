@@ -28,11 +28,14 @@ MEMBERS = f"""
 import sys
 from datetime import UTC, datetime
 from etcdpilot.model.spec.certificates import CLIENT_AUTHORITY, AuthoritySpec, CertificateSpec
+from etcdpilot.model.spec.certificates import Purpose, split_hosts
 from etcdpilot.pki.authority import issue, make_authority
 
 ca = make_authority(AuthoritySpec(CLIENT_AUTHORITY, "bench"), datetime.now(UTC))
 for _ in range(int(sys.argv[1])):
-    issue(ca, CertificateSpec.of_server("etcd-0", {HOSTS}), datetime.now(UTC))
+    names, addresses = split_hosts([*{HOSTS}, "127.0.0.1", "::1"])
+    spec = CertificateSpec(CLIENT_AUTHORITY, Purpose.SERVER, "etcd-0", (), names, addresses)
+    issue(ca, spec, datetime.now(UTC))
 """
 FROM_JSON = """
 import sys

@@ -18,6 +18,7 @@ from etcdpilot.pki.authority import Authority, issue, load_authority, make_autho
 from etcdpilot.pki.certificate_parser import read_certificate
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.records import AUTHORITIES, ISSUED
+from tests.certificate_specs import peer_spec
 from tests.states import writing
 
 CLIENT, PEER = "client-ca", "peer-ca"
@@ -95,7 +96,7 @@ def ended(state: StateFolder, certificate: bytes, authority: str) -> tuple[bytes
     """A copy of this certificate that expired two days ago, and its key. The state directory
     records the key, as for every certificate."""
     facts = read_certificate(certificate)
-    purpose = CertificateSpec.of_peer if facts.hosts else CertificateSpec.of_client
+    purpose = peer_spec if facts.hosts else CertificateSpec.of_client
     hosts = (list(facts.hosts),) if facts.hosts else ()
     spec = purpose(facts.common_name, *hosts, authority=authority, lifetime=timedelta(days=1))
     pair = state.authority(authority)

@@ -15,6 +15,7 @@ from etcdpilot.libs.salvage.places import DataPlaces
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.libs.wal import frames, head, summary
 from tests.fuzzing.mutating import mutated_bytes
+from tests.unit.hosts.sample_wal import framed
 
 SAMPLES = Path(__file__).parents[1] / "data" / "member"
 
@@ -41,7 +42,7 @@ def mutated_records(chance, samples):
     checksum, parts = 0, []
     for kind, data in records:
         checksum = checksum if kind == frames.CHECKSUM else extend(checksum, data)
-        parts.append(frames.framed(kind, checksum, data))
+        parts.append(framed(kind, checksum, data))
     return b"".join(parts) + bytes(1024)
 
 

@@ -36,9 +36,6 @@ VOLUME = KubeKind("v1", "PersistentVolume", "persistentvolumes", False)
 NODE = KubeKind("v1", "Node", "nodes", False)
 NAMESPACE = KubeKind("v1", "Namespace", "namespaces", False)
 STATEFUL_SET = KubeKind("apps/v1", "StatefulSet", "statefulsets")
-DEPLOYMENT = KubeKind("apps/v1", "Deployment", "deployments")
-JOB = KubeKind("batch/v1", "Job", "jobs")
-CRON_JOB = KubeKind("batch/v1", "CronJob", "cronjobs")
 LEASE = KubeKind("coordination.k8s.io/v1", "Lease", "leases")
 BUDGET = KubeKind("policy/v1", "PodDisruptionBudget", "poddisruptionbudgets")
 NETWORK_POLICY = KubeKind("networking.k8s.io/v1", "NetworkPolicy", "networkpolicies")
@@ -50,6 +47,7 @@ CLUSTER_ROLE_BINDING = KubeKind(RBAC, "ClusterRoleBinding", "clusterrolebindings
 DEFINITION = KubeKind(
     "apiextensions.k8s.io/v1", "CustomResourceDefinition", "customresourcedefinitions", False
 )
+# `KubeKind.of` needs those with an irregular plural or without a namespace.
 KINDS = tuple(each for each in list(globals().values()) if isinstance(each, KubeKind))
 
 

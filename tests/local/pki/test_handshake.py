@@ -24,6 +24,7 @@ from etcdpilot.model.spec.certificates import (
 from etcdpilot.observing.probes.handshake import ClientPair, HandshakeTarget, shake_hands
 from etcdpilot.pki.certificate_parser import read_certificate
 from etcdpilot.pki.keys import key_pem, load_key
+from tests.certificate_specs import peer_spec
 from tests.local.pki.tls_server import LOOPBACK, NOW, Files, new_authority, new_files, tls_server
 from tests.local.raw_etcd import Binaries, RawCluster, found_binaries, free_ports
 
@@ -44,7 +45,7 @@ class Member:
 
     @property
     def peer_target(self) -> HandshakeTarget:
-        peer = self.files.write("peer", CertificateSpec.of_peer("etcd-1", ["127.0.0.1"]))
+        peer = self.files.write("peer", peer_spec("etcd-1", ["127.0.0.1"]))
         return replace(self.target, url=self.cluster.members["a"].peer_url, identity=peer)
 
 
@@ -153,7 +154,7 @@ async def test_a_server_certificate_that_a_client_uses_is_reported(member: Membe
 async def test_a_peer_whose_address_is_not_in_its_certificate_is_refused(member: Member):
     """etcd checks the source address after the handshake, and closes the connection without an
     alert."""
-    elsewhere = member.files.write("elsewhere", CertificateSpec.of_peer("etcd-1", ["10.99.99.99"]))
+    elsewhere = member.files.write("elsewhere", peer_spec("etcd-1", ["10.99.99.99"]))
     met = await shake_hands(replace(member.peer_target, identity=elsewhere))
     assert met.outcome is HandshakeOutcome.CLOSED and met.chain, met
 

@@ -17,6 +17,7 @@ from etcdpilot.model.spec.certificates import CertificateSpec
 from etcdpilot.model.spec.given import SigningCommand
 from etcdpilot.pki.certificate_parser import chain, key_matches, read_certificate
 from lab.probes import until
+from tests.certificate_specs import server_spec
 from tests.local.pki.corporate_cluster import LINES, Corporate, long_run
 from tests.outside_ca import OutsideCa
 from tests.redating import redated
@@ -36,7 +37,7 @@ SIGNER = """  signer:
     command: [./sign, pki, "{days}"]
     peers: {cert: peers/chain.crt, command: [./sign, peers, "{days}"]}
 """
-SPEC = CertificateSpec.of_server("a", ["a.example.com"])
+SPEC = server_spec("a", ["a.example.com"])
 
 
 def install_signer(folder: Path, script: str = SIGN) -> None:

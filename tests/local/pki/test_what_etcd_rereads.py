@@ -20,15 +20,16 @@ import pytest_asyncio
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
-from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec
+from etcdpilot.model.spec.certificates import AuthoritySpec
 from etcdpilot.observing.probes.handshake import ClientPair, HandshakeTarget, shake_hands
 from etcdpilot.pki.authority import Authority, issue, make_authority
 from etcdpilot.pki.certificate_parser import read_certificate
 from lab.probes import async_until
+from tests.certificate_specs import peer_spec
 from tests.local.raw_etcd import RawCluster, free_ports, usual_binaries
 
 NOW = datetime.now(UTC)
-LOOPBACK = CertificateSpec.of_peer("etcd-0", ["127.0.0.1"])
+LOOPBACK = peer_spec("etcd-0", ["127.0.0.1"])
 LISTENERS = ("client_url", "peer_url")
 
 

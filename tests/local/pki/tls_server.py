@@ -16,9 +16,10 @@ from etcdpilot.model.spec.certificates import (
 )
 from etcdpilot.observing.probes.handshake import ClientPair, HandshakeTarget
 from etcdpilot.pki.authority import Authority, issue, make_authority
+from tests.certificate_specs import server_spec
 
 NOW = datetime.now(UTC)
-LOOPBACK = CertificateSpec.of_server("etcd-0", ["127.0.0.1"])
+LOOPBACK = server_spec("etcd-0", ["127.0.0.1"])
 
 
 @dataclass

@@ -18,7 +18,7 @@ from etcdpilot.diagnosing.starts import CODE_OF
 from etcdpilot.hosts.failed_start_scripts import listeners
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.libs.varint import varint
-from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT, framed
+from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import StartFault, StartQuestion
@@ -28,6 +28,7 @@ from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.observing.starts.log_endings import log_report, plain_lines
 from etcdpilot.workflows.change.failed_starts import question_about
 from tests.unit.doctor_evidence import cluster_evidence, dead
+from tests.unit.hosts.sample_wal import framed
 from tests.unit.start_evidence import (
     BAD_DATABASE,
     BAD_WAL,

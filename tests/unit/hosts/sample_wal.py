@@ -7,14 +7,19 @@ from google_crc32c import extend
 from etcdpilot.libs.varint import varint
 
 
+def framed(kind: int, checksum: int, data: bytes) -> bytes:
+    record = b"".join(
+        (b"\x08", varint(kind), b"\x10", varint(checksum), b"\x1a", varint(len(data)), data)
+    )
+    padding = -len(record) % 8
+    frame = len(record) | (0x80 | padding) << 56 if padding else len(record)
+    return frame.to_bytes(8, "little") + record + bytes(padding)
+
+
 def log_of(*records: tuple[int, bytes]) -> bytes:
     """A file of the write-ahead log with these types and data."""
     content, checksum = b"", 0
     for kind, data in records:
         checksum = extend(checksum, data)
-        parts = (b"\x08", varint(kind), b"\x10", varint(checksum), b"\x1a", varint(len(data)))
-        record = b"".join((*parts, data))
-        padding = -len(record) % 8
-        frame = len(record) | ((0x80 | padding) << 56 if padding else 0)
-        content += frame.to_bytes(8, "little") + record + bytes(padding)
+        content += framed(kind, checksum, data)
     return content + bytes(64)

@@ -9,7 +9,8 @@ from google_crc32c import extend
 
 from etcdpilot.libs.varint import varint
 from etcdpilot.libs.wal.entries import WalEntries
-from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT, STATE, framed
+from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT, STATE
+from tests.unit.hosts.sample_wal import framed
 
 Record = tuple[int, bytes]
 

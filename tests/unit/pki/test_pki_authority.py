@@ -35,9 +35,10 @@ from etcdpilot.pki.certificate_parser import (
     read_certificates,
     signed_by,
 )
+from tests.certificate_specs import peer_spec, server_spec
 
 NOW = datetime(2026, 3, 1, 12, 0, tzinfo=UTC)
-SERVER = CertificateSpec.of_server("etcd-0", ["10.0.1.10", "etcd-0.example.com"])
+SERVER = server_spec("etcd-0", ["10.0.1.10", "etcd-0.example.com"])
 
 
 @pytest.fixture(scope="module")
@@ -47,7 +48,7 @@ def authority() -> Authority:
 
 def test_a_certificate_is_trusted_only_with_the_ca_that_signed_it(authority: Authority):
     peers = make_authority(AuthoritySpec(PEER_AUTHORITY, "prod peer CA"), NOW)
-    peer = issue(peers, CertificateSpec.of_peer("etcd-0", ["10.0.1.10"]), NOW)
+    peer = issue(peers, peer_spec("etcd-0", ["10.0.1.10"]), NOW)
     assert chain(peer.certificate_pem, peers.certificate_pem)
     assert not chain(peer.certificate_pem, authority.certificate_pem)
 
@@ -84,7 +85,7 @@ def test_two_cas_with_the_same_name_have_different_subjects():
     ("spec", "extended"),
     [
         (SERVER, ("server auth", "client auth")),
-        (CertificateSpec.of_peer("etcd-0", ["10.0.1.10"]), ("server auth", "client auth")),
+        (peer_spec("etcd-0", ["10.0.1.10"]), ("server auth", "client auth")),
         (CertificateSpec.of_client("root"), ("client auth",)),
     ],
 )

@@ -15,7 +15,7 @@ from itertools import pairwise
 
 from google_crc32c import extend
 
-from etcdpilot.libs.varint import read_varint, varint
+from etcdpilot.libs.varint import read_varint
 
 METADATA, ENTRY, STATE, CHECKSUM, SNAPSHOT = 1, 2, 3, 4, 5
 SECTOR = 512
@@ -93,15 +93,6 @@ def is_torn(content: bytes, end: int, file_size: int) -> bool:
     borders = (start, *range(start - start % SECTOR + SECTOR, start + length, SECTOR))
     sectors = (content[at:until] for at, until in pairwise((*borders, start + length)))
     return not all(map(any, sectors))
-
-
-def framed(kind: int, checksum: int, data: bytes) -> bytes:
-    record = b"".join(
-        (b"\x08", varint(kind), b"\x10", varint(checksum), b"\x1a", varint(len(data)), data)
-    )
-    padding = -len(record) % 8
-    frame = len(record) | (0x80 | padding) << 56 if padding else len(record)
-    return frame.to_bytes(8, "little") + record + bytes(padding)
 
 
 def number(message: bytes, key: int) -> int:

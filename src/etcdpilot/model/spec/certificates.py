@@ -120,35 +120,6 @@ class CertificateSpec:
         set_(self, "extended_usages", self.extended_usages or EXTENDED_USAGES[self.purpose])
 
     @classmethod
-    def of_server(
-        cls,
-        common_name: str,
-        hosts: Iterable[str],
-        *,
-        authority: str = CLIENT_AUTHORITY,
-        lifetime: timedelta = DEFAULT_LEAF_LIFETIME,
-        key: KeyKind = KeyKind.ECDSA_P256,
-    ) -> CertificateSpec:
-        """For the client port of a member. Loopback names are added for a local etcdctl."""
-        names, addresses = split_hosts((*hosts, "localhost", "127.0.0.1", "::1"))
-        return cls(authority, Purpose.SERVER, common_name, (), names, addresses, lifetime, key)
-
-    @classmethod
-    def of_peer(
-        cls,
-        common_name: str,
-        hosts: Iterable[str],
-        *,
-        authority: str = PEER_AUTHORITY,
-        lifetime: timedelta = DEFAULT_LEAF_LIFETIME,
-        key: KeyKind = KeyKind.ECDSA_P256,
-    ) -> CertificateSpec:
-        """For the peer port. `hosts` must contain the address from which the member connects to
-        others."""
-        names, addresses = split_hosts(hosts)
-        return cls(authority, Purpose.PEER, common_name, (), names, addresses, lifetime, key)
-
-    @classmethod
     def of_client(
         cls,
         common_name: str,
