@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
@@ -10,8 +11,13 @@ from etcdpilot.console.changes import change_cluster, confirm_removals, maintain
 from etcdpilot.console.endpoints import from_file
 from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, YES, Invocation, shared
-from etcdpilot.console.options import ALLOW_REDUCED_REDUNDANCY, ALLOW_REVERT, waived
-from etcdpilot.workflows.plan_files import read_plan
+from etcdpilot.console.options import ALLOW_REDUCED_REDUNDANCY, ALLOW_REVERT
+from etcdpilot.workflows.commands import changes
+from etcdpilot.workflows.plan_files import applying_proposal, as_saved, read_plan
+
+if TYPE_CHECKING:
+    from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.spec.upkeep_policy import AutomaticChange
 
 
 @click.command()
@@ -49,20 +55,24 @@ def apply(
     PLAN.JSON is a plan from `plan --out` or `upkeep run`. Exactly this plan is carried out. If it
     is out of date, nothing is changed (exit code 4).
     """
-    from etcdpilot.workflows.plan_files import applying, applying_proposal
-
     if saved is not None and users:
         raise click.UsageError("A saved plan is carried out as it is, without --new-password.")
-    stored = read_plan(Path(saved)) if saved is not None else None
-    if stored is not None and stored.proposed is not None:
-        chosen = call.select_cluster(needs_hosts=False)
-        with applying_proposal(chosen, stored.plan, stored.proposed) as change:
-            maintain(call, from_file(str(chosen.file), str(chosen.state), call.external), change)
+    saved_plan = read_plan(Path(saved)) if saved is not None else None
+    if saved_plan is not None and saved_plan.proposed is not None:
+        apply_proposal(call, saved_plan.plan, saved_plan.proposed)
         return
-    chosen = call.select_cluster()
-    change = applying(chosen, stored, waived(reduced_redundancy=reduced_redundancy, revert=revert))
-    if users:
-        from etcdpilot.workflows.change.new_passwords import with_new_passwords
+    cluster = call.select_cluster()
+    change = changes.apply(
+        new_password=users, allow_reduced_redundancy=reduced_redundancy, allow_revert=revert
+    )
+    if saved_plan is not None:
+        change = as_saved(change, cluster, saved_plan)
+    change_cluster(call, cluster, change, confirm_removals(remove, yes=call.yes))
 
-        change = with_new_passwords(change, users)
-    change_cluster(call, chosen, change, confirm_removals(remove, yes=call.yes))
+
+def apply_proposal(call: Invocation, plan: Plan, proposed: AutomaticChange) -> None:
+    """Carry out a plan that `upkeep run` has saved. Its cluster may be an external one."""
+    cluster = call.select_cluster(needs_hosts=False)
+    with applying_proposal(cluster, plan, proposed) as change:
+        target = from_file(str(cluster.file), str(cluster.state), call.external)
+        maintain(call, target, change)

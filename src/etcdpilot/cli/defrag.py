@@ -14,7 +14,6 @@ from etcdpilot.console.invocation import (
     shared,
 )
 
-MEBIBYTE = 2**20
 NOTHING = "Nothing to do: no database has much free space in it. To defragment anyway, pass --all."
 
 
@@ -46,10 +45,7 @@ def defrag(
 ) -> None:
     """Return free space in the databases to the disks, one member at a time, the leader last. All
     members must be healthy."""
-    from etcdpilot.planning.commands.space import Worth
-    from etcdpilot.workflows.members.space import defragmentation
+    from etcdpilot.workflows.commands import changes
 
-    share = None if min_share is None else min_share / 100
-    free = None if min_free is None else min_free * MEBIBYTE
-    worth = Worth(0, 0) if every else Worth(share, free)
-    maintain(call, call.choose_cluster(), defragmentation(worth, frozenset(names)), NOTHING)
+    change = changes.defrag(member=names, min_share=min_share, min_free=min_free, all_=every)
+    maintain(call, call.choose_cluster(), change, NOTHING)

@@ -38,9 +38,8 @@ if TYPE_CHECKING:
 )
 def down(call: Invocation, name: str | None, meant: str | None) -> None:
     """Stop every member. The data is kept. `up` starts the members again."""
-    from etcdpilot.workflows.change import operations
     from etcdpilot.workflows.change.execute import execute
-    from etcdpilot.workflows.change.interface import Change, Goal
+    from etcdpilot.workflows.commands import changes
 
     chosen = select_cluster(
         str(LOCAL_FOLDER / name / "cluster.yaml") if name else call.file, call.state
@@ -50,7 +49,7 @@ def down(call: Invocation, name: str | None, meant: str | None) -> None:
         if context.wanted.abilities.is_confirmed_by_name:
             confirm_stop(context, meant)
 
-    change = Change("down", plan=operations.stop, goal=Goal.STOP)
+    change = changes.down()
     nothing = f"No member of {chosen.wanted.name} runs on a host that can be reached."
     if not chosen.wanted.abilities.has_separate_machines:
         nothing = f"{chosen.wanted.name} is not running."

@@ -19,7 +19,7 @@ from etcdpilot.console.changes import change_cluster, confirm_removals, maintain
 from etcdpilot.console.cluster_queries import look_at_status
 from etcdpilot.console.completion import complete_members
 from etcdpilot.console.dialog import Terminal, confirm_steps
-from etcdpilot.console.endpoints import ExternalCluster, execute_on
+from etcdpilot.console.endpoints import ExternalCluster, execute_on, if_managed
 from etcdpilot.console.groups import RenamedOption, Verbs
 from etcdpilot.console.invocation import (
     CHANGES,
@@ -30,7 +30,7 @@ from etcdpilot.console.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.options import ALLOW_REDUCED_REDUNDANCY, waived
+from etcdpilot.console.options import ALLOW_REDUCED_REDUNDANCY
 from etcdpilot.console.text import columns
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
@@ -113,9 +113,18 @@ def add(
     HOST is a name, an address, or a peer URL as etcdctl takes it. If etcdpilot does not manage the
     hosts, it prints what to start there. Start it, then run the same command again.
     """
+    from etcdpilot.workflows.commands import changes
     from etcdpilot.workflows.members import membership
 
     chosen = call.choose_cluster()
+    change = changes.member_add(
+        if_managed(chosen),
+        name,
+        host,
+        client_port=client_port,
+        peer_port=peer_port,
+        extra_name=extra_names,
+    )
     if isinstance(chosen, SelectedCluster):
         name, host, port = membership.newcomer(chosen.wanted, name, host)
         peer_port = peer_port or port
@@ -127,12 +136,6 @@ def add(
         if isinstance(chosen.wanted.bootstrap, Dns):
             grown = membership.cluster_with(chosen, name, host, client_port, peer_port)
             ask_for_dns_records(chosen, grown, name, wait_for_dns)
-    elif client_port or peer_port or extra_names:
-        raise SpecError(
-            "--client-port, --peer-port and --extra-name need hosts that etcdpilot manages.",
-            remedy="To choose a port, write HOST as a peer URL, such as https://10.0.1.13:2380.",
-        )
-    change = membership.add(name, host, client_port, peer_port, extra_names)
     change_members(call, chosen, change, partial(texts.added_text, name))
 
 
@@ -166,21 +169,23 @@ def remove(call: Invocation, name: str) -> None:
 
     NAME may also be the ID of the member.
     """
+    from etcdpilot.workflows.commands import changes
     from etcdpilot.workflows.members import membership
 
     chosen, name = choose_member(call, name)
+    change = changes.member_remove(if_managed(chosen), name)
     again = (
         membership.adding_again(chosen.wanted, name)
         if isinstance(chosen, SelectedCluster)
         else None
     )
     if isinstance(chosen, SelectedCluster) and chosen.wanted.abilities.follows_manager:
-        maintain(call, chosen, membership.dismiss(name))
+        maintain(call, chosen, change)
         say(chosen.wanted.manager.after_removal(name))
         return
     manager = chosen.manager if isinstance(chosen, ExternalCluster) else PLAIN
     left_to_do = partial(texts.removed_text, name, manager=manager)
-    change_members(call, chosen, membership.remove(name), left_to_do, (name,))
+    change_members(call, chosen, change, left_to_do, (name,))
     if again is not None and call.prints_text:
         say(Remedy("Its certificates had extra names. To add it again with them:", again))
 
@@ -200,10 +205,12 @@ def replace(
     HOST is the host of the replacement, if it is another machine. NAME may also be the ID of the
     member.
     """
-    from etcdpilot.workflows.members import membership
+    from etcdpilot.workflows.commands import changes
 
     chosen, name = choose_member(call, name)
-    change = membership.replace(name, host or place, waived(reduced_redundancy=reduced_redundancy))
+    change = changes.member_replace(
+        if_managed(chosen), name, host or place, allow_reduced_redundancy=reduced_redundancy
+    )
     change_members(call, chosen, change, partial(texts.replaced_text, name))
 
 
@@ -218,7 +225,7 @@ def update(call: Invocation, name: str, address: str | None, host: str | None) -
 
     NAME may also be the ID of the member. HOST may also be a peer URL, as for etcdctl.
     """
-    from etcdpilot.workflows.members import membership
+    from etcdpilot.workflows.commands import changes
 
     chosen, name = choose_member(call, name)
     place = host or address
@@ -227,16 +234,17 @@ def update(call: Invocation, name: str, address: str | None, host: str | None) -
             "The new address is missing.",
             remedy=Remedy("Add it:", Command("member update {} HOST", name)),
         )
-    change_members(call, chosen, membership.move(name, place), partial(texts.moved_text, name))
+    change = changes.member_update(if_managed(chosen), name, place)
+    change_members(call, chosen, change, partial(texts.moved_text, name))
 
 
 @member.command()
 @shared(FILE, ENDPOINTS, CHANGES)
 def promote(call: Invocation) -> None:
     """Finish an interrupted `member add`: promote the learners once they have caught up."""
-    from etcdpilot.workflows.members import membership
+    from etcdpilot.workflows.commands import changes
 
-    change_members(call, call.choose_cluster(), membership.promote(), texts.promoted_text)
+    change_members(call, call.choose_cluster(), changes.member_promote(), texts.promoted_text)
 
 
 @member.command("move-leader")
@@ -245,10 +253,10 @@ def promote(call: Invocation) -> None:
 def move_leader(call: Invocation, name: str | None) -> None:
     """Hand the leadership to NAME. Without NAME, any other voter gets it. Does not edit the cluster
     file."""
-    from etcdpilot.workflows.members import restart
+    from etcdpilot.workflows.commands import changes
 
     terminal = Terminal(confirm_steps(yes=True), call.format, f"{name} is the leader already.")
-    asyncio.run(execute_on(call.choose_cluster(), restart.move_leader(name), terminal))
+    asyncio.run(execute_on(call.choose_cluster(), changes.member_move_leader(name), terminal))
 
 
 def choose_member(call: Invocation, name: str) -> tuple[SelectedCluster | ExternalCluster, str]:

@@ -18,7 +18,7 @@ from etcdpilot.console.invocation import (
     shared,
     wants_details,
 )
-from etcdpilot.console.options import ALLOW_REVERT, waived
+from etcdpilot.console.options import ALLOW_REVERT
 from etcdpilot.console.plan_markdown import errors_in_markdown, plan_markdown
 from etcdpilot.model.plans.plans import Plan
 
@@ -42,6 +42,7 @@ def text_of(found: Plan, call: Invocation) -> str:
 def plan(call: Invocation, exit_code: bool, out: str | None, revert: bool) -> None:
     """Show each step of `apply`, and the new quorum if a step changes it. Changes nothing on the
     hosts."""
+    from etcdpilot.workflows.commands.changes import waived
     from etcdpilot.workflows.plan_files import digests_of_files, make_plan, save_plan
 
     with errors_in_markdown() if call.wants_markdown else nullcontext():

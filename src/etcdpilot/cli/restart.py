@@ -24,11 +24,11 @@ def restart(call: Invocation, names: tuple[str, ...]) -> None:
     """Restart every member, one at a time. The leader restarts last, after it has handed over the
     leadership. Does not edit the cluster file."""
     from etcdpilot.model.steps.steps import RestartMember
+    from etcdpilot.workflows.commands import changes
     from etcdpilot.workflows.context.time_limit import TimedOut
-    from etcdpilot.workflows.members import restart as workflow
 
     try:
-        maintain(call, call.select_cluster(), workflow.restart(frozenset(names)))
+        maintain(call, call.select_cluster(), changes.restart(member=names))
     except TimedOut as error:  # the same command would begin again with the first member
         if left := [each.member for each in error.left if isinstance(each, RestartMember)]:
             rest = Command("restart").option("--member", *left)

@@ -206,17 +206,14 @@ def require_same_settings(chosen: SelectedCluster, requested: UpOptions) -> None
 
 
 def bring_up(chosen: SelectedCluster, etcd_text: str, shown: Format) -> None:
-    from etcdpilot.workflows.change import operations
     from etcdpilot.workflows.change.execute import execute
-    from etcdpilot.workflows.change.interface import Change
+    from etcdpilot.workflows.commands import changes
 
     if etcd_text and shown is Format.TEXT:
         click.echo(etcd_text)
     # Starting what is stopped needs no confirmation; nothing else is done.
     terminal = StartTerminal(lambda context, plan: None, shown)
-    outcome = asyncio.run(
-        execute(chosen.file, chosen.state, Change("up", plan=operations.start), terminal)
-    )
+    outcome = asyncio.run(execute(chosen.file, chosen.state, changes.up(), terminal))
     assert outcome.status is not None
     if shown is Format.NOTHING:
         click.echo(documents.dump(documents.status_document(outcome.status)))

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from functools import partial
+
 import click
 
 from etcdpilot.console.changes import change_cluster, confirm_removals
 from etcdpilot.console.invocation import CHANGES, FILE, Invocation, shared
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.cluster import ClusterSpec
 
 
 @click.command()
@@ -44,32 +49,33 @@ def upgrade(
     between, they are installed first, each with its own plan. The v2 API stays on up to 3.5. If it
     has keys, the upgrade stops there, and says how to move them.
     """
-    from etcdpilot.model.advice import Command
-    from etcdpilot.model.etcd.versions import Version
-    from etcdpilot.planning.commands.v2_store import V2Terms
-    from etcdpilot.releases.shelf import shelf_of
-    from etcdpilot.workflows.members import upgrade as workflow
+    from etcdpilot.workflows.commands import changes
 
     if v2_export and not drop_v2:
         raise click.UsageError("--v2-export needs --drop-v2.")
-    chosen, shelf = call.select_cluster(), shelf_of(directories)
-    wanted = chosen.wanted
-    target = Version.parse(workflow.complete_release(version, wanted, shelf))
-    way = workflow.upgrades(wanted, target, shelf)
-    again = Command("upgrade {}", target).option("--etcd-dir", *directories)
-    change = workflow.upgrade_through(wanted, way, shelf, V2Terms(again, drop_v2, v2_export or ""))
-    later = [each for each in way if each != wanted.version]
-    if len(later) > 1 and call.prints_text:
-        first, *others = map(str, later)
-        asks = "" if call.yes else " You are asked before each."
-        stops = wanted.serves_v2 and workflow.passes_end_of_v2(wanted, target) and not drop_v2
-        v2 = (
-            " The v2 API stays on up to 3.5. If it has keys, the upgrade stops there."
-            if stops
-            else ""
-        )
-        click.echo(
-            f"etcd {wanted.version} cannot be upgraded to {target} in one step. "
-            f"The members go to {first} first, then to {', then to '.join(others)}.{asks}{v2}\n"
-        )
-    change_cluster(call, chosen, change, confirm_removals((), yes=call.yes))
+    cluster = call.select_cluster()
+    show = partial(announce_way, call, cluster.wanted, drop_v2=drop_v2)
+    change = changes.upgrade(
+        cluster, version, etcd_dir=directories, drop_v2=drop_v2, v2_export=v2_export, show=show
+    )
+    change_cluster(call, cluster, change, confirm_removals((), yes=call.yes))
+
+
+def announce_way(
+    call: Invocation, wanted: ClusterSpec, way: Sequence[Version], *, drop_v2: bool
+) -> None:
+    """Name the releases in between, if there are any."""
+    from etcdpilot.workflows.members.upgrade import passes_end_of_v2
+
+    later = [str(each) for each in way if each != wanted.version]
+    if len(later) < 2 or not call.prints_text:
+        return
+    text = (
+        f"etcd {wanted.version} cannot be upgraded to {way[-1]} in one step. "
+        f"The members go to {later[0]} first, then to {', then to '.join(later[1:])}."
+    )
+    if not call.yes:
+        text += " You are asked before each."
+    if wanted.serves_v2 and passes_end_of_v2(wanted, way[-1]) and not drop_v2:
+        text += " The v2 API stays on up to 3.5. If it has keys, the upgrade stops there."
+    click.echo(f"{text}\n")

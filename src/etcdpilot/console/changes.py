@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import click
@@ -26,12 +25,8 @@ def change_cluster(
     call: Invocation, chosen: SelectedCluster, change: Change, question: Question
 ) -> ChangeOutcome:
     """Carry out a change after which the cluster matches its file, and print its new state."""
-    from etcdpilot.planning.converge.repair_first import WHOLE
     from etcdpilot.workflows.change.execute import execute
     from etcdpilot.workflows.change.final_checks import require_complete
-
-    if change.command.split()[0] == "member":  # these cannot confirm the removal of other members
-        change = replace(change, waived=change.waived | {WHOLE})
 
     def show(outcome: ChangeOutcome) -> None:
         if not call.prints_text or not outcome.steps:

@@ -356,6 +356,11 @@ async def opened(
             yield context
 
 
+def if_managed(cluster: SelectedCluster | ExternalCluster) -> SelectedCluster | None:
+    """Return the cluster if etcdpilot manages its hosts."""
+    return None if isinstance(cluster, ExternalCluster) else cluster
+
+
 async def execute_on(
     chosen: SelectedCluster | ExternalCluster, change: Change, dialog: Dialog
 ) -> ChangeOutcome:

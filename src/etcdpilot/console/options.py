@@ -22,8 +22,3 @@ ALLOW_REVERT = click.option(
     is_flag=True,
     help="Accept a cluster file that takes back changes which were applied from another clone.",
 )
-
-
-def waived(*, reduced_redundancy: bool = False, revert: bool = False) -> frozenset[str]:
-    checks = {"reduced-redundancy": reduced_redundancy, "revert": revert}
-    return frozenset(name for name, is_waived in checks.items() if is_waived)

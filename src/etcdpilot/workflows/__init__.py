@@ -1,2 +1,3 @@
 """What etcdpilot does for its users. `context/` opens a cluster, and `change/` carries out every
-change of it. The other folders have the use cases."""
+change of it. `commands/` says which change a command makes. The other folders
+have the use cases."""

@@ -30,10 +30,10 @@ from etcdpilot.model.plans.saved_plans import (
 from etcdpilot.model.spec.cluster import Archive, Directory
 from etcdpilot.releases.local_binaries import PROGRAMS
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows.change import operations
-from etcdpilot.workflows.change.interface import Change
+from etcdpilot.workflows.change.interface import Change, Origin
 from etcdpilot.workflows.change.outdated_copies import if_current
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed
+from etcdpilot.workflows.commands import changes
 from etcdpilot.workflows.context import cluster_context, cluster_file
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
@@ -98,7 +98,7 @@ async def make_plan(
     state: StateFolder | Path = records if chosen.wanted.state else chosen.state
     async with cluster_context.open_cluster(chosen.wanted, state, chosen.warnings) as context:
         context.waived = waived
-        change = Change("apply", plan=operations.plan)
+        change = changes.apply()
         found = await if_current(context, plan_if_allowed(context, change))
         if is_saved and not context.identity.formed:
             cluster_context.keep_assumed(context, "plan --out")
@@ -141,17 +141,13 @@ class SavedPlan:
     files: dict[str, str]
 
 
-def applying(chosen: SelectedCluster, saved: SavedPlan | None, waived: frozenset[str]) -> Change:
-    """The change of `apply`. With a saved plan, exactly that one is carried out."""
-    from etcdpilot.workflows.change.interface import Change, Origin
-
-    if saved is None:
-        return Change("apply", waived=waived)
+def as_saved(change: Change, cluster: SelectedCluster, saved: SavedPlan) -> Change:
+    """Restrict the change of `apply` to exactly the saved plan."""
     if saved.files:
-        require_same_files(saved.files, digests_of_files(chosen.file, chosen.wanted))
+        require_same_files(saved.files, digests_of_files(cluster.file, cluster.wanted))
     # Plans of later releases name the cluster file.
     origin = Origin.USER if saved.files else Origin.FIRST_RELEASE
-    return Change("apply", expected=saved.plan, origin=origin, waived=waived)
+    return replace(change, expected=saved.plan, origin=origin)
 
 
 @contextmanager

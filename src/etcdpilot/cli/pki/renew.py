@@ -33,14 +33,14 @@ def renew(call: Invocation) -> None:
     renew` also renews the certificates of consumers in the cluster file, and those that
     `pki client` wrote to this machine.
     """
-    from etcdpilot.workflows.pki.certificates import renewal
+    from etcdpilot.workflows.commands import changes
 
     def show(renewed: Renewed) -> None:
         if call.prints_text:
             say(renewed_text(renewed))
 
     terminal = Terminal(confirm_steps(yes=call.yes), call.format)
-    asyncio.run(execute_on(call.select_cluster(), renewal(show), terminal))
+    asyncio.run(execute_on(call.select_cluster(), changes.pki_renew(show=show), terminal))
 
 
 def renewed_text(renewed: Renewed) -> str:

@@ -44,6 +44,7 @@ def rescue(call: Invocation, new_ca: bool, meant: str | None) -> None:
 
     On the nodes of kubeadm, it lets kubeadm renew them, and waits for the API servers."""
     from etcdpilot.workflows.change.execute import execute
+    from etcdpilot.workflows.commands import changes
     from etcdpilot.workflows.pki import certificates
 
     chosen = call.select_cluster()
@@ -55,7 +56,7 @@ def rescue(call: Invocation, new_ca: bool, meant: str | None) -> None:
         ask_for_rescue(context, lost=certificates.is_lost(context), yes=call.yes, meant=meant)
 
     terminal = Terminal(ask, call.format)
-    change = certificates.rescue(new_authority=new_ca)
+    change = changes.pki_rescue(new_ca=new_ca)
     asyncio.run(execute(chosen.file, chosen.state, change, terminal))
     if call.prints_text:
         say(rescued_text(chosen, new_ca=new_ca))

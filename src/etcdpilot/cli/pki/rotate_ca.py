@@ -67,20 +67,21 @@ def rotate_ca(call: Invocation, until: str | None, again: bool, allow_client_loc
     be issued again.
     """
     from etcdpilot.workflows.change.execute import execute
-    from etcdpilot.workflows.pki.ca_rotation import CaRotation, phase_of
+    from etcdpilot.workflows.commands import changes
+    from etcdpilot.workflows.pki.ca_rotation import phase_of
 
     def show(progress: RotationProgress, asks: bool) -> None:
         say(rotated_text(progress, asks=asks))
 
     chosen = call.select_cluster()
-    rotation = CaRotation(
-        PHASES[until] if until else None,
-        again,
-        allow_client_lockout,
-        not call.yes,
-        show if call.prints_text else None,
+    change = changes.pki_rotate_ca(
+        until=until,
+        again=again,
+        allow_client_lockout=allow_client_lockout,
+        yes=call.yes,
+        show=show if call.prints_text else None,
     )
-    is_whole = phase_of(chosen.state) is None and len(rotation.phases) == len(PHASES)
+    is_whole = phase_of(chosen.state) is None and until is None and not call.yes
     if is_whole and call.prints_text and not chosen.wanted.tls.issuer.renews_on_hosts:
         click.echo(
             "This takes three phases. After the first, your clients need the new ca.crt, and after the second, new "
@@ -93,7 +94,7 @@ def rotate_ca(call: Invocation, until: str | None, again: bool, allow_client_loc
 
     question = confirm_steps(yes=call.yes, first=are_clients_ready)
     terminal = Terminal(question, call.format)
-    asyncio.run(execute(chosen.file, chosen.state, rotation.stage(), terminal))
+    asyncio.run(execute(chosen.file, chosen.state, change, terminal))
 
 
 def next_phase(ready: str, *, asks: bool) -> Remedy:

@@ -29,6 +29,6 @@ def nospace(call: Invocation, keep: int) -> None:
     Keys keep their values. Older history is deleted and remains only in the backup. If the database
     is still nearly full, the command fails, and says what fills it and what would free enough.
     """
-    from etcdpilot.workflows.members.space import nospace_recovery
+    from etcdpilot.workflows.commands import changes
 
-    maintain(call, call.choose_cluster(), nospace_recovery(keep))
+    maintain(call, call.choose_cluster(), changes.recover_nospace(keep_history=keep))

@@ -28,6 +28,7 @@ def password(call: Invocation, allow_interruption: bool) -> None:
     root gets the password in the file passwords/root of the state directory, which is created if it
     is missing. If etcdpilot does not manage the hosts, it prints the commands to run there.
     """
+    from etcdpilot.workflows.commands import changes
     from etcdpilot.workflows.doctor import root_password
 
     chosen = call.choose_cluster()
@@ -35,7 +36,7 @@ def password(call: Invocation, allow_interruption: bool) -> None:
         raise asyncio.run(root_password.steps_by_hand(replace(chosen, user=None).config()))
     nothing = "Authentication is not enabled, so root needs no password."
     terminal = Terminal(confirm_steps(yes=call.yes), call.format, nothing)
-    change = root_password.password_recovery(may_interrupt=allow_interruption)
+    change = changes.recover_password(allow_interruption=allow_interruption)
     outcome = asyncio.run(execute_on(chosen, change, terminal))
     file = root_password.place_of_new_password(outcome, chosen.state)
     if call.prints_text and outcome.status is not None and file is not None:

@@ -8,10 +8,10 @@ from dataclasses import dataclass, fields, replace
 from typing import TYPE_CHECKING
 from urllib.parse import urlencode
 
-from etcdpilot.console.endpoints import ExternalCluster
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.console.endpoints import ExternalCluster, if_managed
+from etcdpilot.model.advice import Advice, Command, Remedy, is_option
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.state.rotation import PHASES
+from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.steps.space_steps import DefragmentMember
 from etcdpilot.model.steps.steps import RestartMember
 
@@ -173,77 +173,46 @@ def continuation(run: RecordedRun) -> DashboardAction | None:
 @asynccontextmanager
 async def change_for(action: DashboardAction, cluster: WatchedCluster) -> AsyncIterator[Change]:
     """The change that an action stands for. Refused if this cluster does not allow it."""
+    from etcdpilot.workflows.commands.table import open_change
+
     if isinstance(cluster.chosen, ExternalCluster) and action.do not in WITHOUT_HOSTS:
         raise Refused(
             f"etcdpilot does not reach the hosts of {cluster.name}.",
             why="It only has the endpoints of this cluster.",
             remedy=Remedy("The command line helps with the steps on the hosts:", action.command),
         )
-    if action.do == "restore":
-        async with restore_change(action, cluster) as change:
-            yield change
+    for name in (*action.names, action.host, action.backup):
+        if is_option(name):  # the command would take it for an option
+            raise SpecError(f"{name!r} is not a name: it begins with a hyphen.")
+    if stage := single_stage(action, cluster):
+        yield as_one_plan(stage, action)
         return
-    yield addition(action, cluster) if action.do == "add" else simple_change(action)
+    async with open_change(action.command, if_managed(cluster.choose())) as change:
+        yield as_one_plan(change, action)
 
 
-def addition(action: DashboardAction, cluster: WatchedCluster) -> Change:
-    from etcdpilot.workflows.members import membership
-
-    chosen = cluster.choose()
-    assert not isinstance(chosen, ExternalCluster)
-    name, host, peer_port = membership.newcomer(chosen.wanted, action.member, action.host or None)
-    return membership.add(name, host, None, peer_port)
-
-
-def simple_change(action: DashboardAction) -> Change:
-    from etcdpilot.planning.commands.space import Worth
-    from etcdpilot.workflows.change import operations
-    from etcdpilot.workflows.change.interface import Change, Goal
-    from etcdpilot.workflows.members import membership, restart, space
+def single_stage(action: DashboardAction, cluster: WatchedCluster) -> Change | None:
+    """Return the stage that an action means, if its command may begin with another one."""
     from etcdpilot.workflows.members.upgrade import upgrade_to
-    from etcdpilot.workflows.pki import certificates
-    from etcdpilot.workflows.pki.ca_rotation import CaRotation
+    from etcdpilot.workflows.pki.ca_rotation import CaRotation, phase_of
 
-    names = frozenset(action.names)
-    match action.do:
-        case "apply":
-            return Change("apply")
-        case "start":
-            return Change("up", plan=operations.start, goal=Goal.KEEP_HEALTHY)
-        case "replace":
-            return membership.replace(action.member, action.host or None, frozenset())
-        case "remove":
-            return membership.remove(action.member)
-        case "upgrade":
-            return upgrade_to(action.version, action.directory or None)
-        case "restart":
-            change = restart.restart(names)
-        case "defrag":
-            change = space.defragmentation(Worth(0, 0) if names else Worth(), names)
-        case "move-leader":
-            change = restart.move_leader(action.member or None)
-        case "renew":
-            change = certificates.renewal()
-        case _:
-            if action.phase not in PHASES:
-                raise SpecError(f"There is no phase {action.phase!r}.")
-            change = CaRotation(PHASES[action.phase]).stage()
-    # A page approves one plan, and continues an interrupted run by these words.
-    return replace(change, command=" ".join(map(str, action.command.words)), then=None)
+    if action.do == "upgrade":
+        return upgrade_to(action.version, action.directory or None)
+    if action.do == "rotate-ca" and action.phase == "done" and cluster.root is not None:
+        reached = phase_of(cluster.root)
+        if reached is not None and reached.signs_new:
+            rotation = CaRotation(RotationPhase.DONE)
+            return rotation.stage(rotation.phases.index(RotationPhase.DONE))
+    return None
 
 
-@asynccontextmanager
-async def restore_change(action: DashboardAction, cluster: WatchedCluster) -> AsyncIterator[Change]:
-    """Of a backup in the store. Without one, an interrupted restore is continued."""
-    from etcdpilot.backups.verification import snapshot_named
-    from etcdpilot.workflows.backup.restore import SnapshotFile, restoring, terms_for
-    from etcdpilot.workflows.backup.restore_plans import RestoreOptions
+def as_one_plan(change: Change, action: DashboardAction) -> Change:
+    """Limit a change to its first plan, because a page approves only that one."""
+    from etcdpilot.workflows.change.interface import Goal
 
-    assert cluster.root is not None
-    if not action.backup:
-        yield restoring(cluster.root, None, RestoreOptions())
-        return
-    async with snapshot_named(action.backup, cluster.store(), cluster.name) as found:
-        terms = terms_for(cluster.root, found.manifest)
-        snapshot = SnapshotFile(found.path, found.name, terms, fetched=found.is_temporary)
-        yield restoring(cluster.root, snapshot, RestoreOptions())
+    if action.do == "start":
+        return replace(change, goal=Goal.KEEP_HEALTHY)
+    if action.do in ("restart", "defrag", "move-leader", "rotate-ca"):
+        # An interrupted run is continued by these words.
+        change = replace(change, command=" ".join(map(str, action.command.words)))
+    return replace(change, then=None)

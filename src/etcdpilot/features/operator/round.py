@@ -41,6 +41,7 @@ from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.final_checks import require_complete
 from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
+from etcdpilot.workflows.commands import changes
 from etcdpilot.workflows.context import cluster_context
 from etcdpilot.workflows.context.resources import ETCD_CLUSTER, cluster_of, is_paused
 from etcdpilot.workflows.doctor import status_verdict
@@ -236,7 +237,8 @@ class Round:
 
     async def match_spec(self) -> None:
         """Most rounds only look, and leave the lock to the command line."""
-        cluster, change = self.cluster, Change("apply")
+        cluster = self.cluster
+        change = changes.apply()
         if self.state.identity() is not None and not self.state.operations():
             async with cluster_context.open_cluster(cluster.wanted, cluster.state) as context:
                 plan = await plan_if_allowed(context, change)

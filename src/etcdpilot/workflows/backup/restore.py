@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -241,12 +242,23 @@ def completed_restore(root: Path) -> Restore | None:
     return last if last is not None and last.done else None
 
 
-async def recover_quorum(chosen: SelectedCluster, recovery: QuorumRecovery, dialog: Dialog) -> None:
-    """A recovery that has stopped the old cluster keeps the options that it began with."""
-    state = StateFolder(chosen.state)
+@contextmanager
+def recovery_change(cluster: SelectedCluster, recovery: QuorumRecovery) -> Iterator[Change]:
+    """Yield the change of a recovery, and afterwards delete the copies that it does not need.
+
+    A recovery that has stopped the old cluster keeps the options that it began with.
+    """
+    state = StateFolder(cluster.state)
     if begun(state):
         recovery.options = continued(recovery.options, state)
     try:
-        await execute(chosen.file, chosen.state, recovery.change, dialog)
+        yield recovery.change
     finally:
         recovery.discard_copies()
+
+
+async def recover_quorum(
+    cluster: SelectedCluster, recovery: QuorumRecovery, dialog: Dialog
+) -> None:
+    with recovery_change(cluster, recovery) as change:
+        await execute(cluster.file, cluster.state, change, dialog)

@@ -246,12 +246,12 @@ def move(name: str, place: str) -> Change:
 DEFAULT_PEER_PORT = 2380
 
 
-def name_of(name: str, chosen: SelectedCluster) -> str:
-    """The name of the member if `name` is its ID, as etcdctl prints it. Otherwise `name` itself."""
-    identity = StateFolder(chosen.state).identity()
-    if name in chosen.wanted.names or identity is None:
+def name_of(name: str, cluster: SelectedCluster | None) -> str:
+    """Return the member's name if `name` is its ID, as etcdctl prints it, and otherwise `name`."""
+    if cluster is None or name in cluster.wanted.names:
         return name
-    return identity.name_of(name)
+    identity = StateFolder(cluster.state).identity()
+    return name if identity is None else identity.name_of(name)
 
 
 def host_and_port(place: str) -> tuple[str, int | None]:

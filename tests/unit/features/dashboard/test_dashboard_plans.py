@@ -108,7 +108,7 @@ async def test_a_second_approval_leads_to_the_run_of_the_first_one(
         await may_end.wait()
 
     monkeypatch.setattr(proposals, "execute_on", carry_out)
-    monkeypatch.setattr(cluster, "choose", lambda: None)
+    monkeypatch.setattr(cluster, "choose", object)
     record_run(cluster, "pki renew", NOW - timedelta(days=1)).end(None)
     browser = Browser(cluster, tmp_path, changes=True)
     planner = browser.dashboard.planners["prod"]

@@ -1,0 +1,264 @@
+"""Builds the change of each command. The command line calls these functions, and so does the table.
+
+A signature mirrors its command: positional parameters are the arguments, and keyword-only ones are
+the options. There are two others. `cluster` is None if etcdpilot does not manage the hosts, and
+`show` lets a terminal print more than the plan. Each function imports only its own use case.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.model.advice import Command
+from etcdpilot.model.errors import SpecError
+from etcdpilot.workflows.change import operations
+from etcdpilot.workflows.change.interface import Change, Goal
+
+if TYPE_CHECKING:
+    from etcdpilot.model.etcd.versions import Version
+    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+    from etcdpilot.workflows.pki.ca_rotation import RotationProgress
+    from etcdpilot.workflows.pki.certificates import Renewed
+
+MEBIBYTE = 2**20
+
+
+def show_nothing(*progress: object) -> None:
+    """Ignore what only a terminal shows."""
+
+
+def waived(*, reduced_redundancy: bool = False, revert: bool = False) -> frozenset[str]:
+    """Name the safety checks that the options `--allow-…` switch off."""
+    checks = {"reduced-redundancy": reduced_redundancy, "revert": revert}
+    return frozenset(name for name, is_waived in checks.items() if is_waived)
+
+
+def apply(
+    *,
+    new_password: Sequence[str] = (),
+    allow_reduced_redundancy: bool = False,
+    allow_revert: bool = False,
+) -> Change:
+    checks = waived(reduced_redundancy=allow_reduced_redundancy, revert=allow_revert)
+    change = Change("apply", waived=checks)
+    if not new_password:
+        return change
+    from etcdpilot.workflows.change.new_passwords import with_new_passwords
+
+    return with_new_passwords(change, new_password)
+
+
+def up() -> Change:
+    return Change("up", plan=operations.start)
+
+
+def down() -> Change:
+    return Change("down", plan=operations.stop, goal=Goal.STOP)
+
+
+def restart(*, member: Sequence[str] = ()) -> Change:
+    from etcdpilot.workflows.members.restart import restart
+
+    return restart(frozenset(member))
+
+
+def defrag(
+    *,
+    member: Sequence[str] = (),
+    min_share: int | None = None,
+    min_free: int | None = None,
+    all_: bool = False,
+) -> Change:
+    from etcdpilot.planning.commands.space import Worth
+    from etcdpilot.workflows.members.space import defragmentation
+
+    share = None if min_share is None else min_share / 100
+    free = None if min_free is None else min_free * MEBIBYTE
+    worth = Worth(0, 0) if all_ else Worth(share, free)
+    return defragmentation(worth, frozenset(member))
+
+
+def upgrade(
+    cluster: SelectedCluster,
+    version: str,
+    *,
+    etcd_dir: Sequence[str] = (),
+    drop_v2: bool = False,
+    v2_export: str | None = None,
+    show: Callable[[Sequence[Version]], None] = show_nothing,
+) -> Change:
+    from etcdpilot.model.etcd.versions import Version
+    from etcdpilot.planning.commands.v2_store import V2Terms
+    from etcdpilot.releases.shelf import shelf_of
+    from etcdpilot.workflows.members.upgrade import complete_release, upgrade_through, upgrades
+
+    shelf = shelf_of(etcd_dir)
+    target = Version.parse(complete_release(version, cluster.wanted, shelf))
+    way = upgrades(cluster.wanted, target, shelf)
+    again = Command("upgrade {}", target).option("--etcd-dir", *etcd_dir)
+    change = upgrade_through(cluster.wanted, way, shelf, V2Terms(again, drop_v2, v2_export or ""))
+    show(way)
+    return change
+
+
+def member_add(
+    cluster: SelectedCluster | None,
+    name: str,
+    host: str | None = None,
+    *,
+    client_port: int | None = None,
+    peer_port: int | None = None,
+    extra_name: Sequence[str] = (),
+) -> Change:
+    from etcdpilot.workflows.members import membership
+
+    if cluster is not None:
+        name, host, port_in_url = membership.newcomer(cluster.wanted, name, host)
+        peer_port = peer_port or port_in_url
+    elif client_port or peer_port or extra_name:
+        raise SpecError(
+            "--client-port, --peer-port and --extra-name need hosts that etcdpilot manages.",
+            remedy="To choose a port, write HOST as a peer URL, such as https://10.0.1.13:2380.",
+        )
+    return repair_first(membership.add(name, host, client_port, peer_port, tuple(extra_name)))
+
+
+def member_remove(cluster: SelectedCluster | None, name: str) -> Change:
+    from etcdpilot.workflows.members import membership
+
+    name = membership.name_of(name, cluster)
+    if cluster is not None and cluster.wanted.abilities.follows_manager:
+        return membership.dismiss(name)
+    return repair_first(membership.remove(name))
+
+
+def member_replace(
+    cluster: SelectedCluster | None,
+    name: str,
+    host: str | None = None,
+    *,
+    allow_reduced_redundancy: bool = False,
+) -> Change:
+    from etcdpilot.workflows.members import membership
+
+    name = membership.name_of(name, cluster)
+    checks = waived(reduced_redundancy=allow_reduced_redundancy)
+    return repair_first(membership.replace(name, host, checks))
+
+
+def member_update(cluster: SelectedCluster | None, name: str, host: str) -> Change:
+    from etcdpilot.workflows.members import membership
+
+    name = membership.name_of(name, cluster)
+    return repair_first(membership.move(name, host))
+
+
+def member_promote() -> Change:
+    from etcdpilot.workflows.members import membership
+
+    return repair_first(membership.promote())
+
+
+def repair_first(change: Change) -> Change:
+    """Let a plan end before it removes other members, which only `apply` can confirm."""
+    from etcdpilot.planning.converge.repair_first import WHOLE
+
+    return replace(change, waived=change.waived | {WHOLE})
+
+
+def member_move_leader(name: str | None = None) -> Change:
+    from etcdpilot.workflows.members.restart import move_leader
+
+    return move_leader(name)
+
+
+def pki_renew(*, show: Callable[[Renewed], None] = show_nothing) -> Change:
+    from etcdpilot.workflows.pki.certificates import renewal
+
+    return renewal(show)
+
+
+def pki_rescue(*, new_ca: bool = False) -> Change:
+    from etcdpilot.workflows.pki.certificates import rescue
+
+    return rescue(new_authority=new_ca)
+
+
+def pki_rotate_ca(
+    *,
+    until: str | None = None,
+    again: bool = False,
+    allow_client_lockout: bool = False,
+    yes: bool = False,
+    show: Callable[[RotationProgress, bool], None] | None = None,
+) -> Change:
+    from etcdpilot.model.state.rotation import PHASES
+    from etcdpilot.workflows.pki.ca_rotation import CaRotation
+
+    if until is not None and until not in PHASES:
+        raise SpecError(f"There is no phase {until!r}.")
+    last_phase = PHASES[until] if until else None
+    return CaRotation(last_phase, again, allow_client_lockout, asks=not yes, show=show).stage()
+
+
+def recover_nospace(*, keep_history: int = 1000) -> Change:
+    from etcdpilot.workflows.members.space import nospace_recovery
+
+    return nospace_recovery(keep_history)
+
+
+def recover_password(*, allow_interruption: bool = False) -> Change:
+    from etcdpilot.workflows.doctor.root_password import password_recovery
+
+    return password_recovery(may_interrupt=allow_interruption)
+
+
+@asynccontextmanager
+async def recover_from_members(
+    verb: str,
+    cluster: SelectedCluster,
+    *,
+    lost: Sequence[str] = (),
+    member: str | None = None,
+    accept_data_loss: bool = False,
+    keep_revisions: bool = False,
+) -> AsyncIterator[Change]:
+    """Yield `recover quorum` or `recover data`. Even their plans copy the data of the members."""
+    from etcdpilot.workflows.backup.restore import QuorumRecovery, recovery_change
+    from etcdpilot.workflows.backup.restore_plans import RestoreOptions
+
+    options = RestoreOptions(verb, tuple(lost), keep_revisions, accept_data_loss)
+    recovery = QuorumRecovery(options, member, show_nothing, show_nothing)
+    with recovery_change(cluster, recovery) as change:
+        yield change
+
+
+@asynccontextmanager
+async def restore(
+    cluster: SelectedCluster,
+    backup: str | None = None,
+    *,
+    lost: Sequence[str] = (),
+    keep_revisions: bool = False,
+) -> AsyncIterator[Change]:
+    """Yield the restore of a backup in the store, or without one, the rest of an interrupted one.
+
+    Files, moments and other stores are known only to the command line.
+    """
+    from etcdpilot.backups.verification import snapshot_named
+    from etcdpilot.workflows.backup.restore import SnapshotFile, restoring, terms_for
+    from etcdpilot.workflows.backup.restore_plans import RestoreOptions
+    from etcdpilot.workflows.context.backup_stores import store_of
+
+    options = RestoreOptions(lost=tuple(lost), keep_revisions=keep_revisions)
+    if backup is None:
+        yield restoring(cluster.state, None, options)
+        return
+    store = store_of(cluster.wanted, cluster.state)
+    async with snapshot_named(backup, store, cluster.wanted.name) as source:
+        terms = terms_for(cluster.state, source.manifest)
+        snapshot = SnapshotFile(source.path, source.name, terms, fetched=source.is_temporary)
+        yield restoring(cluster.state, snapshot, options)

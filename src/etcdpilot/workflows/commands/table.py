@@ -1,0 +1,133 @@
+"""Finds the `Change` of a `Command`, so that advice can be previewed or carried out.
+
+`destroy`, `migrate`, `backup schedule` and `upkeep run` have no row: they do more than one change.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager, nullcontext
+from functools import partial
+from inspect import Parameter, Signature, signature
+from typing import TYPE_CHECKING, Any
+
+from etcdpilot.model.advice import Command, Remedy, is_option
+from etcdpilot.model.errors import SpecError
+from etcdpilot.workflows.change.interface import Change
+from etcdpilot.workflows.commands import changes
+
+if TYPE_CHECKING:
+    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+
+Builder = Callable[..., Change | AbstractAsyncContextManager[Change]]
+
+# These also work if somebody else manages the hosts.
+WITHOUT_HOSTS: dict[str, Builder] = {
+    "defrag": changes.defrag,
+    "member add": changes.member_add,
+    "member move-leader": changes.member_move_leader,
+    "member promote": changes.member_promote,
+    "member remove": changes.member_remove,
+    "member replace": changes.member_replace,
+    "member update": changes.member_update,
+    "recover nospace": changes.recover_nospace,
+}
+TABLE: dict[str, Builder] = {
+    **WITHOUT_HOSTS,
+    "apply": changes.apply,
+    "down": changes.down,
+    "pki renew": changes.pki_renew,
+    "pki rescue": changes.pki_rescue,
+    "pki rotate-ca": changes.pki_rotate_ca,
+    "recover data": partial(changes.recover_from_members, "recover data"),
+    "recover password": changes.recover_password,
+    "recover quorum": partial(changes.recover_from_members, "recover quorum"),
+    "restart": changes.restart,
+    "restore": changes.restore,
+    "up": changes.up,
+    "upgrade": changes.upgrade,
+}
+# Their values answer a question of the `Dialog`, and the change is the same without them.
+CONFIRMATIONS = ("--allow-removal", "--yes-i-mean")
+
+
+class NeedsCommandLine(SpecError):
+    """The table has no change for a command as it is written."""
+
+
+def open_change(
+    command: Command, cluster: SelectedCluster | None
+) -> AbstractAsyncContextManager[Change]:
+    """Return a block with the change that `command` makes. Its temporary files end with the block.
+
+    `cluster` is None if etcdpilot does not manage the hosts. Raises NeedsCommandLine if the command
+    has no row, has a placeholder, or has a word that its row does not take, such as `-f`.
+    """
+    rows = WITHOUT_HOSTS if cluster is None else TABLE
+    if command.verb not in rows:
+        raise needs_command_line(command, "it is not a single change of this cluster")
+    build = rows[command.verb]
+    grammar = signature(build)
+    try:
+        arguments, options = parse_words(command, grammar)
+        if "cluster" in grammar.parameters:
+            arguments.insert(0, cluster)
+        grammar.bind(*arguments, **options)
+    except (TypeError, ValueError) as error:
+        raise needs_command_line(command, str(error)) from None
+    change = build(*arguments, **options)
+    return nullcontext(change) if isinstance(change, Change) else change
+
+
+def parse_words(command: Command, grammar: Signature) -> tuple[list[Any], dict[str, Any]]:
+    """Return the arguments and the options of a command, for its builder. Raises ValueError."""
+    words = [word for word in command.arguments if isinstance(word, str)]
+    if len(words) < len(command.arguments):
+        raise ValueError("a person or a shell must complete it")
+    parameters = option_parameters(grammar)
+    arguments: list[Any] = []
+    options: dict[str, Any] = {}
+    while words:
+        word = words.pop(0)
+        if not is_option(word):
+            arguments.append(word)
+        elif parameter := parameters.get(word):
+            earlier = options.get(parameter.name, parameter.default)
+            options[parameter.name] = take_value(words, parameter, earlier)
+        elif word in CONFIRMATIONS and words:
+            words.pop(0)
+        elif word != "--yes":
+            raise ValueError(f"it has the option {word}")
+    return arguments, options
+
+
+def option_parameters(grammar: Signature) -> dict[str, Parameter]:
+    """Return the parameters of a builder that are options, by names such as `--new-ca`."""
+    return {
+        "--" + name.removesuffix("_").replace("_", "-"): parameter
+        for name, parameter in grammar.parameters.items()
+        if parameter.kind is Parameter.KEYWORD_ONLY and name != "show"
+    }
+
+
+def take_value(words: list[str], parameter: Parameter, earlier: object) -> object:
+    """Return the new value of an option. Unless it is a flag, that uses up the first of `words`."""
+    if isinstance(earlier, bool):
+        return True
+    if not words:
+        raise ValueError("its last option has no value")
+    text = words.pop(0)
+    if isinstance(earlier, tuple):
+        return (*earlier, text)
+    if parameter.annotation not in ("int", "int | None"):
+        return text
+    if not text.isdecimal():
+        raise ValueError(f"{text!r} is not a whole number")
+    return int(text)
+
+
+def needs_command_line(command: Command, reason: str) -> NeedsCommandLine:
+    return NeedsCommandLine(
+        f"This command cannot be planned here: {reason}.",
+        remedy=Remedy("Use the command line:", command),
+    )
