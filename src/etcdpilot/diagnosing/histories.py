@@ -120,8 +120,11 @@ def giving_up(copy: DataCopy, evidence: ClusterEvidence) -> Remedy:
             f"Stop {copy.name}, and set its data directory or volume aside. Do not delete it."
         )
     folders = [f"{place.data}/member", *([place.wal] if "wal-dir" in place.options else [])]
+    task = (
+        f"stop {copy.name}, and rename its data" if copy.stop else f"rename the data of {copy.name}"
+    )
     return Remedy(
-        f"On {place.host or 'this machine'}, stop {copy.name}, and rename its data:",
+        f"On {place.host or 'this machine'}, {task}:",
         copy.stop,
         *(Command.shell("mv -T {} {}", x, f"{x}.{evidence.now:%Y%m%d-%H%M%S}") for x in folders),
     )

@@ -15,6 +15,7 @@ from pathlib import Path
 from etcdpilot.drivers.log_readers import HostLog, LogReader
 from etcdpilot.hosts.stand_in import StandIn
 from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.advice import Command
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.spec.files import FileSpec, FileToWrite
@@ -90,6 +91,10 @@ class Driver(ABC):
     @abstractmethod
     async def stop(self, *, stay_down: bool = False) -> None:
         """Waits until its process has ended. `stay_down`: it does not start at the next boot."""
+
+    @abstractmethod
+    async def way_to_stop(self) -> Command | None:
+        """Return what a person types for `stop`, or None if nothing runs or would start it."""
 
     @abstractmethod
     async def remove(self, files: tuple[str, ...]) -> None:

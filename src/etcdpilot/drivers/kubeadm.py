@@ -9,6 +9,7 @@ from etcdpilot.drivers.systemd import SystemdDriver
 from etcdpilot.hosts import static_pods
 from etcdpilot.hosts.interface import HostQuery
 from etcdpilot.hosts.static_pods import PodFacts
+from etcdpilot.model.advice import Command
 from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.state.installed import POD_LOG
@@ -66,6 +67,9 @@ class KubeadmDriver(SystemdDriver):
             restarts=0,  # the kubelet also counts every boot
             log_tail=pods.log,
         )
+
+    async def way_to_stop(self) -> Command | None:
+        return self.wanted.manager.stop
 
     def start_question(self) -> StartQuestion:
         return replace(super().start_question(), log=POD_LOG, where=self.member.service.unit)

@@ -10,6 +10,7 @@ from etcdpilot.drivers.on_host import HostDriver
 from etcdpilot.hosts import probe_listener, v2_store
 from etcdpilot.hosts.stand_in import IN_PLACE_OF_UNIT, StandIn, arguments
 from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.advice import Command
 from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.model.state.installed import LogSource
@@ -41,6 +42,9 @@ class SystemdDriver(HostDriver):
             return None
         end = b"\n" if len(parts) > 1 else b""
         return replace(coming, data=b"".join(part + end for part in parts)) if parts else None
+
+    async def way_to_stop(self) -> Command | None:
+        return Command.shell("systemctl stop {}", self.member.service.unit)
 
     def start_question(self) -> StartQuestion:
         service = self.member.service

@@ -6,6 +6,7 @@ import subprocess
 
 import pytest
 
+from lab.probes import until
 from tests.extent import only_long
 from tests.local import changing
 from tests.local.raw_etcd import usual_binaries
@@ -119,6 +120,12 @@ def test_a_member_restored_from_another_snapshot_is_not_replaced(
             cluster.run("doctor", "-o", "json", code=1).document["findings"][0]["rule"] == "CLU-002"
         )
         replace = ("member", "replace", "etcd-2", "--allow-reduced-redundancy", "--yes")
-        assert "CLU-002" in repr(cluster.run(*replace, code=3))
+        refused = cluster.run(*replace, code=3)
+        assert "CLU-002" in repr(refused)
+        stop, rename = re.findall(r"^ +((?:kill|mv) .*)$", refused.out + refused.err, re.MULTILINE)
+        subprocess.run(["sh", "-c", f"{stop} && {rename}"], check=True)
+        until(lambda: "etcd-2" not in cluster.members())
+        cluster.run(*replace)
+        cluster.run("status")
     finally:
         cluster.close()

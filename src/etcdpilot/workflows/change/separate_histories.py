@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClusterConnection
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.reports.evidence import ClusterEvidence
+    from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 
@@ -41,7 +42,7 @@ async def with_copies(
     from etcdpilot.observing.keys.separate_histories import compared, data_served_by
 
     ways = {str(each): each for each in connection.endpoints.values()}
-    copies = [located(each, evidence, context) for each in answering_copies(evidence)]
+    copies = [await located(each, evidence, context) for each in answering_copies(evidence)]
     client = connection.client()
     clients = {x.name: client.at(ways.get(x.url) or Endpoint.parse(x.url)) for x in copies}
     serving = {each.name: clients[each.name] for each in copies if each.leader}
@@ -54,33 +55,52 @@ async def with_copies(
         is_restored = data.cluster_id in connection.former_ids  # the user has given that up
         if is_related and has_writes and not is_restored and member.asked not in places:
             copy = DataCopy(member.name, data.cluster_id, data.member_id, data.stored)
-            copies.append(at_place(copy, member.asked, evidence))
+            copies.append(await at_place(copy, member.asked, evidence, context))
             reports.append(data)
     pairs = zip(copies, reports, strict=True)
     results = await asyncio.gather(*(compared(copy, data, serving) for copy, data in pairs))
     return replace(evidence, copies=tuple(results))
 
 
-def located(copy: DataCopy, evidence: ClusterEvidence, context: ClusterContext | None) -> DataCopy:
+async def located(
+    copy: DataCopy, evidence: ClusterEvidence, context: ClusterContext | None
+) -> DataCopy:
     """Add where the data of a running member is, if that is known."""
-    if context and context.wanted.abilities.has_shell and copy.name in context.wanted.names:
+    name = machine_name(copy, context.wanted) if context else ""
+    if context and context.wanted.abilities.has_shell and name:
         from etcdpilot.drivers.registry import driver_of
 
-        driver = driver_of(context.wanted, copy.name, context.hosts)
-        return at_place(copy, driver.start_question(), evidence)
+        driver = driver_of(context.wanted, name, context.hosts)
+        return await at_place(copy, driver.start_question(), evidence, context)
     installed = () if evidence.pods else evidence.installed
     for each in installed:
         is_meant = each.name == copy.name or distinct_url(each, installed) == copy.name
         if is_meant and not each.is_data_guessed:
-            return at_place(copy, question_about(each), evidence)
+            return await at_place(copy, question_about(each), evidence, context)
     return copy
 
 
-def at_place(copy: DataCopy, place: StartQuestion, evidence: ClusterEvidence) -> DataCopy:
-    stop: Command | None = evidence.manager_of(place.name).stop
-    if evidence.managed and not place.log.pods:
-        stop = Command.shell("systemctl stop {}", place.log.unit) if place.log.unit else None
-    return replace(copy, place=place, stop=stop)
+def machine_name(copy: DataCopy, wanted: ClusterSpec) -> str:
+    """Return the name under which the machine of a running member is known, or "".
+
+    A member that is replaced in place has the machine of its successor.
+    """
+    if copy.name in wanted.names or copy.name in wanted.former_names:
+        return copy.name
+    successors = (each.name for each in wanted.members if copy.url in each.advertise_client_urls)
+    return next(successors, "")
+
+
+async def at_place(
+    copy: DataCopy, place: StartQuestion, evidence: ClusterEvidence, context: ClusterContext | None
+) -> DataCopy:
+    """Add the place of the data, and the command that stops its member."""
+    if context is None or not evidence.managed:
+        return replace(copy, place=place, stop=evidence.manager_of(place.name).stop)
+    from etcdpilot.drivers.registry import driver_of
+
+    driver = driver_of(context.wanted, place.name, context.hosts)
+    return replace(copy, place=place, stop=await driver.way_to_stop())
 
 
 async def with_histories_checked(plan: Plan, context: ClusterContext) -> Plan:
