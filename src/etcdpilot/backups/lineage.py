@@ -123,17 +123,21 @@ class Attribution:
     def selects_backup(self, manifest: Manifest) -> bool:
         return self.selects(timeline_of(manifest), manifest.taken_at)
 
+    def later_timelines(self, manifests: Collection[Manifest]) -> set[str]:
+        """Return the timelines from restores after this copy of the state was made. One that runs
+        beside ours is a clone."""
+        name = next(iter(self.own.timelines), None)
+        newest = max((each.taken_at for each in manifests if self.own.owns(each)), default=None)
+        related = {timeline_of(each) for each in manifests if each.lineage == name}
+        parallel = {timeline_of(each) for each in manifests if newest and each.taken_at < newest}
+        return related - parallel - self.own.timelines.keys()
+
     def require_newest_timeline(self, manifests: Collection[Manifest], url: str) -> None:
         """Refuse `latest` if the lineage was restored after this copy of the state was made."""
-        own = [each.taken_at for each in manifests if self.own.owns(each)]
-        if self.requested or not own:
+        if self.requested or not any(map(self.own.owns, manifests)):
             return
-        name = next(iter(self.own.timelines))
-        newest = max(own)
-        unknown = {timeline_of(each) for each in manifests if each.lineage == name}
-        unknown -= self.own.timelines.keys()
-        parallel = {timeline_of(each) for each in manifests if each.taken_at < newest}
-        if unknown - parallel:
+        if self.later_timelines(manifests):
+            name = next(iter(self.own.timelines))
             raise UnclearLineage(
                 f"{url} has newer backups, from a restore that this state does not know. Nothing was changed.",
                 why="The state may be an outdated copy.",

@@ -82,14 +82,11 @@ def backups_text(stored: StoredBackups, url: str) -> str:
     head = ("taken at", "revision", "keys", "size", "member", "etcd", "test restore", "name")
     width = terminal_width() if sys.stdout.isatty() else None
     lines = [fitting(head, rows, width)] if rows else [f"No backups in {clean(url)}."]
-    by_lineage: dict[str, list[tuple[str, ...]]] = {}
-    for manifest in stored.foreign if stored.attribution.is_certain else stored.backups:
-        by_lineage.setdefault(_lineage(stored, manifest), []).append(_manifest_cells(manifest))
-    if stored.foreign or len(by_lineage) > 1:
-        whose = "Another cluster with this name" if stored.foreign else "A cluster with this name"
+    by_owner = _by_owner(stored)
+    if stored.foreign or len(by_owner) > 1:
         lines = lines if stored.foreign and rows else []
-        for lineage, cells in by_lineage.items():
-            lines += [f"! {whose}, lineage {clean(lineage)}:", fitting(head, cells, width)]
+        for owner, cells in by_owner.items():
+            lines += [f"! {clean(owner)}:", fitting(head, cells, width)]
     lines += [f"{mark(False)} {clean(name)}: damaged" for name in sorted(stored.damaged)]
     lines += [
         f"! {clean(name)}: not a complete backup, because its manifest is missing; it was interrupted or is still being saved"
@@ -105,6 +102,27 @@ def backups_text(stored: StoredBackups, url: str) -> str:
         for manifest, why in stored.untrusted
     ]
     return "\n".join(lines)
+
+
+def _by_owner(stored: StoredBackups) -> dict[str, list[tuple[str, ...]]]:
+    """Group the backups that are listed apart, under headings that say whose they are."""
+    from etcdpilot.backups.lineage import timeline_of
+
+    attribution = stored.attribution
+    later = attribution.later_timelines(stored.manifests)
+    groups: dict[str, list[tuple[str, ...]]] = {}
+    for manifest in stored.foreign if attribution.is_certain else stored.backups:
+        if attribution.own.owns(manifest):  # --lineage has selected another one
+            owner = "This cluster"
+        elif timeline_of(manifest) in later:
+            owner = "This cluster after a restore that this state does not know"
+        else:
+            owner = (
+                "Another cluster with this name" if stored.foreign else "A cluster with this name"
+            )
+        heading = f"{owner}, lineage {_lineage(stored, manifest)}"
+        groups.setdefault(heading, []).append(_manifest_cells(manifest))
+    return groups
 
 
 def _lineage(stored: StoredBackups, manifest: Manifest) -> str:

@@ -11,11 +11,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from etcdpilot.backups.catalogue import manifest_bytes
+from etcdpilot.backups.catalogue import StoredBackups, manifest_bytes
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.keyring import Keyring
-from etcdpilot.backups.lineage import Lineage, UnclearLineage
+from etcdpilot.backups.lineage import Attribution, Lineage, UnclearLineage
 from etcdpilot.backups.verification import NoBackup, _manifest_named
+from etcdpilot.console.backups import backups_text
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
 from etcdpilot.model.spec.backups import BackupKeys, StoreSpec
 from etcdpilot.state.directory import LockedState, StateFolder
@@ -25,6 +26,7 @@ from etcdpilot.state.sealed_copy import new_key
 from etcdpilot.workflows.backup.backups import prune
 from etcdpilot.workflows.change.state_in_backups import renew_state_copy
 from tests.extent import LONG
+from tests.unit.backups.sample_manifest import MANIFEST
 
 START = datetime(2024, 1, 1, tzinfo=UTC)
 ACTIONS = ("save",) * 5 + ("prune", "prune", "restore", "lose", "damage", "renew")
@@ -113,3 +115,25 @@ async def test_a_cluster_touches_only_its_own_files_and_keeps_its_last_sound_bac
         assert all(name.startswith(tuple(owner.written)) for name in after.keys() ^ before.keys())
         assert action == "prune" or before.keys() <= after.keys()
         assert await owner.latest() == owner.written[-1:]
+
+
+@pytest.mark.parametrize(
+    ("lineage", "hours_later", "requested", "heading"),
+    [
+        ("a", 1, "", "This cluster after a restore that this state does not know, lineage a"),
+        ("a", -1, "", "Another cluster with this name, lineage a"),
+        ("b", 1, "", "Another cluster with this name, lineage b"),
+        ("b", 1, "b", "This cluster, lineage a"),
+    ],
+    ids=["a later timeline", "a clone", "a stranger", "with --lineage"],
+)
+def test_the_list_says_whose_the_other_backups_are(lineage, hours_later, requested, heading):
+    own = replace(MANIFEST, cluster_id=0xA, lineage="a", taken_at=START)
+    other = replace(
+        own, cluster_id=0xB, lineage=lineage, taken_at=START + timedelta(hours=hours_later)
+    )
+    both = (own, other)
+    attribution = replace(Attribution.of(Lineage({"a": None}), both), requested=requested)
+    foreign = tuple(each for each in both if not attribution.selects_backup(each))
+    stored = StoredBackups((), (), (), (), foreign=foreign, manifests=both, attribution=attribution)
+    assert backups_text(stored, "store").splitlines()[0] == f"! {heading}:"
