@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from itertools import count
 from pathlib import Path
 
 from etcdpilot.backups.catalogue import keep_backup, manifest_bytes, manifest_path, v2_path
@@ -25,6 +26,7 @@ from etcdpilot.libs.snapshot.mvcc import live_count
 from etcdpilot.libs.snapshot.trailer import Trailer
 from etcdpilot.libs.snapshot.values import Expected, KeysCompared, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.reports.progress import DownloadProgress, report
 from etcdpilot.observing.clock import Clock
@@ -67,6 +69,17 @@ async def save_to_store(
     return Saved(manifest, where, verdict.notes, fresh, export.warnings, verdict.keys_compared)
 
 
+def unused_name(file: Path) -> Path:
+    """Number the name, so that neither the backup nor a file beside it exists."""
+    candidates = (file.with_stem(f"{file.stem}-{number}") for number in count(2))
+    return next(each for each in candidates if not any(map(Path.exists, files_of_backup(each))))
+
+
+def files_of_backup(file: Path) -> tuple[Path, ...]:
+    v2_files = (v2_path(file, is_encrypted=each) for each in (False, True))
+    return (file, manifest_path(file), *v2_files)
+
+
 async def save_to_file(
     connection: ClusterConnection,
     member: str,
@@ -85,7 +98,10 @@ async def save_to_file(
             raise AlreadyThere(
                 f"{path} already exists.",
                 why="Existing backups are never overwritten.",
-                remedy="Choose another name.",
+                remedy=Remedy(
+                    "Choose another name, and use it in any further steps:",
+                    Command("backup save {}", unused_name(file), again=True),
+                ),
             )
     with drafts_in(file.absolute().parent, sealing) as drafts:
         manifest, verdict = await _take(connection, member, cluster, drafts, clock)

@@ -15,6 +15,7 @@ import pytest
 
 from tests.etcd_versions import Etcd, every_line, usual_lines
 from tests.extent import only_long
+from tests.local.advice import in_shell, suggested
 from tests.local.commands import Folder
 from tests.local.s3_server import KEY, SECRET, s3_server, weed
 
@@ -154,7 +155,10 @@ def test_a_manifest_that_belongs_to_another_snapshot_is_reported(cluster: Folder
 def test_nothing_is_written_over(cluster: Folder) -> None:
     save(cluster, "one.db")
     before = (cluster.path / "one.db").read_bytes()
-    assert "already exists" in cluster.run("backup", "save", "one.db", code=3).err
+    (cluster.path / "one-2.db").touch()
+    refusal = cluster.run("backup", "save", "one.db", "--member", "etcd-0", code=3).err
+    assert suggested(refusal) == ["etcdpilot backup save one-3.db --member etcd-0"]
+    in_shell(cluster, *suggested(refusal))
     assert (cluster.path / "one.db").read_bytes() == before
     assert (cluster.path / "one.db").stat().st_mode & 0o777 == 0o600
     for name in ("snapshot.json", "etcd-2026.01.01", "etcd-2026.01.02"):
