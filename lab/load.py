@@ -243,6 +243,7 @@ class LoadProcess:
     def begin(
         self, spawn: Callable[[list[str]], subprocess.Popen[bytes]] = subprocess.Popen
     ) -> LoadProcess:
+        self.into.with_suffix(".began").unlink(missing_ok=True)  # of an earlier writer
         self._process = spawn(self.command)
         self._until(self.into.with_suffix(".began").exists)
         return self

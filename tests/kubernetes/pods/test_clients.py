@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import shlex
 
 from lab.kubernetes.namespaces import Namespace
 from tests.extent import only_long
@@ -54,5 +55,7 @@ def test_clients_in_other_namespaces_follow_a_rotation_of_the_cas(namespace: Nam
         apps.wait_until_ready(1)
         etcdctl = ("exec", "deployment/milvus", "--", "etcdctl", *files, f"--endpoints={url}")
         assert apps.kubectl(*etcdctl, "put", "by-dev/meta", "1") == "OK\n"
-        assert apps.kubectl(*etcdctl, "put", "elsewhere", "1", check=False) == ""
+        outside_its_prefix = ["kubectl", "-n", apps.name, *etcdctl, "put", "elsewhere", "1"]
+        denied = apps.shell(shlex.join(outside_its_prefix), check=False)
+        assert "etcdserver: permission denied" in denied.stderr
         cluster.require_nothing_to_do()

@@ -13,7 +13,7 @@ import pytest
 
 from etcdpilot.clusterfile.local_cluster import free_ports
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.etcd.releases import is_suitable
+from etcdpilot.model.etcd.releases import is_suitable, warnings_when_building
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.releases import automatic
 from tests.etcd_versions import every_line
@@ -62,7 +62,8 @@ def test_up_runs_the_release_of_the_archive_and_does_not_warn(
 ) -> None:
     ended = folder.run("up", env=archive(str(release.archive)))
     assert ended.out.startswith(f"Using etcd {release.version} from {release.archive}\n")
-    assert "lose data" not in ended.out and "flaw" not in ended.out + ended.err
+    assert "defect" in warnings_when_building(Version(3, 5, 1))[-1]
+    assert "defect" not in ended.out + ended.err
     folder.run("down")
     again = folder.run("up", env=archive("/gone.tar.gz"))
     assert f"etcd {release.version}" in again.out
