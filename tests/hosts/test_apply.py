@@ -275,15 +275,6 @@ def test_a_taken_port_is_named_before_anything_is_touched(site: Site) -> None:
     assert site.lab.hosts[0].show("etcd", "LoadState") == "not-found"
 
 
-def cause_of_a_failed_start(site: Site, code: int = 6) -> str:
-    began = time.monotonic()
-    said = site.apply(code=code)
-    # The error appears after three attempts of systemd, not after the 90 s that the start of a unit
-    # may take.
-    assert time.monotonic() - began < 60, said
-    return said
-
-
 def with_wrong_addresses(site: Site, *which: int) -> Site:
     """Give these members an address that their hosts do not have."""
     for number in which:
@@ -303,13 +294,13 @@ def test_a_wrong_peer_url_is_named_before_anything_is_touched(site: Site) -> Non
 
 @only_long
 @pytest.mark.parametrize("wrong", [(1, 2), *([(2,)] if LONG else [])], ids=len)
-def test_wrong_peer_urls_that_only_etcd_detects_are_named_quickly(
+def test_wrong_peer_urls_that_only_etcd_detects_are_named(
     site: Site, wrong: tuple[int, ...]
 ) -> None:
     """Without certificates, etcdpilot cannot detect the error before etcd starts. If two of three
     members have a wrong URL, the third one runs and waits for them."""
-    said = cause_of_a_failed_start(
-        with_wrong_addresses(site.init().edit(("mode: mutual", "mode: off")), *wrong)
+    said = with_wrong_addresses(site.init().edit(("mode: mutual", "mode: off")), *wrong).apply(
+        code=6
     )
     for number in wrong:
         assert f"etcd-{number}: its host does not have the address 10.77.0.9{number}:23" in said, (

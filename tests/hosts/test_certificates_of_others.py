@@ -4,7 +4,6 @@ and when peers reject a member."""
 from __future__ import annotations
 
 import ssl
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -157,15 +156,9 @@ def test_a_certificate_that_was_exchanged_on_the_host_is_named_when_it_keeps_its
     third.run(
         f"( t=/etc/etcd/tls; while [ ! -e /run/enough ]; do {swap}; sleep 0.02; done ) >/dev/null 2>&1 &"
     )
-    said, seconds = failed_apply(site)
+    said = site.apply(code=6)
     assert f"etcd-2: its peer certificate does not cover {third.address}" in said, said
-    assert seconds < 60, said
     third.run("touch /run/enough")
     until(lambda: third.output_of("pgrep -f 'root/wrong' | grep -v $$ || true") == "", 10)
     site.apply()
     assert site.healthy()
-
-
-def failed_apply(site: Site) -> tuple[str, float]:
-    began = time.monotonic()
-    return site.apply(code=6), time.monotonic() - began

@@ -150,11 +150,9 @@ def test_a_slow_disk_slows_the_named_process_until_the_fault_is_lifted(three_hos
     host = three_hosts.host("h1")
     install_syncer(host)
     host.slow_disk("perl", 200)
-    slow = five_syncs_take(host)
+    assert five_syncs_take(host) >= 0.8  # the injected delay, which no load can shorten
     host.stop_injecting()
-    mended = five_syncs_take(host)
-    assert slow >= 0.8
-    assert mended < slow / 2
+    until(lambda: five_syncs_take(host) < 0.8)
 
 
 @only_long

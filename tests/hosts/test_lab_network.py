@@ -134,14 +134,10 @@ def test_an_unplugged_host_loses_its_network_link(three_hosts: Lab) -> None:
 
 
 def test_latency_delays_each_direction_and_ends_with_heal(three_hosts: Lab) -> None:
-    plain = round_trip(three_hosts, "h1")
     three_hosts.latency(40)
-    slow = round_trip(three_hosts, "h1")
+    assert round_trip(three_hosts, "h1") >= 0.08  # the injected delay, which no load can shorten
     three_hosts.heal()
-    mended = round_trip(three_hosts, "h1")
-    assert slow >= 0.08
-    assert plain < slow / 2
-    assert mended < slow / 2
+    until(lambda: round_trip(three_hosts, "h1") < 0.04)
 
 
 @only_long

@@ -30,6 +30,7 @@ ODD = "/srv/an $(odd) 'place' \"of\" `mine` %n\\ *;&/é\n#x"
 
 
 async def test_one_script_reads_everything_about_a_new_host(at_controller: Lab) -> None:
+    before = int(time.time()) - 1  # `date` may read a coarser clock
     async with over_ssh(at_controller) as host:
         seen = await host.look(question(ports=(22, 2379)))
         assert (host.shell.connections, host.shell.scripts) == (1, 1)
@@ -39,7 +40,7 @@ async def test_one_script_reads_everything_about_a_new_host(at_controller: Lab) 
     assert machine.architecture in ("amd64", "arm64") and machine.system == "Linux"
     assert machine.systemd >= 245 and machine.cores == os.cpu_count()
     assert machine.memory > 100_000_000 and machine.free_bytes > 1_000_000
-    assert abs(machine.clock - time.time()) < 60
+    assert before <= machine.clock <= time.time()
     assert seen.busy_ports == (22,)
     assert (seen.version, seen.process, seen.files) == ("", None, ())
     assert seen.data == DataObservation(False, False, False, 0)

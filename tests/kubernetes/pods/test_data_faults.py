@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import signal
-import time
 from collections.abc import Iterator
 
 import pytest
@@ -66,11 +65,10 @@ def test_a_suspended_holder_loses_the_lock_after_its_time(cluster: ClusterWithDa
         process = int(owner["etcdpilot.invalid/owner"].split("process ")[1].split()[0])
         os.kill(process, signal.SIGSTOP)
         try:
-            began = time.monotonic()
             said = cluster.laptop.apply()
         finally:
             os.kill(process, signal.SIGCONT)
-        assert time.monotonic() - began > 30
+        assert "until its lock expires" in " ".join(said.split())
         assert holder.poll() is None
     assert "An earlier command (upgrade 3.7" in said
     assert "lock taken over" in cluster.run("journal")

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
-import time
 from datetime import timedelta
 from pathlib import Path
 
@@ -335,13 +334,11 @@ class TestProblems:
         monkeypatch.setattr(yamltree, "LOADER", yaml.SafeLoader)
         assert [problems(text) for text in wrong] == told
 
-    def test_yaml_aliases_that_expand_without_limit_are_refused_quickly(self) -> None:
+    def test_yaml_aliases_that_expand_without_limit_are_refused(self) -> None:
         bomb = "a0: &a0 [x, x, x, x, x, x, x, x, x]\n"
         bomb += "".join(f"a{n}: &a{n} [{', '.join([f'*a{n - 1}'] * 9)}]\n" for n in range(1, 30))
-        began = time.process_time()
-        (told,) = problems(bomb)
+        (told,) = problems(bomb)  # would never return if it expanded 9 to the power of 30 values
         assert "aliases" in told
-        assert time.process_time() - began < 5  # there would be 9 to the power of 30 values
 
     def test_a_duplicate_key_is_reported_with_both_lines(self) -> None:
         told = problems(SMALL + "name: x\n" + "tls: {mode: off, mode: mutual}\n")

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -18,11 +18,12 @@ from etcdpilot.model.etcd.releases import (
 )
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import Archive, Directory
-from etcdpilot.releases import archives, automatic, local_binaries, packages
+from etcdpilot.releases import archives, automatic, local_binaries, packages, timeouts
 from etcdpilot.releases.binaries import provide_now
 from etcdpilot.releases.cache import place_of
 from etcdpilot.releases.local_binaries import HERE, LocalBinary
 from etcdpilot.releases.timeouts import Patience, first_answer, patient
+from tests.unit.virtual_time import VirtualTime
 
 
 def binary(version: str, source_text: str = "here") -> LocalBinary:
@@ -143,15 +144,20 @@ def test_hosts_never_get_the_wheel_as_a_fallback(
         automatic.find_release(NEWEST[0], "amd64")
 
 
-def test_unreachable_sources_cost_only_a_few_seconds_in_total() -> None:
+def test_unreachable_sources_cost_only_a_few_seconds_in_total(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    clock = VirtualTime()
+    endless_call = Mock(is_alive=lambda: True, join=clock.pass_time)
+    monkeypatch.setattr(timeouts, "time", clock)
+    monkeypatch.setattr(timeouts, "Call", lambda _: endless_call)
     patience = Patience(each=0.6, left=1.0)
-    begun = time.monotonic()
     reasons = []
     for _ in range(4):
         with pytest.raises(TimeoutError) as error:
-            first_answer(lambda: time.sleep(5), patience)
+            first_answer(Mock(), patience)
         reasons.append(str(error.value))
-    assert time.monotonic() - begun < 4
+    assert 0.6 <= clock.seconds <= 1.0 + 2 * timeouts.TICK
     assert reasons[-1] == "not tried, because nothing on the network has answered"
 
 

@@ -63,6 +63,7 @@ from tests.unit.features.dashboard.sample_dashboard import (
     cluster,
     status,
 )
+from tests.unit.virtual_time import VirtualTime
 
 __all__ = ["browser", "cluster"]  # fixtures
 
@@ -300,14 +301,14 @@ def test_the_overview_says_what_is_wrong(cluster: WatchedCluster) -> None:
     assert verdict(cluster) == ("bad", "prod does not answer.", "Unknown")
 
 
-async def test_pages_load_before_the_cluster_has_answered(
+def test_pages_load_before_the_cluster_has_answered(
     browser: Browser, cluster: WatchedCluster
 ) -> None:
     cluster.status, cluster.root = None, None
     for place in PLACES:
-        began = time.monotonic()
-        assert (await browser.get(f"/c/prod/{place}")).status == 200, place
-        assert time.monotonic() - began < 5
+        clock = VirtualTime()
+        assert clock.run(browser.get(f"/c/prod/{place}")).status == 200, place
+        assert clock.seconds < 1, place
 
 
 async def test_an_unexpected_error_of_a_change_is_shown_on_a_page(
