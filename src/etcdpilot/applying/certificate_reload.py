@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from etcdpilot.applying.rollback import as_it_is
+from etcdpilot.applying.rollback import read_previous_file
 from etcdpilot.applying.trust import anchors, listeners
 from etcdpilot.files.pem_files import read_pem
 from etcdpilot.hosts.concurrency import gather_all
@@ -69,7 +69,7 @@ async def replace_and_prove(
     """Write `files`. If one of `ports` stops working, restore the previous ones and raise
     ClusterFailed."""
     driver = context.driver(name)
-    previous = await gather_all(*(as_it_is(name, file, context) for file in files))
+    previous = await gather_all(*(read_previous_file(name, file, context) for file in files))
     await driver.configure(files)
     await until_delivered(name, files, ports, context)
     failed = await failed_handshake(ports, context)

@@ -1,4 +1,4 @@
-"""The loop that carries out a plan."""
+"""Carries out a plan step by step, and checks the lock and the membership before each."""
 
 from __future__ import annotations
 
@@ -26,18 +26,19 @@ from etcdpilot.observing.clock import Clock
 
 
 class Executor(Protocol):
-    """What a plan is carried out on: real hosts and a real cluster, or simulated ones."""
+    """Carries out single steps, on real hosts and a real cluster or on simulated ones."""
 
     @property
     def clock(self) -> Clock: ...
 
-    async def membership(self) -> Membership: ...
+    async def membership(self) -> Membership:
+        """Ask the cluster which members it has now, and in which state they are."""
 
     async def confirm_lock(self, progress: Progress, *, first_start: bool) -> None:
         """Raise LockLost unless this command still has the lock. Also records the current step for
         others.
 
-        `first_start`: there are no members yet.
+        At a `first_start`, there are no members yet.
         """
 
     def execute(self, step: Step) -> AsyncIterator[str]:
@@ -49,7 +50,7 @@ class Executor(Protocol):
 
 
 async def carry_out(
-    plan: Plan, context: Executor, require_going_on: Callable[[int, int], None] | None = None
+    plan: Plan, executor: Executor, require_going_on: Callable[[int, int], None] | None = None
 ) -> AsyncIterator[Event]:
     """Carry out the steps one by one. Stops if one fails, or if the cluster is not as it expects.
     Then only later steps that undo an earlier one are carried out.
@@ -59,87 +60,92 @@ async def carry_out(
     """
     yield Planned(len(plan.steps))
     for number, planned in enumerate(plan.steps, 1):
-        observed = await look_before(
-            planned, Progress(number, len(plan.steps), planned.step.title), context
-        )
+        progress = Progress(number, len(plan.steps), planned.step.title)
+        observed = await look_before(planned, progress, executor)
         if observed != planned.relies_on and not came_up_meanwhile(planned, observed):
-            context.note("stale", planned.step, f"relied on {planned.relies_on}, saw {observed}")
-            async for event in undo(plan, number - 1, context):
+            executor.note("stale", planned.step, f"relied on {planned.relies_on}, saw {observed}")
+            async for event in undo(plan, number - 1, executor):
                 yield event
             yield PlanBecameStale(number, planned.step, planned.relies_on, observed)
             return
         try:
-            async for event in execute(number, planned.step, context):
+            async for event in execute(number, planned.step, executor):
                 yield event
             if require_going_on is not None:
                 require_going_on(number, len(plan.steps))
         except EtcdpilotError:
-            async for event in undo(plan, number, context):
+            async for event in undo(plan, number, executor):
                 yield event
             raise
 
 
-async def undo(plan: Plan, tried: int, context: Executor) -> AsyncIterator[Event]:
+async def undo(plan: Plan, tried: int, executor: Executor) -> AsyncIterator[Event]:
     """Carry out the steps that undo an earlier one. The first `tried` steps were tried before."""
     if not tried:
         return
     for number, planned in enumerate(plan.steps[tried:], tried + 1):
         if Trait.AFTER_FAILURE in planned.step.traits:
             progress = Progress(number, len(plan.steps), planned.step.title)
-            async for event in execute_if_possible(progress, planned.step, context):
+            async for event in execute_if_possible(progress, planned.step, executor):
                 yield event
 
 
-async def look_before(planned: PlannedStep, progress: Progress, context: Executor) -> Membership:
-    """The membership right before a step. Raises LockLost if another command may have the lock."""
-    confirming = asyncio.ensure_future(
-        context.confirm_lock(progress, first_start=not planned.relies_on.states)
-    )
+async def look_before(planned: PlannedStep, progress: Progress, executor: Executor) -> Membership:
+    """Return the membership right before a step, and confirm the lock at the same time.
+
+    Raises LockLost if another command may have the lock.
+    """
+    first_start = not planned.relies_on.states
+    confirming = asyncio.ensure_future(executor.confirm_lock(progress, first_start=first_start))
     try:
         if Trait.NEEDS_NO_MEMBERS in planned.step.traits or only_prepares(planned):
             return planned.relies_on
-        return await context.membership()
+        return await executor.membership()
     finally:
         try:
             await confirming
         except LockLost as lost:
-            context.note("stopped", planned.step, lost.why)
+            executor.note("stopped", planned.step, lost.why)
             raise
 
 
 def came_up_meanwhile(planned: PlannedStep, observed: Membership) -> bool:
-    """Whether the only change is that members which the step starts are already running, because
-    systemd has started them."""
+    """Tell whether the only change is that systemd has started the members of this step."""
     return isinstance(planned.step, StartMembers) and observed == planned.leaves
 
 
 def only_prepares(planned: PlannedStep) -> bool:
-    """Whether there are no members yet, and the step starts none. Then asking them is not needed,
-    and would be slow if a firewall drops the packets."""
+    """Tell whether there are no members yet, and the step starts none.
+
+    Asking them is then needless, and would be slow if a firewall drops the packets.
+    """
     return not planned.relies_on.states and not planned.leaves.states
 
 
 async def execute_if_possible(
-    progress: Progress, step: Step, context: Executor
+    progress: Progress, step: Step, executor: Executor
 ) -> AsyncIterator[Event]:
-    """Nothing is done if the lock is lost. An error is only written to the journal, because the
-    user reads the first one."""
+    """Try a step after a failure, unless the lock is lost.
+
+    Its error only goes to the journal, so that the user reads the first one.
+    """
     with suppress(EtcdpilotError):
-        await context.confirm_lock(progress, first_start=False)
-        async for event in execute(progress.number, step, context):
+        await executor.confirm_lock(progress, first_start=False)
+        async for event in execute(progress.number, step, executor):
             yield event
 
 
-async def execute(number: int, step: Step, context: Executor) -> AsyncIterator[Event]:
-    context.note("started", step)
-    began = context.clock.monotonic()
+async def execute(number: int, step: Step, executor: Executor) -> AsyncIterator[Event]:
+    """Carry out one step, and write its beginning and its result to the journal."""
+    executor.note("started", step)
+    began = executor.clock.monotonic()
     yield Started(number, step)
     try:
-        async for on in context.execute(step):
-            yield Waiting(number, step, on)
+        async for awaited in executor.execute(step):
+            yield Waiting(number, step, awaited)
     except EtcdpilotError as error:
-        context.note("failed", step, error.what)
+        executor.note("failed", step, error.what)
         yield Failed(number, step, error.what, isinstance(error, StalePlanError))
         raise
-    context.note("done", step)
-    yield Done(number, step, context.clock.monotonic() - began)
+    executor.note("done", step)
+    yield Done(number, step, executor.clock.monotonic() - began)

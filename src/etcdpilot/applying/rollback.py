@@ -34,59 +34,64 @@ async def keep_files(
     """Remember the files that will be overwritten on members that start with them. Certificates
     that several members get at once are a renewal, which is never rolled back."""
     for name, specs in step.files:
-        texts = {spec.path for spec in specs if isinstance(spec.content, Text)}
+        text_paths = {spec.path for spec in specs if isinstance(spec.content, Text)}
         marker = context.wanted.machine(name).paths.marker
         files = [file for file in coming.get(name, ()) if file.path != marker]
         if len(coming) > 1:
-            files = [file for file in files if file.path in texts]
-        if texts - {marker} and context.recorded.formed:
+            files = [file for file in files if file.path in text_paths]
+        if text_paths - {marker} and context.recorded.formed:
             context.reconfigured.add(name)
         if files and name in context.to_start:
-            await keep_files_of(name, files, texts, context)
+            await keep_member_files(name, files, text_paths, context)
 
 
-async def keep_files_of(
-    name: str, coming: Iterable[FileToWrite], texts: set[str], context: StepContext
+async def keep_member_files(
+    name: str, coming: Iterable[FileToWrite], text_paths: set[str], context: StepContext
 ) -> None:
-    """If one of the files cannot be read, the member cannot be rolled back."""
+    """Remember one member's files. If one cannot be read, the member cannot be rolled back."""
     member = await before_change(name, context)
     try:
-        found = await gather_all(*(as_it_is(name, file, context) for file in coming))
+        previous = await gather_all(*(read_previous_file(name, file, context) for file in coming))
     except HostFailed:
         context.record_member(name, replace(member, is_final=True))
         return
     files = {file.path: file for file in member.files}
-    for file in filter(None, found):
-        if file.path in texts:
+    for file in filter(None, previous):
+        if file.path in text_paths:
             text = file.data.decode(errors="surrogateescape")
             files.setdefault(file.path, PreviousFile(file.path, file.mode, file.owner, text))
         else:
-            context.previous_certificates.setdefault(name, {}).setdefault(file.path, file)
+            certificates = context.previous_certificates.setdefault(name, {})
+            certificates.setdefault(file.path, file)
     context.record_member(name, replace(member, files=tuple(files.values())))
 
 
 async def before_change(name: str, context: StepContext) -> ChangedMember:
-    """Return its record, with the release that it has had. A second change is watched again."""
+    """Return a member's record with the release that it has had. A second change is watched too."""
     member = context.changed_member(name)
     if member.process:
         context.record(replace(context.rollout, watched=()))
         member = ChangedMember(member.settings) if member.is_final else replace(member, process="")
     if member.release is not None:
         return member
-    status = (await ask_only(context.connection, (name,))).status(name)
+    observed = await ask_only(context.connection, (name,))
+    status = observed.status(name)
     if isinstance(status, Known) and status.value.version:
         return replace(member, release=Version.parse(status.value.version))
     run = await last_run(name, context)
     return replace(member, release=run.release if run else None)
 
 
-async def as_it_is(name: str, coming: FileToWrite, context: StepContext) -> FileToWrite | None:
+async def read_previous_file(
+    name: str, coming: FileToWrite, context: StepContext
+) -> FileToWrite | None:
+    """Read the file that `coming` will replace. Return None if there is none."""
     previous = await context.driver(name).previous(coming)
     return previous and without_leaked_key(previous)
 
 
 def without_leaked_key(file: FileToWrite) -> FileToWrite:
-    """A certificate file that other users can read does not get a private key back."""
+    """Remove private keys from a file that others can read, so that a rollback exposes none."""
     if file.mode & 0o077 and pem.mentions_key(file.data):
         with suppress(pem.PemError):  # a damaged file must not prevent the rollback of the others
             return replace(file, data=pem.certificates(file.data))
@@ -94,8 +99,10 @@ def without_leaked_key(file: FileToWrite) -> FileToWrite:
 
 
 async def keep_programs(name: str, context: StepContext) -> None:
+    """Remember the directory of the binaries that a member runs, if etcdpilot installed them."""
     member = context.wanted.machine(name)
-    process = (await context.driver(name).inspect()).process
+    host = await context.driver(name).inspect()
+    process = host.process
     if process is not None and member.paths.is_in_library(process.executable):
         changed = await before_change(name, context)
         binaries = changed.binaries or posixpath.dirname(process.executable)
@@ -103,7 +110,10 @@ async def keep_programs(name: str, context: StepContext) -> None:
 
 
 def disable_rollback(context: StepContext, moving: str = "") -> None:
-    """From now on, peers or clients rely on the change. `moving` gets a new address or path."""
+    """Make the change final, because peers or clients rely on it from now on.
+
+    The member `moving` is about to get a new address or path, so its change is final too.
+    """
     context.previous_certificates.clear()
     for name, member in context.rollout.changed.items():
         if member.process:
@@ -111,9 +121,8 @@ def disable_rollback(context: StepContext, moving: str = "") -> None:
     if moving in context.to_start:
         if context.changed_member(moving).process:
             context.record(replace(context.rollout, watched=()))
-        context.record_member(
-            moving, replace(context.changed_member(moving), is_final=True, process="")
-        )
+        moved = replace(context.changed_member(moving), is_final=True, process="")
+        context.record_member(moving, moved)
 
 
 async def require_others_running(names: tuple[str, ...], context: StepContext) -> None:
@@ -122,7 +131,8 @@ async def require_others_running(names: tuple[str, ...], context: StepContext) -
     for name in sorted(context.wanted.names - set(names)):
         if context.before_step.state_of(name) is not MemberState.VOTING:
             continue
-        status = (await ask_only(context.connection, (name,))).status(name)
+        observed = await ask_only(context.connection, (name,))
+        status = observed.status(name)
         if not isinstance(status, Known) and await is_stopped(name, context):
             raise StalePlanError(
                 f"{name} has ended during this step.",
@@ -131,30 +141,33 @@ async def require_others_running(names: tuple[str, ...], context: StepContext) -
 
 
 async def is_stopped(name: str, context: StepContext) -> bool:
+    """Tell whether a member is known not to run. An unreachable host proves nothing."""
     try:
-        return not (await context.driver(name).inspect()).runs
+        host = await context.driver(name).inspect()
     except HostFailed:
         return False
+    return not host.runs
 
 
 async def release_is_final(name: str, member: ChangedMember, context: StepContext) -> bool:
-    """Whether the cluster version may be above its previous release, which then cannot start.
+    """Tell whether the cluster version may be too high for the member's previous release.
 
     The leader raises it within seconds once all members run the new release. So if no other member
     holds it back, this one stops before the last look.
     """
     from etcdpilot.applying.next_release import cluster_version
 
-    wanted, connection = context.wanted, context.connection
+    wanted = context.wanted
     if not (member.release and wanted.version and member.release.line < wanted.version.line):
         return False
     previous_line = member.release.line
 
     async def may_have_risen() -> bool:
-        told = await gather_all(
-            *(cluster_version(connection, each.name) for each in wanted.members)
+        """Ask all members. Without any answer, assume so if this one has run the new release."""
+        versions = await gather_all(
+            *(cluster_version(context.connection, each.name) for each in wanted.members)
         )
-        lines = [line for line in told if line]
+        lines = [line for line in versions if line]
         return max(lines) > previous_line if lines else bool(member.process)
 
     if await may_have_risen():
@@ -163,13 +176,14 @@ async def release_is_final(name: str, member: ChangedMember, context: StepContex
         return False
     await context.driver(name).stop()
     await context.clock.sleep(1.0)
-    if is_final := await may_have_risen():
+    is_final = await may_have_risen()
+    if is_final:
         await context.driver(name).start()
     return is_final
 
 
 async def restore_previous(name: str, context: StepContext) -> str:
-    """Put its previous files and binaries back. Returns why that is impossible, or nothing."""
+    """Put a member's previous files and binaries back. Return the obstacle, if there is one."""
     member = context.changed_member(name)
     files = list(context.previous_certificates.get(name, {}).values())
     for file in member.files:
@@ -216,14 +230,17 @@ async def most_urgent(context: StepContext) -> str:
 
 
 async def roll_back_one(name: str, context: StepContext) -> str:
-    """Return a sentence on the outcome. No working member restarts if the quorum needs it."""
+    """Roll one member back, and return a sentence on the outcome.
+
+    A working member is not restarted if the quorum needs it.
+    """
     if obstacle := await restore_previous(name, context):
         return f"{name} was not rolled back: {obstacle}."
-    now = await context.membership()
-    if now.state_of(name) is MemberState.VOTING:
+    membership = await context.membership()
+    if membership.state_of(name) is MemberState.VOTING:
         if not context.changed[name].process and name in context.to_start:
             return f"{name} has its previous files again."
-        if now.quorum.tolerance < 1 and not now.quorum.is_complete:
+        if membership.quorum.tolerance < 1 and not membership.quorum.is_complete:
             return f"{name} has its previous files again, but the quorum does not allow a restart."
         async for _ in hand_over_first(name, context):
             pass
@@ -238,14 +255,17 @@ async def roll_back_one(name: str, context: StepContext) -> str:
 
 async def roll_back(name: str, failed: ClusterFailed, context: StepContext) -> AsyncIterator[str]:
     """Roll back a member that does not start. Always raises ClusterFailed, which says so."""
-    if name not in context.changed or await restore_previous(name, context):
+    if name not in context.changed:
+        raise failed
+    obstacle = await restore_previous(name, context)
+    if obstacle:
         raise failed
     yield f"{name} does not start with the new configuration; restoring the previous one"
     await context.driver(name).restart()
     context.forget_member(name)
     try:
-        async for on in answers((name,), context):
-            yield on
+        async for awaited in answers((name,), context):
+            yield awaited
     except ClusterFailed as again:
         raise ClusterFailed(
             f"{name} did not start with the new configuration. The previous one was restored, but "

@@ -37,13 +37,16 @@ def process_mark(host: HostObservation, platform: Platform) -> str:
 
 
 def has_ended(member: ChangedMember, host: HostObservation, platform: Platform) -> bool:
-    """A member that has lost its data is left to the plan, which replaces it."""
-    is_same = (process_mark(host, platform), host.machine.boot) == (member.process, member.boot)
+    """Tell whether the process that first answered with the change is gone.
+
+    A member that has lost its data does not count. It is left to the plan, which replaces it.
+    """
+    is_same = process_mark(host, platform) == member.process and host.machine.boot == member.boot
     return host.data.has_member and not (host.runs and is_same)
 
 
 async def look_unless_lost(name: str, context: StepContext) -> HostObservation | None:
-    """Return None for a lost machine, which the proof of the quorum already counts as down."""
+    """Inspect a member's host. Return None if it is lost, and already counted as down."""
     try:
         return await context.driver(name).inspect()
     except HostFailed:
@@ -57,19 +60,22 @@ async def confirm_none_ended(context: StepContext) -> AsyncIterator[str]:
     if not context.rollout.failure:
         await record_endings(context)
     if context.rollout.failure and context.changed:
-        async for on in roll_back_all(context):
-            yield on
+        async for awaited in roll_back_all(context):
+            yield awaited
 
 
 async def record_endings(context: StepContext) -> None:
+    """Record which changed members have ended, and whether their new settings may be the cause."""
     started = {name: member for name, member in context.changed.items() if member.process}
     hosts = await gather_all(*(look_unless_lost(name, context) for name in started))
     platform = platform_of(context.wanted)
-    causes, suspects = [], {}
+    causes = []
+    suspects = {}
     for (name, member), host in zip(started.items(), hosts, strict=True):
         if host is None or not has_ended(member, host, platform):
             continue
-        causes.append(f"{name} ended after the change: {await cause_of_end(name, context)}.")
+        cause = await explain_end(name, context)
+        causes.append(f"{name} ended after the change: {cause}.")
         is_in_cluster_file = member.files or member.binaries or member.is_final
         if is_in_cluster_file and not platform.was_ended_from_outside(host, member.boot):
             suspects[name] = member.settings
@@ -78,12 +84,14 @@ async def record_endings(context: StepContext) -> None:
         context.record(replace(failed, watch_seconds=context.watch_seconds))
 
 
-async def cause_of_end(name: str, context: StepContext) -> str:
+async def explain_end(name: str, context: StepContext) -> str:
+    """Say why a member has ended, as part of a sentence."""
     cause = await why_not_running(context.wanted.machine(name), context.hosts)
     return cause.sentence.rstrip(".") or "it was started again"
 
 
 async def note_process(name: str, context: StepContext) -> None:
+    """Record the present process of a member, once its supervisor reports that it runs."""
     host = context.just_started.pop(name, None) or await context.driver(name).inspect()
     deadline = context.clock.monotonic() + context.wanted.abilities.report_seconds
     while not host.runs and context.clock.monotonic() < deadline:
@@ -94,26 +102,27 @@ async def note_process(name: str, context: StepContext) -> None:
     context.record_member(name, replace(member, process=mark, boot=host.machine.boot))
 
 
-def configuration_of(name: str, context: StepContext) -> str:
-    """Members with options of their own, or still with another release, need their own watch."""
+def configuration_digest(name: str, context: StepContext) -> str:
+    """Return a digest that is equal for members with the same release, options and service."""
     member = context.wanted.machine(name)
     release = context.releases.get(name, context.wanted.version)
-    return digest_of(
-        release, member.options, replace(member.service, unit="", working_directory="")
-    )
+    service = replace(member.service, unit="", working_directory="")
+    return digest_of(release, member.options, service)
 
 
 async def watch(names: tuple[str, ...], context: StepContext) -> AsyncIterator[str]:
     """Watch these changed members, unless one with the same configuration was watched before."""
-    unwatched = {configuration_of(name, context) for name in names} - set(context.rollout.watched)
+    unwatched = {configuration_digest(name, context) for name in names} - set(
+        context.rollout.watched
+    )
     if not unwatched or not context.watch_seconds:
         return
     yield f"watching for {context.watch_seconds:.0f} s that etcd keeps running on {listed(names)}"
     deadline = context.clock.monotonic() + context.watch_seconds
     while context.clock.monotonic() < deadline:
         await context.clock.sleep(LOOK_EVERY)
-        async for on in confirm_none_ended(context):
-            yield on
+        async for awaited in confirm_none_ended(context):
+            yield awaited
         await require_others_running(tuple(context.changed), context)
     watched = (*context.rollout.watched, *sorted(unwatched))
     context.record(replace(context.rollout, watched=watched))
@@ -121,8 +130,8 @@ async def watch(names: tuple[str, ...], context: StepContext) -> AsyncIterator[s
 
 async def take_up(context: StepContext) -> AsyncIterator[str]:
     """Go on where an earlier plan or command was interrupted."""
-    async for on in confirm_none_ended(context):
-        yield on
+    async for awaited in confirm_none_ended(context):
+        yield awaited
     restarted = tuple(name for name in context.changed if name not in context.to_start)
     for name in restarted:
         if not context.changed[name].process:
@@ -133,10 +142,10 @@ async def take_up(context: StepContext) -> AsyncIterator[str]:
 async def before_stopping(context: StepContext) -> AsyncIterator[str]:
     """Let no running member stop until the changed ones have proved that they keep running."""
     started = tuple(name for name, member in context.changed.items() if member.process)
-    async for on in watch(started, context):
-        yield on
-    async for on in confirm_none_ended(context):
-        yield on
+    async for awaited in watch(started, context):
+        yield awaited
+    async for awaited in confirm_none_ended(context):
+        yield awaited
 
 
 async def after_starting(step: Step, context: StepContext) -> AsyncIterator[str]:
@@ -146,18 +155,19 @@ async def after_starting(step: Step, context: StepContext) -> AsyncIterator[str]
     for name in step.hosts:
         context.to_start.remove(name)
     await gather_all(*(note_process(name, context) for name in names))
-    async for on in watch(names, context):
-        yield on
+    async for awaited in watch(names, context):
+        yield awaited
     if not context.to_start:
-        async for on in confirm_none_ended(context):
-            yield on
+        async for awaited in confirm_none_ended(context):
+            yield awaited
 
 
 def watch_seconds(wanted: ClusterSpec) -> float:
-    """Take the time from the cluster file, the environment, or the platform."""
+    """Return how long to watch, as the cluster file, the environment or else the platform says."""
     if wanted.watch_seconds is not None:
         return wanted.watch_seconds
-    if not (text := os.environ.get(WATCH_VARIABLE)):
+    text = os.environ.get(WATCH_VARIABLE)
+    if not text:
         return wanted.abilities.watch_seconds
     try:
         return parse_watch(text)

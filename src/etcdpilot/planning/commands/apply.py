@@ -12,9 +12,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
-from etcdpilot.model.steps.steps import (
-    Step,
-)
+from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.certificates import open_peer_refusals, unaccepted_peer_refusals
 from etcdpilot.planning.checks.data import data_refusals, lost_warnings, place_warnings
 from etcdpilot.planning.checks.files import option_refusals
@@ -53,7 +51,7 @@ from etcdpilot.planning.converge.consumers import (
 )
 from etcdpilot.planning.converge.differences import file_changes
 from etcdpilot.planning.converge.encryption import tls_migration_refusals, tls_migration_warnings
-from etcdpilot.planning.converge.existing_cluster import change
+from etcdpilot.planning.converge.existing_cluster import change_steps
 from etcdpilot.planning.converge.kubeadm_config import kubeadm_updates, kubeadm_warnings
 from etcdpilot.planning.converge.last_certificates import first_renewal
 from etcdpilot.planning.converge.membership import (
@@ -64,7 +62,11 @@ from etcdpilot.planning.converge.membership import (
     removal_warnings,
     unreachable_joiner_refusals,
 )
-from etcdpilot.planning.converge.new_cluster import build, hardware_warnings, room_refusals
+from etcdpilot.planning.converge.new_cluster import (
+    first_start_steps,
+    hardware_warnings,
+    room_refusals,
+)
 from etcdpilot.planning.converge.repair_first import WHOLE, before_other_removals, repair_first
 from etcdpilot.planning.converge.returned import (
     once_set_aside,
@@ -78,13 +80,14 @@ from etcdpilot.planning.converge.users import user_refusals, user_warnings, with
 
 
 def plan(inputs: PlanningInput, waived: frozenset[str] = frozenset()) -> Plan:
-    """All steps from the observed to the desired state. After an interruption, a new plan contains
-    the remaining steps.
+    """Plan all steps from the observed to the desired state.
 
-    `waived`: names of checks to skip, REDUCED_REDUNDANCY, ABSENT and WHOLE.
+    After an interruption, a new plan has the remaining steps. `waived` names the checks to skip:
+    REDUCED_REDUNDANCY, ABSENT or WHOLE.
     """
-    if (not_ours := plan_of(inputs)).refusals:
-        return not_ours
+    without_steps = plan_of(inputs)
+    if without_steps.refusals:  # for example, the hosts belong to another cluster
+        return without_steps
     if inputs.wanted.abilities.follows_manager:
         from etcdpilot.planning.commands.kubeadm import upkeep_plan
 
@@ -93,7 +96,36 @@ def plan(inputs: PlanningInput, waived: frozenset[str] = frozenset()) -> Plan:
 
 
 def converging_plan(inputs: PlanningInput, waived: frozenset[str]) -> Plan:
-    wanted, observed, formed = inputs.wanted, inputs.observed, inputs.has_formed
+    """Plan a cluster whose members etcdpilot manages.
+
+    The inputs are checked before any step is chosen, so the steps can rely on them. A plan may
+    cover only what must come first, such as a repair. It then `continues`: the rest is planned from
+    a new look, and not from a guess.
+    """
+    if refused := plan_if_refused(inputs, waived):
+        return with_way_to_stop_returned(refused, inputs)
+    if preliminary := preliminary_plan(inputs):
+        return preliminary
+
+    on_members = member_steps(inputs)
+    steps = with_dependent_steps(inputs, on_members)
+    if unreachable := missing_host_refusals(inputs):
+        return plan_of(inputs, refusals=unreachable)
+    refusals = last_refusals(inputs, steps, waived)
+    opt_outs = opt_outs_of_a_move(inputs)
+    planned = plan_of(inputs, steps, refusals, warnings(inputs, steps), without=opt_outs)
+
+    if WHOLE in waived and inputs.has_formed and not planned.refusals:
+        planned = before_other_removals(on_members, inputs) or planned
+    planned = repair_first(planned, inputs)
+    planned = before_member_list(planned, inputs)
+    planned = with_differences(planned, inputs, steps)
+    return with_way_to_stop_returned(planned, inputs)
+
+
+def plan_if_refused(inputs: PlanningInput, waived: frozenset[str]) -> Plan | None:
+    """Check the inputs. If they are refused, return the refusals, or a repair that comes first."""
+    formed = inputs.has_formed
     about_members = (*returned_refusals(inputs), *membership_refusals(inputs, waived))
     refusals = [
         *about_members,
@@ -108,48 +140,75 @@ def converging_plan(inputs: PlanningInput, waived: frozenset[str]) -> Plan:
         refusals += unaccepted_peer_refusals(inputs)
         refusals += version_refusals(inputs)
     else:
-        refusals += open_peer_refusals(wanted)
+        refusals += open_peer_refusals(inputs.wanted)
         refusals += source_refusals(inputs)
-        refusals += room_refusals(wanted, observed)
-    if refusals:
-        refused = plan_of(inputs, refusals=refusals)
-        if not about_members:
-            refused = repair_first(refused, inputs)
-        return with_way_to_stop_returned(refused, inputs)
-    if formed and (renewal := first_renewal(inputs)):
+        refusals += room_refusals(inputs.wanted, inputs.observed)
+    if not refusals:
+        return None
+    refused = plan_of(inputs, refusals=refusals)
+    return refused if about_members else repair_first(refused, inputs)
+
+
+def preliminary_plan(inputs: PlanningInput) -> Plan | None:
+    """Plan what the members need to reach each other, because all other steps need their quorum.
+
+    That is a renewal of certificates, or a start at the addresses that the members still know.
+    """
+    if not inputs.has_formed:
+        return None
+    if renewal := first_renewal(inputs):
         return renewal
-    if formed and would_not_meet(inputs):
+    if would_not_meet(inputs):
         starting = start_plan(at_old_addresses(inputs))
         if starting.steps:
             return replace(starting, warnings=(*starting.warnings, STARTS_FIRST), continues=True)
+    return None
 
-    changing = (*set_aside_steps(inputs), *change(once_set_aside(inputs))) if formed else ()
-    steps = tuple(without_repetition(changing) if formed else build(inputs))
-    # Before authentication is enabled, after which other certificates take the backups.
+
+def member_steps(inputs: PlanningInput) -> tuple[Step, ...]:
+    """Return the steps that build or change the members.
+
+    Outdated data on hosts that have come back is set aside first, so that no step starts with it.
+    """
+    if not inputs.has_formed:
+        return tuple(first_start_steps(inputs))
+    steps = list(set_aside_steps(inputs))
+    steps += change_steps(once_set_aside(inputs))
+    return tuple(without_repetition(steps))
+
+
+def with_dependent_steps(inputs: PlanningInput, steps: tuple[Step, ...]) -> tuple[Step, ...]:
+    """Add the steps for backup schedules, consumers, users and kubeadm's configuration.
+
+    Schedules come before authentication is enabled, after which backups need other certificates.
+    """
     steps = with_member_schedules(inputs, steps)
-    steps = (*with_users(inputs, with_consumers(inputs, steps)), *kubeadm_updates(inputs))
-    needs_all_hosts = not formed or not observed.reachable
-    if needs_all_hosts and (unseen := tuple(unreachable_refusals(wanted.names, observed))):
-        return plan_of(inputs, refusals=unseen)
-    last, without = last_refusals(inputs, steps, waived), opt_outs_of_a_move(inputs)
-    found = plan_of(inputs, steps, last, warnings(inputs, steps), without=without)
-    if WHOLE in waived and not found.refusals:
-        found = before_other_removals(without_repetition(changing), inputs) or found
-    found = before_member_list(repair_first(found, inputs), inputs)
-    if found.continues:
-        steps = tuple(each.step for each in found.steps)
-    if found.steps:
-        found = replace(
-            found,
-            changes=(*file_changes(inputs, steps), *consumer_changes(steps, inputs)),
-            new_client_urls=changes_client_urls(inputs, steps),
-        )
-    return with_way_to_stop_returned(found, inputs)
+    steps = with_consumers(inputs, steps)
+    steps = with_users(inputs, steps)
+    return (*steps, *kubeadm_updates(inputs))
+
+
+def missing_host_refusals(inputs: PlanningInput) -> tuple[Refusal, ...]:
+    """Refuse a first start unless all hosts answer, and any other change if none does."""
+    if inputs.has_formed and inputs.observed.reachable:
+        return ()
+    return tuple(unreachable_refusals(inputs.wanted.names, inputs.observed))
+
+
+def with_differences(planned: Plan, inputs: PlanningInput, steps: tuple[Step, ...]) -> Plan:
+    """Add to a plan how its steps change files and client URLs, for the user to read."""
+    if not planned.steps:
+        return planned
+    if planned.continues:
+        steps = tuple(each.step for each in planned.steps)
+    changes = (*file_changes(inputs, steps), *consumer_changes(steps, inputs))
+    return replace(planned, changes=changes, new_client_urls=changes_client_urls(inputs, steps))
 
 
 def last_refusals(
     inputs: PlanningInput, steps: tuple[Step, ...], waived: frozenset[str]
 ) -> Iterator[Refusal]:
+    """Yield the refusals that can be known only once the steps are chosen."""
     if inputs.has_formed and not steps and ABSENT not in waived:
         yield from unreachable_joiner_refusals(inputs)
     yield from user_refusals(inputs, steps)
@@ -157,7 +216,10 @@ def last_refusals(
 
 
 def warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Advice]:
-    wanted, observed, formed = inputs.wanted, inputs.observed, inputs.has_formed
+    """Yield what the user should know before agreeing to these steps."""
+    wanted = inputs.wanted
+    observed = inputs.observed
+    formed = inputs.has_formed
     yield from returned_warnings(inputs)
     yield from unseen_warnings(inputs)
     if formed:
@@ -174,11 +236,14 @@ def warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Advice]
     yield from consumer_warnings(inputs)
     yield from kubeadm_warnings(inputs)
     yield from user_warnings(inputs, steps)
-    yield from tls_migration_warnings(inputs) if formed else hardware_warnings(wanted, observed)
+    if formed:
+        yield from tls_migration_warnings(inputs)
+    else:
+        yield from hardware_warnings(wanted, observed)
 
 
 def without_repetition(steps: Iterable[Step]) -> Iterator[Step]:
-    """Several parts of a change may need the same program or service. Once is enough."""
+    """Drop repeated steps where once is enough. The first stays, since later steps may need it."""
     done: list[Step] = []
     for step in steps:
         if step in done:
@@ -189,22 +254,19 @@ def without_repetition(steps: Iterable[Step]) -> Iterator[Step]:
 
 
 def unfinished(wanted: ClusterSpec, agreed: Plan) -> tuple[str, ...]:
-    """Members of the cluster file that do not vote after the plan, because their hosts cannot be
-    reached."""
+    """Name the members that do not vote after the plan, because their hosts cannot be reached."""
     last = agreed.steps[-1].leaves if agreed.steps else agreed.start
+    if not last.states:
+        return ()
     voting = {name for name, state in last.states if state is MemberState.VOTING}
-    return (
-        tuple(member.name for member in wanted.members if member.name not in voting)
-        if last.states
-        else ()
-    )
+    return tuple(member.name for member in wanted.members if member.name not in voting)
 
 
 def voters_given_up(agreed: Plan) -> tuple[str, ...]:
-    """Voters that leave because the cluster file does not contain them. The user confirms each by
-    name.
+    """Name the voters that leave because the cluster file does not contain them.
 
-    Replaced members were already named in the command, and removing a learner does no harm.
+    The user confirms each by name. Replaced members were already named in the command, and removing
+    a learner does no harm.
     """
     return tuple(
         each.step.member

@@ -41,8 +41,8 @@ from etcdpilot.planning.converge.services import (
 from etcdpilot.platforms.registry import platform_of
 
 
-def change(before: PlanningInput) -> Iterator[Step]:
-    """The steps from the present to the desired cluster. Every part makes the next one safer:
+def change_steps(before: PlanningInput) -> Iterator[Step]:
+    """Yield the steps from the present to the desired cluster. Each part makes the next safer:
 
     1. Certificates are renewed, which needs no restart. With an expired certificate, a member that
        restarts could not connect to its peers.
@@ -52,11 +52,12 @@ def change(before: PlanningInput) -> Iterator[Step]:
     4. Files that need no restart are written.
     5. Members restart one at a time, the leader last.
     """
-    wanted, observed = before.wanted, before.observed
+    wanted = before.wanted
+    observed = before.observed
     migrates = needs_tls_migration(before)
     lost = lost_data(before)
     last_runs = behind(before)
-    had = {name: run for name, run in last_runs.items() if name not in lost}
+    old_runs = {name: run for name, run in last_runs.items() if name not in lost}
     files = {
         member.name: before.files[member.name]
         for member in wanted.members
@@ -67,99 +68,129 @@ def change(before: PlanningInput) -> Iterator[Step]:
         old_files = {name: files_as_they_were(name, run, before) for name, run in last_runs.items()}
     changes = all_changes(before, files | old_files)
     reasons = restart_reasons(before, changes)
-    changes = {
-        name: each
-        for name, each in changes.items()
-        if name in reasons
-        or not is_as_found(wanted, observed.reachable[name])
-        or cannot_start_as_found(before, name)
-    }
+    changes = without_untouched_adopted(before, changes, reasons)
 
+    # 1. Renew certificates.
     yield from authority_steps(before)
     renewed, changes = renewals_first(changes, before)
-    if renewed := renewed | renewals_of_leaving(before):
+    renewed = renewed | renewals_of_leaving(before)
+    if renewed:
         yield WriteFiles(tuple(renewed.items()), because=ABOUT_TO_EXPIRE)
 
+    # 2. Start stopped members. Those with an old release get the new one in part 5.
     if migrates:
-        yield from start_stopped_members(before, {}, had)
+        yield from start_stopped_members(before, {}, old_runs)
     else:
         updates = tuple(peer_url_updates(before, reasons))
         yield from updates
         before = once_updated(before, updates)
-        yield from start_stopped_members(before, changes, had)
+        yield from start_stopped_members(before, changes, old_runs)
     for name, old in old_files.items():
         changes[name] = without(files[name], old)
-    for name, run in had.items():
+    for name, run in old_runs.items():
         reasons[name] = f"it runs etcd {run.release}, not {wanted.version}"
 
-    inputs = replace(before, observed=once_started(before, had))
+    # 3. Let members join and leave.
+    inputs = replace(before, observed=once_started(before, old_runs))
     yield from leftovers(inputs)
     running = {name: release for name, release in releases(before).items() if name not in lost}
     prepared = tuple(preparing_steps(wanted, observed, reasons, running))
-    members = tuple(membership_steps(inputs, prepared))
-    yield from members
-    inputs = replace(inputs, handed_to=last_successor(members))
+    joins_and_leaves = tuple(membership_steps(inputs, prepared))
+    yield from joins_and_leaves
+    inputs = replace(inputs, handed_to=last_successor(joins_and_leaves))
 
+    # 4. Do what needs no restart.
     yield from writes_without_restart(changes, reasons, observed)
     yield from installs_without_restart(wanted, reasons, observed)
     yield from enable_steps(wanted, observed)
-    yield from (step for step in prepared if step not in members)
+    yield from (step for step in prepared if step not in joins_and_leaves)
 
-    migration: tuple[Step, ...] = ()
+    # 5. Restart members.
     if migrates:
-        migration, written = transition_steps(inputs)
-        yield from migration
-        inputs = replace(inputs, handed_to=last_successor((*members, *migration)))
-        changes, crossings = steps_after_transition(changes, written, inputs)
-        reasons |= crossings
-    yield from (step for step in rolling_steps(inputs, changes, reasons) if step not in migration)
+        yield from restarts_with_tls_migration(inputs, changes, reasons)
+    else:
+        yield from rolling_steps(inputs, changes, reasons)
 
 
-def once_started(inputs: PlanningInput, had: dict[str, LastRun]) -> Observation:
-    """The expected state after the stopped members have started, each with its last release.
+def without_untouched_adopted(
+    inputs: PlanningInput, changes: Files, reasons: dict[str, str]
+) -> Files:
+    """Leave an adopted member its own files, unless it restarts or cannot start with them."""
+    return {
+        name: files
+        for name, files in changes.items()
+        if name in reasons
+        or not is_as_found(inputs.wanted, inputs.observed.reachable[name])
+        or cannot_start_as_found(inputs, name)
+    }
+
+
+def restarts_with_tls_migration(
+    inputs: PlanningInput, changes: Files, reasons: dict[str, str]
+) -> Iterator[Step]:
+    """Take all members through the transition between http and https, then to their final files.
+
+    The transition comes first, so that members which have moved still reach those which have not.
+    """
+    transition, written = transition_steps(inputs)
+    yield from transition
+    leader = last_successor(transition) or inputs.handed_to
+    inputs = replace(inputs, handed_to=leader)
+    changes, crossings = steps_after_transition(changes, written, inputs)
+    restarts = rolling_steps(inputs, changes, reasons | crossings)
+    yield from (step for step in restarts if step not in transition)
+
+
+def once_started(inputs: PlanningInput, old_runs: dict[str, LastRun]) -> Observation:
+    """Predict the state after the stopped members have started, each with its last release.
 
     If no member answers now, the recorded member list is used. Every step checks the membership
     that it relies on, so if the list is out of date, the run stops before the next change.
     """
     observed = inputs.observed
-    hosts = tuple(
-        (name, Known(host_once_started(host.value, had[name])))
-        if name in had and isinstance(host, Known)
-        else (name, host)
-        for name, host in observed.hosts
-    )
+    hosts = []
+    for name, host in observed.hosts:
+        if name in old_runs and isinstance(host, Known):
+            host = Known(host_once_started(host.value, old_runs[name]))
+        hosts.append((name, host))
     membership = observed.membership
     for step in start_steps(inputs):
         membership = step.after(membership)
     etcd = observed.etcd
     if not isinstance(etcd.members, Known):
-        etcd = replace(etcd, members=Known(tuple(recorded_members(inputs))))
-    return replace(observed, hosts=hosts, etcd=etcd, membership=membership)
+        entries = tuple(recorded_members(inputs))
+        etcd = replace(etcd, members=Known(entries))
+    return replace(observed, hosts=tuple(hosts), etcd=etcd, membership=membership)
 
 
 def host_once_started(host: HostObservation, run: LastRun) -> HostObservation:
-    """With its last release, and with its data where the cluster file says."""
+    """Predict a host with its last release, and with its data where the cluster file says."""
     data = replace(host.data, has_member=True)
     return replace(host, binary=Known(run.release), installed=True, data=data)
 
 
 def recorded_members(inputs: PlanningInput) -> Iterator[MemberEntry]:
-    """The member list as it was when the cluster last answered."""
-    places = {member.name: member for member in (*inputs.wanted.members, *inputs.wanted.former)}
-    for name, number in inputs.recorded.member_ids:
-        place = places.get(name)
-        if place is not None:
+    """Yield the member list as it was when the cluster last answered."""
+    members = {member.name: member for member in (*inputs.wanted.members, *inputs.wanted.former)}
+    for name, member_id in inputs.recorded.member_ids:
+        member = members.get(name)
+        if member is not None:
             yield MemberEntry(
-                int(number, 16), name, place.advertise_peer_urls, place.advertise_client_urls, False
+                int(member_id, 16),
+                name,
+                member.advertise_peer_urls,
+                member.advertise_client_urls,
+                False,
             )
 
 
 def last_successor(steps: tuple[Step, ...]) -> str:
-    """The leader after these steps, if one of them moves the leadership."""
+    """Name the leader after these steps, if one of them moves the leadership."""
     return next((step.to for step in reversed(steps) if isinstance(step, MoveLeader)), "")
 
 
 def is_member(name: str, observed: Observation) -> bool:
+    """Tell whether this member has joined the cluster, even if it is down now."""
     return observed.membership.state_of(name) in (
         MemberState.VOTING,
         MemberState.DOWN,
@@ -184,11 +215,9 @@ def peer_url_updates(inputs: PlanningInput, reasons: dict[str, str]) -> Iterator
 
 
 def once_updated(inputs: PlanningInput, updates: tuple[UpdateMember, ...]) -> PlanningInput:
-    """With the new peer URLs in the member list, which new members use."""
-    listed, urls = (
-        inputs.observed.etcd.members,
-        {each.member_id: each.peer_urls for each in updates},
-    )
+    """Predict the member list with the new peer URLs, which joining members must be given."""
+    listed = inputs.observed.etcd.members
+    urls = {each.member_id: each.peer_urls for each in updates}
     if not urls or not isinstance(listed, Known):
         return inputs
     entries = (
@@ -199,10 +228,14 @@ def once_updated(inputs: PlanningInput, updates: tuple[UpdateMember, ...]) -> Pl
 
 
 def start_stopped_members(
-    inputs: PlanningInput, changes: Files, had: dict[str, LastRun]
+    inputs: PlanningInput, changes: Files, old_runs: dict[str, LastRun]
 ) -> Iterator[Step]:
-    """Start stopped members with their last release, and write the files that they need for it."""
-    wanted, observed = inputs.wanted, inputs.observed
+    """Start stopped members with their last release, after the binaries and files for it.
+
+    Only members that do not answer are stopped or started, so this cannot cost the quorum.
+    """
+    wanted = inputs.wanted
+    observed = inputs.observed
     silent = {
         name: each
         for name, each in changes.items()
@@ -210,7 +243,8 @@ def start_stopped_members(
     }
     # A member without its data keeps its release, too: its disk may only be missing. But the
     # source may lack that release by now, which must not keep the others from starting.
-    installs, lost = tuple(install_steps(wanted, observed, behind(inputs))), lost_data(inputs)
+    installs = tuple(install_steps(wanted, observed, behind(inputs)))
+    lost = lost_data(inputs)
     later = tuple(step for step in installs if lost.keys() >= set(step.members))
     yield from (step for step in installs if step not in later)
     for name, place in data_elsewhere(wanted, observed).items():
@@ -227,13 +261,13 @@ def start_stopped_members(
         yield WriteFiles(
             tuple(silent.items()), because="the files on the host differ from the cluster file"
         )
-    yield from stop_outdated(inputs, silent, had)
+    yield from stop_outdated(inputs, silent, old_runs)
     yield from start_steps(inputs)
     yield from later
 
 
 def stop_outdated(
-    inputs: PlanningInput, silent: Files, had: dict[str, LastRun]
+    inputs: PlanningInput, silent: Files, old_runs: dict[str, LastRun]
 ) -> Iterator[StopMembers]:
     """Stop members that run with outdated files and do not answer: starting them would change
     nothing.
@@ -242,18 +276,20 @@ def stop_outdated(
     """
     outdated: dict[str, list[str]] = {}  # by reason
     for member in inputs.wanted.members:
-        name, own = member.name, inputs
+        name = member.name
         if not is_silent(member, inputs.observed):
             continue
-        if name in had:
-            own = replace(inputs, wanted=as_it_was(inputs.wanted, name, had[name]))
-        if why := outdated_by(own, name, silent.get(name, ())):
+        member_inputs = inputs
+        if name in old_runs:
+            member_inputs = replace(inputs, wanted=as_it_was(inputs.wanted, name, old_runs[name]))
+        if why := reason_to_stop(member_inputs, name, silent.get(name, ())):
             outdated.setdefault(why, []).append(name)
     for why, names in outdated.items():
         yield StopMembers(tuple(names), because=why, is_change=True)
 
 
-def outdated_by(inputs: PlanningInput, name: str, changed: tuple[FileSpec, ...]) -> str:
+def reason_to_stop(inputs: PlanningInput, name: str, changed: tuple[FileSpec, ...]) -> str:
+    """Say why a silent member must stop before it is started, or return an empty text."""
     if not inputs.observed.reachable[name].runs:
         return ""
     if name in data_elsewhere(inputs.wanted, inputs.observed):
@@ -266,15 +302,15 @@ def outdated_by(inputs: PlanningInput, name: str, changed: tuple[FileSpec, ...])
 def writes_without_restart(
     changes: Files, reasons: dict[str, str], observed: Observation
 ) -> Iterator[Step]:
-    """Files of members that need no restart for them."""
-    found = {
+    """Write the files of running members that need no restart for them."""
+    writes = {
         name: each
         for name, each in changes.items()
         if name not in reasons and observed.membership.state_of(name) is not MemberState.DOWN
     }
-    if found:
+    if writes:
         yield WriteFiles(
-            tuple(found.items()), because="the files on the host differ from the cluster file"
+            tuple(writes.items()), because="the files on the host differ from the cluster file"
         )
 
 
@@ -295,7 +331,7 @@ def installs_without_restart(
 
 
 def restart_reasons(inputs: PlanningInput, changes: Files) -> dict[str, str]:
-    """Running members that must restart, and why."""
+    """Return why each running member must restart. Those that need not are left out."""
     reasons = {}
     for name in inputs.observed.reachable:
         state = inputs.observed.membership.state_of(name)

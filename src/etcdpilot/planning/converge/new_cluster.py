@@ -21,12 +21,19 @@ from etcdpilot.platforms.member_files import wanted_files
 from etcdpilot.rendering.options import initial_cluster, member_options
 from etcdpilot.rendering.process_options import options_in_force
 
+SETTLED_SECONDS = 10.0  # after this time a working member has written its first entry
+ROOM_TO_BEGIN = 80 * 2**20  # the first file of its log takes 64 MB at once
 
-def build(inputs: PlanningInput) -> Iterator[Step]:
-    """Write all files, then start all members together, because none gets ready alone. Only when
-    they answer, the files say that the cluster exists: a member could not start with that
-    before."""
-    wanted, observed, recorded = inputs.wanted, inputs.observed, inputs.recorded
+
+def first_start_steps(inputs: PlanningInput) -> Iterator[Step]:
+    """Write all files, then start all members together, because none gets ready alone.
+
+    The files say that the cluster exists only once the members answer. Before that, a member could
+    not start with them.
+    """
+    wanted = inputs.wanted
+    observed = inputs.observed
+    recorded = inputs.recorded
     files = {
         each.name: wanted_files(wanted, each, recorded, formed=False) for each in wanted.members
     }
@@ -49,9 +56,11 @@ def build(inputs: PlanningInput) -> Iterator[Step]:
 
 
 def waiting_with_other_token(inputs: PlanningInput) -> tuple[str, ...]:
-    """Members that wait since an interrupted start with another token, or with a token although the
-    members are now listed. Those that answer have found each other meanwhile, and need no other
-    start."""
+    """Name the members that an interrupted start has left waiting with an outdated token.
+
+    The cluster has another discovery token now, or lists its members. Members that answer have
+    found each other meanwhile, and need no other start.
+    """
     wanted = inputs.wanted
     initial = initial_cluster(wanted, inputs.recorded, formed=False)
     waiting = []
@@ -60,16 +69,20 @@ def waiting_with_other_token(inputs: PlanningInput) -> tuple[str, ...]:
         has_joined = inputs.observed.membership.state_of(member.name) is MemberState.VOTING
         if host is None or not host.runs or has_joined:
             continue
-        asked = discovery_of(options_in_force(host))
-        if asked and asked != discovery_of(member_options(wanted, member, initial)):
+        in_force = discovery_options(options_in_force(host))
+        if not in_force:
+            continue
+        desired = discovery_options(member_options(wanted, member, initial))
+        if in_force != desired:
             waiting.append(member.name)
     return tuple(waiting)
 
 
 def reset_members_with_empty_log(wanted: ClusterSpec, observed: Observation) -> Iterator[Step]:
-    """A member with an empty log does not know the other members, and would wait for them forever.
+    """Stop the members with an empty WAL, and set their data aside.
 
-    It was killed between creating its log and the first entry, so it has never voted.
+    Such a member does not know the others, and would wait for them forever. Nothing is lost: it was
+    killed between creating its WAL and the first entry, so it has never voted.
     """
     blank = [each.name for each in wanted.members if is_blank(observed.reachable.get(each.name))]
     if running := tuple(name for name in blank if observed.reachable[name].runs):
@@ -81,16 +94,15 @@ def reset_members_with_empty_log(wanted: ClusterSpec, observed: Observation) -> 
         yield set_aside(wanted, name, "its first start was interrupted before it wrote any data")
 
 
-SETTLED_SECONDS = 10.0  # after this time a working member has written its first entry
-
-
 def is_blank(host: HostObservation | None) -> bool:
+    """Tell whether a member's WAL is empty, and not just because it has started a moment ago."""
     if host is None or not host.data.blank:
         return False
     return not host.runs or 0 < host.started < host.machine.clock - SETTLED_SECONDS
 
 
-def discovery_of(options: Mapping[str, str]) -> dict[str, str]:
+def discovery_options(options: Mapping[str, str]) -> dict[str, str]:
+    """Pick the options that say where a member discovers the others."""
     return {
         name: options[name]
         for name in ("discovery", "discovery-token", "discovery-srv")
@@ -98,29 +110,27 @@ def discovery_of(options: Mapping[str, str]) -> dict[str, str]:
     }
 
 
-ROOM_TO_BEGIN = 80 * 2**20  # the first file of its log takes 64 MB at once
-
-
 def hardware_warnings(wanted: ClusterSpec, observed: Observation) -> Iterator[str]:
+    """Warn once about each thing that machines lack, and name their members."""
     for names, shortcoming in hardware_shortcomings(wanted, observed):
         yield f"{names}: {shortcoming}"
 
 
 def hardware_shortcomings(wanted: ClusterSpec, observed: Observation) -> Iterator[tuple[str, str]]:
-    """Members, and what their machines lack."""
+    """Yield each thing that machines lack, after the names of the members that it affects."""
     if not (wanted.abilities.has_separate_machines and wanted.abilities.has_shell):
         return
-    found: dict[str, list[str]] = {}
+    affected: dict[str, list[str]] = {}
     for name, host in observed.reachable.items():
         if name in wanted.names:
             for shortcoming in shortcomings(host.machine):
-                found.setdefault(shortcoming, []).append(name)
-    for shortcoming, names in found.items():
+                affected.setdefault(shortcoming, []).append(name)
+    for shortcoming, names in affected.items():
         yield listed(tuple(names)), shortcoming
 
 
 def room_refusals(wanted: ClusterSpec, observed: Observation) -> Iterator[Refusal]:
-    """A new member does not start on a full disk."""
+    """Refuse a new member whose disk is too full for it to start."""
     for name, host in observed.reachable.items():
         free = host.machine.free_bytes
         if name in wanted.names and free < ROOM_TO_BEGIN and not host.data.has_member:

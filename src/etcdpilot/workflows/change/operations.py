@@ -1,4 +1,4 @@
-"""Plan, apply, start, stop and restart: the operations that other workflows use."""
+"""Joins observing, planning and applying into the operations that other workflows use."""
 
 from __future__ import annotations
 
@@ -29,23 +29,28 @@ from etcdpilot.workflows.context.cluster_context import (
 from etcdpilot.workflows.context.machines import note_newcomers
 
 if TYPE_CHECKING:
-    from etcdpilot.model.plans.events import Event
+    from etcdpilot.applying.executor import StepExecutor
+    from etcdpilot.model.plans.events import Event, PlanBecameStale
     from etcdpilot.model.plans.plans import Plan, PlanningInput
     from etcdpilot.model.spec.cluster import ClusterSpec
+    from etcdpilot.model.state.recorded_state import RecordedState
 
 STOPPING = Trait.MAY_COST_QUORUM | Trait.SWITCHES_FAILOVER
 
 
 async def plan(context: ClusterContext) -> Plan:
-    """Make a plan. For a new cluster this also chooses the token, which the plan needs."""
+    """Observe the cluster and plan `apply`. For a new cluster, choose its token first."""
     await settle_bootstrap(context)
     await include_returned_hosts(context)
-    return planned(context, await look_at_whole_cluster(context))
+    inputs = await look_at_whole_cluster(context)
+    return plan_from_inputs(context, inputs)
 
 
 async def prepare(context: ClusterContext, agreed: Plan) -> None:
-    """Get what the steps need: the passphrase of the authorities, and the release of etcd.
-    SpecError without them. No host is changed."""
+    """Get what the steps need: the passphrase of the CAs, and the release of etcd.
+
+    Raises SpecError if one is missing. No host is changed.
+    """
     from etcdpilot.applying.ca_signer import unlock
     from etcdpilot.applying.versions import fetch_programs
     from etcdpilot.workflows.context.prompts import ask_in_own_thread
@@ -55,8 +60,10 @@ async def prepare(context: ClusterContext, agreed: Plan) -> None:
 
 
 async def check_before_edit(context: ClusterContext, agreed: Plan, before: ClusterSpec) -> None:
-    """The checks of steps whose cure is another change, which needs the cluster file as it was
-    `before`."""
+    """Run an upgrade's checks before the cluster file is written.
+
+    If one fails, the cure is another change, which needs the file as it was `before`.
+    """
     from etcdpilot.applying.next_release import require_safe_leases
     from etcdpilot.applying.v2_data import require_no_v2_data
     from etcdpilot.model.etcd.v2_api import REMOVED
@@ -67,7 +74,9 @@ async def check_before_edit(context: ClusterContext, agreed: Plan, before: Clust
     for each in agreed.steps:
         if isinstance(each.step, CheckOldRelease) and agreed.start.quorum.holds:
             await require_safe_leases(each.step, context.wanted, context.connection)
-        for name in each.step.members if isinstance(each.step, CheckStoredMembership) else ():
+        if not isinstance(each.step, CheckStoredMembership):
+            continue
+        for name in each.step.members:
             if agreed.start.state_of(name) is MemberState.VOTING:
                 await require_no_v2_data(name, context.wanted, context.hosts, context.clock)
 
@@ -82,28 +91,15 @@ async def apply(
 
     Raises StalePlanError, after its event, if the cluster is not as the next step expects.
     """
-    # Stopping must work whatever else in the state directory is damaged.
-    traits = [each.step.traits for each in agreed.steps]
-    only_stops = all(each & STOPPING and Trait.ENDS_CLUSTER not in each for each in traits)
-    recorded = remember_identity(context.identity) if only_stops else record_identity(context)
+    recorded = load_records(context, agreed)
     await prepare(context, agreed)  # its work in the background goes on during the imports
     from etcdpilot.applying.engine import carry_out
-    from etcdpilot.applying.executor import StepExecutor
     from etcdpilot.model.plans.events import Done, PlanBecameStale, Waiting
     from etcdpilot.workflows.context.time_limit import TIME_LIMIT
 
     context.state.keep_assumed()
     note_newcomers(context.wanted, context.state)
-    executor = StepExecutor(
-        context.wanted,
-        context.hosts,
-        context.state,
-        journal_of(context),
-        context.clock,
-        context.connection,
-        recorded,
-    )
-    executor.lock = context.lock
+    executor = make_executor(context, recorded)
     executor.begin(agreed)
 
     def after_step(done: int, steps: int) -> None:
@@ -117,15 +113,11 @@ async def apply(
                 if isinstance(event, Done):
                     context.done.append(event.step)
                 if isinstance(event, PlanBecameStale):
-                    async for on in executor.roll_back_if_ended():
-                        yield Waiting(event.number, event.step, on)
+                    async for awaited in executor.roll_back_if_ended():
+                        yield Waiting(event.number, event.step, awaited)
+                    yield event
+                    raise stale_plan_error(event)
                 yield event
-                if isinstance(event, PlanBecameStale):
-                    raise StalePlanError(
-                        f"The cluster changed before step {event.number}, so this step was not carried out.",
-                        why=f"The plan expected: {event.relied_on}. Now: {event.observed}.",
-                        remedy="Run the same command again. It makes a new plan from the current state.",
-                    )
         executor.finish()
     finally:
         context.connection = executor.connection
@@ -133,8 +125,41 @@ async def apply(
             context.lock.end()
 
 
+def load_records(context: LockedContext, agreed: Plan) -> RecordedState:
+    """Return the records that the steps need. Stopping must work even if most are damaged."""
+    traits = [each.step.traits for each in agreed.steps]
+    only_stops = all(each & STOPPING and Trait.ENDS_CLUSTER not in each for each in traits)
+    return remember_identity(context.identity) if only_stops else record_identity(context)
+
+
+def make_executor(context: LockedContext, recorded: RecordedState) -> StepExecutor:
+    """Return an executor that works on this cluster, under its lock."""
+    from etcdpilot.applying.executor import StepExecutor
+
+    executor = StepExecutor(
+        context.wanted,
+        context.hosts,
+        context.state,
+        journal_of(context),
+        context.clock,
+        context.connection,
+        recorded,
+    )
+    executor.lock = context.lock
+    return executor
+
+
+def stale_plan_error(event: PlanBecameStale) -> StalePlanError:
+    """Explain how the cluster differs from what a step expected."""
+    return StalePlanError(
+        f"The cluster changed before step {event.number}, so this step was not carried out.",
+        why=f"The plan expected: {event.relied_on}. Now: {event.observed}.",
+        remedy="Run the same command again. It makes a new plan from the current state.",
+    )
+
+
 async def start(context: ClusterContext) -> Plan:
-    """The plan that builds a local cluster, or that starts the stopped members of one that exists.
+    """Plan to build a local cluster, or to start the stopped members of one that exists.
 
     Raises Refused for a cluster on real hosts that does not exist yet: it is built by `apply`,
     which asks.
@@ -143,7 +168,7 @@ async def start(context: ClusterContext) -> Plan:
 
     await settle_bootstrap(context)
     inputs = await look_at_whole_cluster(context)
-    whole = planned(context, inputs)
+    whole = plan_from_inputs(context, inputs)
     if not inputs.has_formed:
         if context.wanted.abilities.is_created_by_up:
             return whole
@@ -163,34 +188,36 @@ async def start(context: ClusterContext) -> Plan:
 
 
 async def stop(context: ClusterContext) -> Plan:
-    """The plan that stops every member; their data stays."""
+    """Plan to stop every member. Their data stays."""
     from etcdpilot.planning.commands.down import stop_plan
 
     inputs = await look(context, remember_identity(context.identity))
     # The next start needs all voters, also one that an interrupted command has just promoted.
-    return stop_plan(record_member_ids(context, inputs), because="it was requested")
+    inputs = record_member_ids(context, inputs)
+    return stop_plan(inputs, because="it was requested")
 
 
 async def restart(context: ClusterContext, only: frozenset[str] = frozenset()) -> Plan:
-    """The plan that restarts all members, or `only` these, one at a time, except those that this
-    run has restarted."""
+    """Plan a rolling restart of all members or `only` these, without those already restarted."""
     from etcdpilot.planning.commands.restart import restart_plan
 
     restarted = (step for step in context.done if Trait.RESTARTS in step.traits)
     done = frozenset(name for step in restarted for name in step.hosts)
     others = context.wanted.names - only if only else frozenset[str]()
-    return restart_plan(await look(context, record_identity(context)), done | others)
+    inputs = await look(context, record_identity(context))
+    return restart_plan(inputs, done | others)
 
 
 async def move_leader(context: ClusterContext, to: str | None) -> Plan:
-    """The plan that hands the leadership to this member, or to any other voter."""
+    """Plan to hand the leadership to this member, or to any other voter."""
     from etcdpilot.planning.commands.move_leader import move_leader_plan
 
     inputs = await look(context, remember_identity(context.identity))
     return move_leader_plan(inputs, to)
 
 
-def planned(context: ClusterContext, inputs: PlanningInput) -> Plan:
+def plan_from_inputs(context: ClusterContext, inputs: PlanningInput) -> Plan:
+    """Plan `apply`, and add the refusals and warnings that depend on files of this machine."""
     from etcdpilot.applying.versions import source_refusals
     from etcdpilot.model.steps.steps import SaveSnapshot
     from etcdpilot.planning.commands.apply import plan as apply_plan
@@ -200,14 +227,13 @@ def planned(context: ClusterContext, inputs: PlanningInput) -> Plan:
 
         recorded = with_trust(inputs.recorded, context.wanted, context.state.root, inputs.observed)
         inputs = replace(inputs, recorded=recorded)
-    found = apply_plan(inputs, context.waived)
-    building = not inputs.recorded.formed or any(
-        isinstance(each.step, SaveSnapshot) for each in found.steps
-    )
-    warnings = [str(each) for each in context.warnings if building or each.path != RELEASE]
+    whole = apply_plan(inputs, context.waived)
+    takes_snapshot = any(isinstance(each.step, SaveSnapshot) for each in whole.steps)
+    is_new_release = not inputs.recorded.formed or takes_snapshot
+    warnings = [str(each) for each in context.warnings if is_new_release or each.path != RELEASE]
     missing = (each.warning for each in missing_schedules(context.wanted, context.state))
     return replace(
-        found,
-        refusals=(*found.refusals, *source_refusals(context.wanted, found)),
-        warnings=(*warnings, *missing, *found.warnings),
+        whole,
+        refusals=(*whole.refusals, *source_refusals(context.wanted, whole)),
+        warnings=(*warnings, *missing, *whole.warnings),
     )

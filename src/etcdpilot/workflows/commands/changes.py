@@ -43,7 +43,7 @@ def apply(
     allow_revert: bool = False,
 ) -> Change:
     checks = waived(reduced_redundancy=allow_reduced_redundancy, revert=allow_revert)
-    change = Change("apply", waived=checks)
+    change = Change("apply", plan=operations.plan, waived=checks)
     if not new_password:
         return change
     from etcdpilot.workflows.change.new_passwords import with_new_passwords

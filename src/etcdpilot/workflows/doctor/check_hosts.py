@@ -17,7 +17,7 @@ from etcdpilot.model.reports.host_checks import HERE, HostCheck, HostReport, Lin
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.planning.checks.systems import unfit_system_refusals
 from etcdpilot.workflows.change.bootstrap import settle_bootstrap
-from etcdpilot.workflows.change.operations import planned
+from etcdpilot.workflows.change.operations import plan_from_inputs
 from etcdpilot.workflows.change.planning_input import look_at_whole_cluster
 from etcdpilot.workflows.doctor import open_ports
 
@@ -36,7 +36,7 @@ async def check_hosts(context: ClusterContext, load: Load) -> HostReport:
     findings."""
     await settle_bootstrap(context)
     inputs = await look_at_whole_cluster(context)
-    plan = planned(context, inputs)
+    plan = plan_from_inputs(context, inputs)
     members = [each for each in context.wanted.members if each.name in inputs.observed.reachable]
     if not context.wanted.abilities.has_separate_machines:
         members = members[:1]  # all are on this machine
