@@ -18,6 +18,7 @@ from urllib.parse import quote
 
 import pytest
 
+from etcdpilot.workflows.pki.ca_rotation import phase_of
 from lab.probes import until
 from tests.accessibility import shortcomings
 from tests.etcd_versions import all_versions
@@ -300,6 +301,13 @@ def test_a_member_is_added_and_removed_through_plans(server: Server):
     until(lambda: server.states().get("etcd-3") == "voting")
     assert server.ended(server.approve(do="remove", member="etcd-3"))["error"] is None
     until(lambda: set(server.states()) == {"etcd-0", "etcd-1", "etcd-2"})
+
+
+@only_long
+def test_the_cas_are_rotated_through_three_plans(server: Server):
+    for phase in ("trusted", "issued", "done"):
+        assert server.ended(server.approve(do="rotate-ca", phase=phase))["error"] is None
+    assert phase_of(server.cluster.state) is None
 
 
 @only_long
