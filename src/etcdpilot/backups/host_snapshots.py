@@ -50,7 +50,10 @@ class NotKept:
 
 async def find(member: MemberSpec, host: Host, directory: str) -> tuple[HostSnapshot, ...]:
     """From old to new, without files that etcdpilot has not written."""
-    every = (found_of(member.name, directory, listed) for listed in await host.snapshots(directory))
+    every = (
+        parse_host_snapshot(member.name, directory, entry)
+        for entry in await host.snapshots(directory)
+    )
     return tuple(sorted((each for each in every if each), key=lambda each: each.taken_at))
 
 
@@ -62,8 +65,8 @@ def why_overdue(found: Sequence[HostSnapshot], every: timedelta, now: datetime) 
     return f"its newest snapshot is from {newest}, so its schedule does not work"
 
 
-def found_of(member: str, directory: str, listed: Listed) -> HostSnapshot | None:
-    sha256, size, name = listed
+def parse_host_snapshot(member: str, directory: str, entry: Listed) -> HostSnapshot | None:
+    sha256, size, name = entry
     stamp = STAMP.fullmatch(name)
     if stamp is None or name != f"{member}-{stamp[1]}.db":
         return None

@@ -16,7 +16,14 @@ from pathlib import Path
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.files.atomic_writes import NO_ROOM
 from etcdpilot.files.scratch import scratch_folder
-from etcdpilot.libs.archives.formats import HEAD, FileFormat, described, format_of, is_age
+from etcdpilot.libs.archives.formats import (
+    HEAD,
+    FileFormat,
+    described,
+    format_of,
+    is_age,
+    is_wrapped,
+)
 from etcdpilot.libs.salvage.places import find_places, unread_wal_notes
 from etcdpilot.libs.salvage.results import Salvage, Unsalvageable
 from etcdpilot.libs.snapshot.values import Fault, FaultKind, Manifest
@@ -79,16 +86,16 @@ async def unpacked(given: BackupInput, *, may_be_noise: bool = False) -> AsyncIt
         with private_folder(given.name) as folder:
             plain = await decrypted(given, folder / "decrypted")
             if is_age(head_of(plain.path) or b""):
-                raise unusable(given.name, "is encrypted twice: decrypt it first")
+                raise unusable(given.name, "is encrypted twice: decrypt it first", has_remedy=True)
             async with unpacked(replace(plain, manifest=None), may_be_noise=may_be_noise) as found:
                 yield replace(found, manifest=given.manifest)
     elif format_of(head) is not FileFormat.OTHER:
         with private_folder(given.name) as folder:
             yield await extracted(given, folder)
-    elif (may_be_noise and not described(head).endswith(" first")) or given.manifest is not None:
+    elif (may_be_noise and not is_wrapped(head)) or given.manifest is not None:
         yield given
     else:
-        raise unusable(given.name, described(head))
+        raise unusable(given.name, described(head), has_remedy=is_wrapped(head))
 
 
 def head_of(path: Path) -> bytes | None:
@@ -159,7 +166,7 @@ async def extracted(given: BackupInput, folder: Path) -> BackupInput:
         with reading(given.name):
             found = await asyncio.to_thread(extract, given.path, folder, check)
     except ArchiveUnusable as why:
-        raise unusable(given.name, str(why)) from None
+        raise unusable(given.name, str(why), has_remedy=why.has_remedy) from None
     except ArchiveDamaged as why:
         kind = FaultKind.TRUNCATED if isinstance(why, ArchiveCut) else FaultKind.CHANGED
         raise NoSnapshot(
@@ -241,7 +248,9 @@ def require_unused(database: Path, name: str) -> None:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
         except BlockingIOError:
             raise unusable(
-                name, "is the data of an etcd that is running: take a snapshot, or stop it first"
+                name,
+                "is the data of an etcd that is running: take a snapshot, or stop it first",
+                has_remedy=True,
             ) from None
         except OSError:
             return  # a file system without locks
@@ -258,12 +267,12 @@ def damaged_directory(name: str, why: str) -> NoSnapshot:
     )
 
 
-def unusable(name: str, what: str) -> NoSnapshot:
-    has_cure = what.endswith((" first", " of them"))
+def unusable(name: str, what: str, *, has_remedy: bool = False) -> NoSnapshot:
+    """Refuse the input. The accepted formats are listed, unless `what` has a remedy already."""
     return NoSnapshot(
         f"{name} cannot be read as a snapshot.",
         Fault(FaultKind.NOT_A_SNAPSHOT, f"it {what}"),
-        "" if has_cure else ACCEPTED,
+        "" if has_remedy else ACCEPTED,
     )
 
 

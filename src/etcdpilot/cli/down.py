@@ -69,6 +69,7 @@ def confirm_stop(context: ClusterContext, meant: str | None) -> None:
         f"{name} was not stopped.",
         why="Stopping a cluster that others may use must be confirmed with its name.",
         remedy=f"To confirm, add this to your command:\n    --yes-i-mean {name}",
+        code="REF-001",
     )
     count = len(context.wanted.members)
     where = f"in {count} pods" if context.wanted.pods else f"on {count} hosts"

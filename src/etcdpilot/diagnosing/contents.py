@@ -104,7 +104,7 @@ def repair_of(damaged: Undecodable) -> Remedy:
 
 
 def failed_write(evidence: ClusterEvidence) -> Iterator[Finding]:
-    """An alarm has its own finding."""
+    """Report a failed test write, unless an alarm explains it."""
     write = evidence.write
     if write is not None and write.checked and not write.holds and not raised(evidence):
         yield Finding(

@@ -14,6 +14,7 @@ from etcdpilot.model.advice import Advice, Command, Placeholder, Remedy, mention
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.model.reports.pods import PodCondition, PodReport, PodsEvidence
 from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.spec.pod_manager import OLDER_CLAIM, InPods
@@ -29,6 +30,12 @@ OF_IDENTITY = (
     StartFault.NOT_ADDED,
 )
 FROM_HERE, NOT_A_MEMBER = "CLU-018", "CLU-023"
+LACKING_CREDENTIALS = (
+    HandshakeOutcome.WRONG_AUTHORITY,
+    HandshakeOutcome.CLIENT_MISSING,
+    HandshakeOutcome.CLIENT_OF_ANOTHER_AUTHORITY,
+    HandshakeOutcome.SPEAKS_TLS,
+)
 
 
 def with_pod_faults(
@@ -46,11 +53,19 @@ def with_pod_faults(
         for each in found
         if not (each.rule == NOT_A_MEMBER and causes)  # such as a pod that has never started
     )
-    kept = [with_kubectl(each, pods, causes) for each in rest if each is not None]
+    kept = [with_kubectl(each, evidence, pods, causes) for each in rest if each is not None]
     return [*(fault for _, fault in faults), *kept]
 
 
-def with_kubectl(found: Finding, pods: PodsEvidence, causes: dict[str, Finding]) -> Finding:
+def needs_credentials(name: str, evidence: ClusterEvidence) -> bool:
+    """Tell whether the member was reached, and a certificate is what this machine lacks."""
+    handshakes = (each.handshake for each in evidence.members if each.name == name)
+    return any(each is not None and each.outcome in LACKING_CREDENTIALS for each in handshakes)
+
+
+def with_kubectl(
+    found: Finding, evidence: ClusterEvidence, pods: PodsEvidence, causes: dict[str, Finding]
+) -> Finding:
     """Rules for hosts say "look at its log"."""
     pod, kubectl = pods.of(found.where), pods.kubectl.command
     if found.rule in OF_CLUSTER and causes:
@@ -58,7 +73,7 @@ def with_kubectl(found: Finding, pods: PodsEvidence, causes: dict[str, Finding])
         return replace(found, remedy=Remedy(first, found.remedy if found.rule == "CLU-003" else ""))
     if pod is None or found.where in causes:
         return found
-    if found.rule == FROM_HERE and "--c" not in found.remedy:
+    if found.rule == FROM_HERE and not needs_credentials(found.where, evidence):
         forward = kubectl.plus("port-forward pod/{} :2379", pod.name)
         way = "The API server must reach the kubelet of its node. To see why it does not:"
         return replace(found, remedy=Remedy(way, forward))

@@ -228,7 +228,7 @@ def repair_of(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> 
                 check if member.data.unchecked else "",
             )
         case _:
-            is_plain = not Remedy(crash.todo).commands and "cluster file" not in crash.todo
+            is_plain = not Remedy(crash.todo).commands and not crash.needs_cluster_file
             if is_plain:
                 return crash.todo
             return f"{there}, {TASKS.get(crash.fault, 'correct what this line names')}. See {asked.where}."

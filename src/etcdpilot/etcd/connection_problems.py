@@ -13,7 +13,7 @@ from dataclasses import replace
 from etcdpilot.etcd import dialer
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.endpoints import HTTP2_GREETING, Endpoint
-from etcdpilot.etcd.errors import CLOSED, Failure, TlsProblem
+from etcdpilot.etcd.errors import Failure, TlsProblem
 from etcdpilot.etcd.tls_context import client_context
 from etcdpilot.model.unreachable import NoAnswer
 
@@ -47,7 +47,8 @@ async def find_connection_problem(endpoint: Endpoint, tls: Tls | None, within: f
     except ConnectionRefusedError:
         return no_answer(endpoint, NoAnswer.REFUSED)
     except OSError as error:
-        return not_sent(endpoint, os.strerror(error.errno) if error.errno else str(error) or CLOSED)
+        cause = os.strerror(error.errno) if error.errno else str(error)
+        return not_sent(endpoint, cause) if cause else no_answer(endpoint, NoAnswer.CLOSED)
     return not_sent(endpoint, "the connection failed a moment ago, but works now")
 
 
@@ -84,7 +85,7 @@ async def _connect(endpoint: Endpoint, context: ssl.SSLContext | None, name: str
         writer.write(HTTP2_GREETING)
         answer = await reader.read(1)
         if not answer:
-            raise ConnectionResetError(CLOSED)
+            raise ConnectionResetError
         if answer != b"\0":  # HTTP/2 begins with the length of a short frame
             raise _OtherProgram
     finally:

@@ -22,8 +22,6 @@ WRAPPING = re.compile(
 )
 LONGEST_CAUSE = 160
 
-CLOSED = "it closed the connection"
-
 
 class TlsProblem(Enum):
     """Why there is no TLS connection, with what to do about it."""

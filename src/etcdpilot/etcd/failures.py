@@ -11,7 +11,6 @@ from collections.abc import Iterable
 from enum import Enum
 
 from etcdpilot.etcd.errors import (
-    CLOSED,
     Compacted,
     Denied,
     EtcdError,
@@ -28,6 +27,7 @@ from etcdpilot.etcd.errors import (
 )
 from etcdpilot.etcd.permissions import explain_refusal
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.unreachable import NoAnswer
 
 
 class FailureMeaning(Enum):
@@ -173,7 +173,7 @@ def _unavailable(call: str, failures: tuple[Failure, ...]) -> Unavailable:
 
 
 def _may_use_tls(failure: Failure) -> bool:
-    return failure.endpoint.startswith("http:") and failure.text == CLOSED
+    return failure.endpoint.startswith("http:") and failure.kind is NoAnswer.CLOSED
 
 
 def _latest_of_each_endpoint(failures: Iterable[Failure]) -> tuple[Failure, ...]:

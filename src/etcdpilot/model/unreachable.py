@@ -10,6 +10,7 @@ class NoAnswer(Enum):
 
     SILENT = "it does not accept connections"
     REFUSED = "Connection refused"  # its machine answers, and the port is closed
+    CLOSED = "it closed the connection"
     NO_LEADER = "it runs, but has no leader: there is no quorum"
     HANGING = "no connection"  # a process that is paused, or a firewall
     WITHOUT_CERTIFICATE = "it cannot read its own certificate or key"

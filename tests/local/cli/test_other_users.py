@@ -182,7 +182,7 @@ def test_a_group_may_write_only_if_it_is_the_users_own_and_nobody_else_is_in_it(
     assert find_weakness(tmp_path) is None
     os.chown(tmp_path, -1, grp.getgrnam("nogroup").gr_gid)
     found = find_weakness(tmp_path)
-    assert found is not None and f"chmod g-w {tmp_path}" in found.remedy
+    assert found is not None and f"chmod g-w {tmp_path}" in str(found.remedy)
     os.chown(tmp_path, -1, 0)
     monkeypatch.setattr(
         grp, "getgrgid", lambda number: grp.struct_group(("root", "x", number, ["daemon"]))

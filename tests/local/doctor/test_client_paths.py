@@ -130,7 +130,7 @@ async def test_a_configuration_file_turns_the_gateway_of_3_4_off(tmp_path):
         await ready(cluster)
         file = await restart_with_file(cluster)
         found = finding(await diagnosed(cluster), "CONS-003")
-        assert found.severity is Severity.WARNING and str(file) in found.remedy
+        assert found.severity is Severity.WARNING and str(file) in str(found.remedy)
         name, value = option_in(found.remedy)
         await restart_with_file(cluster, **{name: json.loads(value)})
         assert finding(await diagnosed(cluster), "CONS-003") is None
@@ -170,9 +170,8 @@ async def test_a_gateway_that_its_own_member_refuses_is_named(tmp_path):
                 await settled(client)
             return finding(await diagnose_external_cluster(config), "CONS-004")
 
-        assert (
-            "signed by a CA in its `trusted-ca-file`"
-            in (await with_certificate(public.folder)).remedy
+        assert "signed by a CA in its `trusted-ca-file`" in str(
+            (await with_certificate(public.folder)).remedy
         )
         assert await with_certificate(cluster.folder) is None
 

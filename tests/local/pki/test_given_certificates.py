@@ -227,7 +227,7 @@ def test_a_server_certificate_without_the_clients_usage_costs_only_the_gateway(
     wanted = load(text, folder=str(tmp_path)).spec
     recorded = with_given(NOWHERE, wanted, tmp_path / "state", datetime.now(UTC))
     assert list(given_refusals(planning_input(wanted, seen_now(), recorded))) == []
-    assert all("gateway" in each for each in given_warnings(wanted, recorded))
+    assert all("gateway" in str(each) for each in given_warnings(wanted, recorded))
 
 
 def test_peer_cert_allowed_cn_must_be_in_every_peer_certificate(outside: OutsideCa, tmp_path: Path):
@@ -299,7 +299,7 @@ def test_certificates_of_a_new_ca_are_installed_after_all_members_trust_it(
     recorded = with_trust(replace(NOWHERE, formed=True), wanted, tmp_path, seen)
     assert (recorded.given.breaks == ()) is holds, recorded.given.breaks
     refused = list(given_refusals(planning_input(wanted, seen, recorded)))
-    assert holds or ("three steps" in refused[0].remedy and refused[0].invariant == "I13")
+    assert holds or ("three steps" in str(refused[0].remedy) and refused[0].invariant == "I13")
 
 
 def lay_out(folder: Path, sides: dict[str, OutsideCa], which: tuple[str, str]) -> None:

@@ -181,7 +181,7 @@ async def test_a_suspended_command_that_lost_its_lock_says_to_run_it_again(
     held = await hosts.locked()
     hosts.clock.running += 3600
     told = await lost(held)
-    assert "60 min" in told.why and "Run the same command again" in told.remedy
+    assert "60 min" in told.why and "Run the same command again" in str(told.remedy)
 
 
 async def test_a_command_that_was_suspended_briefly_continues(hosts: Hosts) -> None:
@@ -199,7 +199,7 @@ async def test_a_paused_machine_detects_that_another_controller_took_over(
     hosts.pass_time(STALE_SECONDS)
     second = await hosts.locked(OTHER)
     told = await lost(held)
-    assert OTHER in told.why and "etcdpilot plan" in told.remedy
+    assert OTHER in told.why and "etcdpilot plan" in str(told.remedy)
     assert second.before is not None
     assert interrupted(second.before) == "was interrupted 30 s ago during step 3/9 'remove etcd-2'"
     await held.release()

@@ -118,4 +118,4 @@ async def test_the_certificate_is_blamed_only_if_the_gateway_reaches_its_member(
     session = Broken(Endpoint.parse("https://10.0.0.12:2379"), None)
     gateway = Known(await gateway_at(session, Version(3, 5, 30)))
     (finding,) = diagnose(cluster_evidence(member(2, gateway=gateway)))
-    assert finding.rule == "CONS-004" and cause in finding.remedy
+    assert finding.rule == "CONS-004" and cause in str(finding.remedy)

@@ -754,7 +754,7 @@ def test_history_is_named_only_if_most_records_of_a_full_database_are_old(keys, 
     full = Known((Alarm(1, AlarmType.NOSPACE),))
     (found,) = diagnose(cluster_evidence(member(1, metrics={"keys": keys}), alarms=full))
     assert ("at least 996 old revisions" in found.why) is is_named
-    assert ("auto-compaction-retention" in found.remedy) is is_named
+    assert ("auto-compaction-retention" in str(found.remedy)) is is_named
 
 
 def test_a_member_that_has_just_joined_is_not_reported() -> None:
@@ -783,7 +783,7 @@ def test_a_member_of_an_external_cluster_is_stopped_before_it_is_replaced() -> N
 def test_a_member_that_the_cluster_file_does_not_have_is_removed_with_etcdctl() -> None:
     nameless = dead(4, name="4", entry=entry(4, name="", client_urls=()))
     (found,) = diagnose(cluster_evidence(nameless, **desired()))[:1]
-    assert found.rule == "CLU-006" and "etcdpilot ctl -- member remove 4" in found.remedy
+    assert found.rule == "CLU-006" and "etcdpilot ctl -- member remove 4" in str(found.remedy)
 
 
 def test_a_new_member_in_the_cluster_file_is_not_an_outdated_endpoint() -> None:

@@ -89,15 +89,17 @@ def test_the_first_server_joins_again_after_its_removal(rancher):
 
 
 def test_the_flags_of_the_unit_are_passed_on_without_secrets(rancher):
-    assert "--secrets-encryption=true" in rancher.recovery and "--future" in rancher.recovery
+    assert "--secrets-encryption=true" in str(rancher.recovery) and "--future" in str(
+        rancher.recovery
+    )
     assert "HUSH" not in str([rancher, *all_steps(rancher)])
 
 
 def test_the_steps_name_their_preconditions():
-    assert "before you install" in K3s().joining
-    assert "peerAddress" in K0s().joining and "release archive" in K0s().restoring
-    assert "k0s reset --data-dir /k" in K0s(data="/k").after_removal("a")
-    assert "initialClusterState: existing" in CHART.joining
+    assert "before you install" in str(K3s().joining)
+    assert "peerAddress" in str(K0s().joining) and "release archive" in str(K0s().restoring)
+    assert "k0s reset --data-dir /k" in str(K0s(data="/k").after_removal("a"))
+    assert "initialClusterState: existing" in str(CHART.joining)
 
 
 @pytest.mark.parametrize("state", ["", "new", "existing"])
@@ -114,8 +116,8 @@ def test_doctor_gives_up_nothing_of_a_pod_that_may_have_a_separate_history(is_ol
     manager = replace(CHART, volumes=(replace(VOLUME, is_older=is_older),))
     crashed = replace(CRASHED, is_stranger=not is_older)
     findings = diagnose(failing(crashed, shown_manager=manager))
-    assert "separate history" in findings[0].what and "backup show m2.db" in findings[0].remedy
-    assert not [each for each in findings if "delete pvc" in each.remedy]
+    assert "separate history" in findings[0].what and "backup show m2.db" in str(findings[0].remedy)
+    assert not [each for each in findings if "delete pvc" in str(each.remedy)]
 
 
 @pytest.mark.parametrize(("days", "older"), [("122", ["a"]), ("112", []), ("111", [])])
@@ -133,7 +135,7 @@ def test_a_claim_is_older_if_a_quorum_came_after_it(days, older):
 def test_a_plan_for_a_pod_without_a_script_warns_of_a_separate_history(tmp_path):
     plan = planned(tmp_path)
     warned = with_comparison(plan, replace(CHART, joins_itself=False), "m2")
-    assert "backup show m2.db" in warned.warnings[-1]
+    assert "backup show m2.db" in str(warned.warnings[-1])
     assert with_comparison(plan, PLAIN, "m2") == plan
 
 

@@ -90,7 +90,7 @@ def test_numbers_that_an_old_release_does_not_report_lead_to_no_verdict():
         )
     )
     assert [each.rule for each in diagnose(evidence) if each.rule.startswith("DATA")] == []
-    assert any("free space" in each for each in gaps(evidence))
+    assert any("free space" in str(each) for each in gaps(evidence))
 
 
 def test_a_bug_that_an_ended_line_never_fixed_leads_to_the_next_line():

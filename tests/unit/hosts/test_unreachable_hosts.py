@@ -41,8 +41,8 @@ def test_a_refused_login_names_the_setting_to_change(
     error: Exception, in_the_file: str, option: str
 ) -> None:
     failed = unreachable("web", SshLogin(host="web.example.test"), error)
-    assert f"`{in_the_file}` below hosts.ssh" in failed.remedy
-    assert f"`etcdpilot init {option}" in failed.remedy
+    assert f"`{in_the_file}` below hosts.ssh" in str(failed.remedy)
+    assert f"`etcdpilot init {option}" in str(failed.remedy)
 
 
 async def test_a_host_that_closes_before_the_login_gets_the_usual_causes() -> None:

@@ -90,7 +90,7 @@ def test_an_old_systemd_is_refused_only_for_what_it_cannot_do(
     wanted, old = replace(cluster(), members=tuple(members)), host(replace(GOOD, systemd=systemd))
     inputs = planning_input(wanted, observation(old, old, old), MEMORY)
     remedies = [each.remedy for each in unfit_system_refusals(inputs, wanted.names)]
-    assert [advice in each for each in remedies] == ([True] if advice else [])
+    assert [advice in str(each) for each in remedies] == ([True] if advice else [])
 
 
 def test_files_are_compared_with_a_sha256sum_that_has_no_option_for_zero_bytes(tmp_path: Path):

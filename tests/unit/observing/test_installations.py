@@ -100,8 +100,8 @@ def test_only_old_systemd_continues_a_comment_in_an_environment_file(found_in, s
 
 
 def test_a_host_with_only_etcd_has_no_node_to_delete():
-    assert "delete node" in Kubeadm().after_removal("n2")
-    assert "delete node" not in Kubeadm(is_stacked=False).after_removal("n2")
+    assert "delete node" in str(Kubeadm().after_removal("n2"))
+    assert "delete node" not in str(Kubeadm(is_stacked=False).after_removal("n2"))
 
 
 def test_hosts_behind_one_address_are_told_apart_by_their_ports():

@@ -129,13 +129,13 @@ def test_sound_pods_have_no_findings():
 def test_the_cause_in_a_pod_comes_before_its_consequence():
     cause, consequence = diagnose(failing(CRASHED))
     assert "tocommit(9)" in cause.why
-    assert "is down" in consequence.what and "POD-004" in consequence.remedy
+    assert "is down" in consequence.what and "POD-004" in str(consequence.remedy)
 
 
 def test_a_running_pod_behind_a_broken_forward_is_only_unreachable_from_here():
     broken = dead(2, Unknown("the forward to its pod fails: no connection"))
     (found,) = diagnose(in_pods(failed=(broken,), reached=True))
-    assert found.rule == "CLU-018" and "port-forward pod/m2" in found.remedy
+    assert found.rule == "CLU-018" and "port-forward pod/m2" in str(found.remedy)
 
 
 def test_advice_changes_the_workload_in_the_context_of_the_user():
@@ -155,7 +155,7 @@ def test_with_a_cluster_file_the_advice_changes_that():
 def test_no_volume_is_given_up_without_a_quorum():
     found = diagnose(in_pods(CRASHED, failed=(member(1, read=NO_LEADER), dead(2), dead(3))))
     (crash,) = (each for each in found if each.rule == "POD-004")
-    assert "Keep its volume" in crash.remedy and not Remedy(crash.remedy).commands
+    assert "Keep its volume" in str(crash.remedy) and not Remedy(crash.remedy).commands
 
 
 @pytest.mark.parametrize(

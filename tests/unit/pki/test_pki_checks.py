@@ -104,7 +104,7 @@ def test_a_certificate_that_is_not_valid_yet_is_reported_with_a_hint_at_the_cloc
     assert (
         finding.rule == "TLS-001"
         and "not valid before" in finding.what
-        and "clock" in finding.remedy
+        and "clock" in str(finding.remedy)
     )
 
 
@@ -295,7 +295,7 @@ def test_commands_that_issue_certificates_are_not_suggested_where_others_issue_t
     ]
     assert len(found) > 5 and all(each.remedy for each in found)
     not_ours = "etcdpilot" if issuer is IssuedBy.OTHER else "etcdpilot pki"
-    assert not [each.remedy for each in found if not_ours in each.remedy]
+    assert not [each.remedy for each in found if not_ours in str(each.remedy)]
 
 
 def test_a_file_of_unknown_origin_is_only_renewed_by_etcdpilot_if_that_has_issued_it() -> None:

@@ -248,7 +248,7 @@ def host(clock: datetime = NOW, *sources: str) -> HostObservation:
 def test_hosts_that_connect_from_their_listed_address_can_start():
     hosts = [host(NOW, f"10.0.0.{11 + number}") for number in range(3)]
     found = plan(planning_input(cluster(), observation(*hosts), EMPTY, NOW))
-    assert found.refusals == () and not any("come from" in each for each in found.warnings)
+    assert found.refusals == () and not any("come from" in str(each) for each in found.warnings)
     assert isinstance(found.steps[0].step, CreateAuthorities)
     assert any(isinstance(each.step, StartMembers) for each in found.steps)
 
@@ -257,7 +257,7 @@ def test_a_host_that_connects_from_another_address_is_refused_with_the_setting_t
     hosts = (host(NOW, "10.0.0.11"), host(NOW, "10.0.0.12"), host(NOW, "10.0.0.13", "192.168.7.7"))
     (refused,) = plan(planning_input(cluster(), observation(*hosts), EMPTY, NOW)).refusals
     assert "etcd-2 to its peers come from 192.168.7.7" in refused.what
-    assert "extra-names: [192.168.7.7]" in refused.remedy
+    assert "extra-names: [192.168.7.7]" in str(refused.remedy)
     third = member(2, extra_names=("192.168.7.7",))
     assert (
         plan(
@@ -295,7 +295,7 @@ def test_a_host_whose_clock_is_behind_gets_no_certificate_that_is_not_valid_yet(
     refusals = plan(planning_input(cluster(), observation(*hosts), EMPTY, NOW)).refusals
     assert bool(refusals) is bool(words)
     assert all(
-        f"The clock of etcd-1's host is {words}" in each.what and "10.0.0.12" in each.remedy
+        f"The clock of etcd-1's host is {words}" in each.what and "10.0.0.12" in str(each.remedy)
         for each in refusals
     )
 
@@ -334,7 +334,7 @@ def test_a_ca_that_expires_is_reported_a_year_before(days: int, warned: bool):
         )
     )
     assert (
-        any("The CA peer-ca and its certificates expire in" in each for each in found.warnings)
+        any("The CA peer-ca and its certificates expire in" in str(each) for each in found.warnings)
         is warned
     )
 

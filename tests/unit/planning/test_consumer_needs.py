@@ -83,7 +83,7 @@ def test_an_interrupted_restart_is_repeated_inside_a_pause():
 def test_a_patroni_that_cannot_be_restarted_safely_keeps_a_member_that_it_knows(more):
     growing = moved(0, 1, 2, 3, **more)
     assert restarts(growing) == [False, False] and not growing.refusals
-    assert any("only at a restart" in each for each in growing.warnings)
+    assert any("only at a restart" in str(each) for each in growing.warnings)
     assert "would lose etcd" in moved(3, 4, 5, **more).refusals[0].what
     with pytest.raises(Refused, match="would lose etcd"):
         require_restarts(replace(plain(0), consumers=(replace(PATRONI, **more),)))
@@ -121,7 +121,7 @@ def test_apisix_gets_a_server_name_or_a_refusal(tls, settings: str, name: str, i
     inputs = running_with(wanted, file(APISIX.file, APISIX_SETTINGS % settings))
     (update,) = updates_due(inputs)
     assert update.server_name == name
-    assert ["tls.extra-names" in each.remedy for each in plan(inputs).refusals] == [
+    assert ["tls.extra-names" in str(each.remedy) for each in plan(inputs).refusals] == [
         True
     ] * is_refused
 
@@ -178,4 +178,4 @@ def test_a_plan_says_if_only_the_service_of_a_program_is_checked():
     other = replace(PATRONI, name="billing", program=Program.OTHER, file="")
     for check, is_said in (("", True), ("billing --check", False)):
         found = plan(running_with(cluster(consumers=(replace(other, check=check),))))
-        assert any("not that it reaches etcd" in each for each in found.warnings) is is_said
+        assert any("not that it reaches etcd" in str(each) for each in found.warnings) is is_said

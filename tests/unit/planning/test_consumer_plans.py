@@ -70,7 +70,9 @@ def test_an_unreachable_program_stops_a_ca_rotation_but_no_other_change():
     away = Unknown("The host does not answer.", "")
     found = planned(plain(0, 1, 2), plain(0, 1, 2, 3), second=away)
     assert not found.refusals and len(places(found, UpdateConsumer)) == 1
-    assert any("patroni on 10.0.2.2 keeps its present settings" in each for each in found.warnings)
+    assert any(
+        "patroni on 10.0.2.2 keeps its present settings" in str(each) for each in found.warnings
+    )
     simulated = SimulatedCluster(plain(0, 1, 2))
     observed = replace(simulated.observation(), consumers=((SECOND.title, away),))
     refusals = list(unreachable_consumers(replace(simulated.inputs(), observed=observed)))

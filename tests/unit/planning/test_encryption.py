@@ -119,7 +119,7 @@ def test_a_member_that_requires_https_never_has_a_peer_without_certificates(towa
     assert [type(step) for step in steps].count(UpdateMember) == 3, (
         "the URL of each member is updated once"
     )
-    assert any("changes from http" in warning for warning in plan.warnings)
+    assert any("changes from http" in str(warning) for warning in plan.warnings)
 
 
 def test_the_cas_are_created_first_and_certificates_are_written_once():
@@ -264,7 +264,7 @@ def test_a_member_that_is_lost_during_the_change_to_https_can_be_removed_but_not
     site.hosts["etcd-1"].reachable = site.hosts["etcd-1"].running = False
     whole, gone = site.wanted, site.wanted.member("etcd-1")
     (refusal,) = plan_of(site).refusals
-    assert "etcdpilot member remove etcd-1" in refusal.remedy
+    assert "etcdpilot member remove etcd-1" in str(refusal.remedy)
     new = replace(gone, retire=dict(site.recorded.member_ids)["etcd-1"])
     members = tuple(new if each == gone else each for each in whole.members)
     site.wanted = replace(whole, members=members)

@@ -375,7 +375,7 @@ def test_a_running_member_is_not_replaced_on_its_own_host_under_another_address(
 
 def test_if_data_that_should_move_is_missing_the_message_says_how_to_replace_the_member():
     failed, done = failed_move("move_data")
-    assert "etcdpilot member replace etcd-1" in failed.remedy and "stop" in done
+    assert "etcdpilot member replace etcd-1" in str(failed.remedy) and "stop" in done
 
 
 def test_a_member_is_not_stopped_if_its_data_does_not_fit_on_the_new_disk():
@@ -411,7 +411,7 @@ def failed_move(action: str) -> tuple[HostFailed, list[str]]:
 def test_a_removal_with_an_unreachable_host_says_what_to_do_if_the_host_comes_back():
     member_states = ("voting", "voting", "unreachable", "absent", "absent")
     site = built(Case(member_states, (0, 1), frozenset(), BEFORE, (), False))
-    warned = [each for each in plan_of(site).warnings if "cannot stop the etcd of" in each]
-    assert len(warned) == 1 and "etcd-2" in warned[0]
+    warned = [each for each in plan_of(site).warnings if "cannot stop the etcd of" in str(each)]
+    assert len(warned) == 1 and "etcd-2" in str(warned[0])
     site.hosts["etcd-2"].reachable = True
-    assert not [each for each in plan_of(site).warnings if "cannot stop the etcd of" in each]
+    assert not [each for each in plan_of(site).warnings if "cannot stop the etcd of" in str(each)]

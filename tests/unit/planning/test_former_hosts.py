@@ -167,9 +167,8 @@ def test_a_member_with_outdated_data_does_not_count_towards_a_majority() -> None
     made = formed()
     for name in made.names:
         made.say(f"kill {name}")
-    assert (
-        "etcdpilot apply"
-        in majority_refusal(made.cluster.inputs(), "recover quorum", ("c",), ()).remedy
+    assert "etcdpilot apply" in str(
+        majority_refusal(made.cluster.inputs(), "recover quorum", ("c",), ()).remedy
     )
     inputs = made.cluster.inputs()
     runs = tuple(

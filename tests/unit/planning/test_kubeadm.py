@@ -103,13 +103,13 @@ def test_members_stop_before_their_expired_ca_is_renewed():
     inputs = inputs_of(expired, expired, expired, state=MemberState.DOWN)
     kinds = [StopControlPlane, StopMembers, RenewOnNodes, StartMembers, StartControlPlane]
     assert [type(step) for step in steps_of(rescue(inputs))] == kinds
-    assert "pki rescue" in plan(inputs).refusals[0].remedy
+    assert "pki rescue" in str(plan(inputs).refusals[0].remedy)
 
 
 def test_a_rescue_without_enough_nodes_starts_nothing_and_names_the_recovery():
     found = rescue(inputs_of(node(*kubeadm.NAMES), None, None, state=MemberState.DOWN))
     assert [type(step) for step in steps_of(found)] == [RenewOnNodes]
-    assert "recover quorum --lost n2 --lost n3" in found.warnings[-1]
+    assert "recover quorum --lost n2 --lost n3" in str(found.warnings[-1])
 
 
 def test_a_healthy_cluster_needs_no_step():
@@ -127,7 +127,9 @@ def test_a_node_that_returns_with_old_data_is_stopped_and_not_added_again():
     inputs = inputs_of(node(), node(), node(cluster="c0"), voters=NAMES[:2], former=former)
     found = plan(inputs)
     assert [type(x) for x in steps_of(found)] == [StopControlPlane, DisableService, MoveDataAside]
-    assert {x.hosts for x in steps_of(found)} == {("n3",)} and "kubeadm join" in found.warnings[-1]
+    assert {x.hosts for x in steps_of(found)} == {("n3",)} and "kubeadm join" in str(
+        found.warnings[-1]
+    )
 
 
 @pytest.mark.parametrize(
@@ -143,7 +145,7 @@ def test_a_node_that_returns_with_old_data_is_stopped_and_not_added_again():
     ],
 )
 def test_members_and_releases_are_left_to_kubeadm(command, instead):
-    assert instead in left_to_manager(command, load(FILE).spec).remedy
+    assert instead in str(left_to_manager(command, load(FILE).spec).remedy)
 
 
 @pytest.mark.parametrize("command", ["restore", "recover quorum", "member remove n2", "restart"])

@@ -132,7 +132,7 @@ def test_pki_renew_is_not_suggested_for_certificates_of_somebody_else():
     wanted = replace(inputs.wanted, tls=replace(inputs.wanted.tls, issuer=installed_issuer()))
     steps = (RestartMember("etcd-0", "it was requested"),)
     (refusal,) = expiry_refusals(replace(inputs, wanted=wanted), steps)
-    assert "etcdpilot apply" in refusal.remedy and "pki renew" not in refusal.remedy
+    assert "etcdpilot apply" in str(refusal.remedy) and "pki renew" not in str(refusal.remedy)
 
 
 MUTANT: tuple[str, Callable[..., object]] = (

@@ -84,7 +84,7 @@ def test_an_etcd_with_its_own_service_ports_and_paths_may_be_on_the_same_host():
 def test_an_etcd_that_uses_the_same_port_service_or_path_is_refused_by_name(changes, taken):
     found = planned_beside(Scenario(), replace(OTHER, **changes))
     (refusal,) = found.refusals
-    assert not found.steps and taken in refusal.remedy
+    assert not found.steps and taken in str(refusal.remedy)
     assert "on 10.0.0.11 as" in refusal.what and "cluster ID c1" in refusal.what
 
 
@@ -118,7 +118,7 @@ def test_a_member_with_a_renamed_service_is_not_reported_as_another_program():
     (refusal,) = platform_of(made.cluster.wanted).start_refusals(
         made.cluster.inputs(), renamed, here
     )
-    assert "runs as etcd.service" in refusal.what and "to etcd again" in refusal.remedy
+    assert "runs as etcd.service" in refusal.what and "to etcd again" in str(refusal.remedy)
     wanted = replace(
         made.cluster.wanted,
         members=tuple(
@@ -143,14 +143,14 @@ def test_a_local_member_with_a_new_name_is_not_reported_as_another_program():
     elsewhere = replace(host, process=None, data=DataObservation(False, False, False, 0))
     refusals = platform_of(wanted).start_refusals
     (refusal,) = refusals(replace(inputs, wanted=wanted), new, elsewhere)
-    assert f"Call it {old.name} again" in refusal.remedy
+    assert f"Call it {old.name} again" in str(refusal.remedy)
     assert not list(refusals(inputs, old, elsewhere))
 
 
 def test_for_an_etcd_in_a_container_no_systemctl_command_is_suggested():
     found = planned_beside(Scenario(), replace(OTHER, unit="", in_container=True, ports=(2379,)))
-    assert (
-        "in a container" in found.refusals[0].what and "systemctl" not in found.refusals[0].remedy
+    assert "in a container" in found.refusals[0].what and "systemctl" not in str(
+        found.refusals[0].remedy
     )
 
 

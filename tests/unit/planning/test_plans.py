@@ -341,17 +341,19 @@ def test_a_change_of_members_warns_that_clients_need_the_new_urls() -> None:
     made = formed()
     changed(made)
     plan = made.cluster.plan()
-    assert not plan.new_client_urls and not any("etcdpilot env" in each for each in plan.warnings)
+    assert not plan.new_client_urls and not any(
+        "etcdpilot env" in str(each) for each in plan.warnings
+    )
     grown(made)
     plan = made.cluster.plan()
-    assert plan.new_client_urls and any("etcdpilot env" in each for each in plan.warnings)
+    assert plan.new_client_urls and any("etcdpilot env" in str(each) for each in plan.warnings)
 
 
 def test_replacing_a_member_at_its_address_warns_that_it_refuses_clients_meanwhile() -> None:
     made = formed()
     inputs = made.cluster.inputs()
     assert any(
-        "not supported for learner" in each
+        "not supported for learner" in str(each)
         for each in client_warnings(inputs, (StartLearner("b"),))
     )
     assert not list(client_warnings(inputs, (RestartMember("b", "it was requested"),)))
@@ -385,7 +387,7 @@ def test_a_member_whose_certificate_the_others_would_reject_is_not_added() -> No
     made.cluster.wanted = cluster(member(0), member(1), tls={"single_authority": True})
     (refusal,) = made.cluster.plan().refusals
     assert "etcd-0 would not accept etcd-1" in refusal.what
-    assert "subject: {CN: etcd-0}" in refusal.remedy
+    assert "subject: {CN: etcd-0}" in str(refusal.remedy)
     tls = replace(made.cluster.wanted.tls, subject=Subject("etcd-0", ()))
     made.cluster.wanted = replace(made.cluster.wanted, tls=tls)
     found = made.cluster.plan()
@@ -401,11 +403,11 @@ def test_the_only_voter_cannot_be_removed_or_replaced() -> None:
     voters = Membership.from_states({retired("a"): MemberState.VOTING})
     inputs = replace(inputs, wanted=wanted, observed=replace(inputs.observed, membership=voters))
     (refusal,) = only_voter_refusals(inputs)
-    assert "only voter" in refusal.what and "member add NAME" in refusal.remedy
+    assert "only voter" in refusal.what and "member add NAME" in str(refusal.remedy)
     assert not list(same_host_refusals(inputs))
     removal = plan_of(inputs, [RemoveMember(retired("a"), "1", because="x")])
     (refusal,) = removal.refusals
-    assert "last voter" in refusal.what and "member add NAME" in refusal.remedy
+    assert "last voter" in refusal.what and "member add NAME" in str(refusal.remedy)
 
 
 def test_a_member_on_the_loopback_address_needs_another_one_before_others_join() -> None:
@@ -414,7 +416,7 @@ def test_a_member_on_the_loopback_address_needs_another_one_before_others_join()
     near = replace(first, advertise_peer_urls=("http://localhost:2380",))
     wanted = replace(cluster(), members=(near, *others))
     (refusal,) = loopback_refusals(replace(inputs, wanted=wanted))
-    assert f"member update {near.name} {near.host}" in refusal.remedy
+    assert f"member update {near.name} {near.host}" in str(refusal.remedy)
     assert not list(loopback_refusals(replace(inputs, wanted=replace(wanted, members=(near,)))))
 
 
@@ -457,7 +459,7 @@ def test_members_that_only_this_machine_cannot_reach_are_not_stopped(why: NoAnsw
     observed = replace(inputs.observed, etcd=etcd, membership=Membership.from_states(hidden))
     found = planned(replace(inputs, observed=observed))
     stops = any(isinstance(each.step, StopMembers) for each in found.steps)
-    refused = any("etcdpilot down" in each.remedy for each in found.refusals)
+    refused = any("etcdpilot down" in str(each.remedy) for each in found.refusals)
     assert stops and refused is (why is NoAnswer.SILENT)
 
 
@@ -480,4 +482,4 @@ def test_a_first_start_does_not_continue_with_data_that_has_other_peer_urls(
     # etcd computes the ID of the cluster from its peer URLs.
     recorded = replace(inputs.recorded, cluster_id="c1")
     found = planned(replace(inputs, observed=observed, recorded=recorded))
-    assert "etcdpilot destroy" in found.refusals[0].remedy
+    assert "etcdpilot destroy" in str(found.refusals[0].remedy)

@@ -176,21 +176,23 @@ def test_a_ca_rotation_is_refused_while_other_changes_are_due():
     simulated = running()
     simulated.dies("etcd-2")
     refusal = rotation(simulated).refusals[0]
-    assert "does not match its cluster file" in refusal.what and "etcdpilot apply" in refusal.remedy
+    assert "does not match its cluster file" in refusal.what and "etcdpilot apply" in str(
+        refusal.remedy
+    )
 
 
 def test_a_ca_rotation_is_refused_while_a_host_or_the_cluster_is_unreachable():
     simulated = running()
     simulated.hosts["etcd-2"].reachable = False
     assert rotation(simulated).refusals
-    assert "pki rescue" in rotation(dark()).refusals[0].remedy
+    assert "pki rescue" in str(rotation(dark()).refusals[0].remedy)
 
 
 def test_new_cas_are_not_created_for_running_members():
     simulated = running()
     simulated.recorded = replace(simulated.recorded, authorities=())
     refusal = simulated.plan().refusals[0]
-    assert refusal.invariant == "I13" and "--new-ca" in refusal.remedy
+    assert refusal.invariant == "I13" and "--new-ca" in str(refusal.remedy)
 
 
 def test_a_renewal_replaces_every_certificate_without_a_restart():
@@ -282,7 +284,7 @@ def test_a_certificate_rescue_does_not_start_a_member_that_has_lost_its_data():
     simulated.hosts["etcd-2"].running, simulated.hosts["etcd-2"].data = False, None
     plan = rescue(simulated)
     assert [each.step for each in plan.steps][-1] == StartMembers(("etcd-0", "etcd-1"))
-    assert any("member replace etcd-2" in each for each in plan.warnings)
+    assert any("member replace etcd-2" in str(each) for each in plan.warnings)
 
 
 @pytest.mark.parametrize("cut", range(5))
@@ -324,17 +326,17 @@ def test_a_certificate_rescue_is_refused_for_a_running_cluster_or_an_unusable_ca
     simulated = running()
     assert not rescue(simulated).steps and not rescue(simulated).refusals
     refusal = rescue_plan(simulated.inputs(), new_authority=True).refusals[0]
-    assert "is running" in refusal.what and "rotate-ca" in refusal.remedy
+    assert "is running" in refusal.what and "rotate-ca" in str(refusal.remedy)
     lost = dark()
     lost.recorded = replace(lost.recorded, authorities=(), operator=None, has_operator=False)
-    assert "--new-ca" in rescue(lost).refusals[0].remedy
+    assert "--new-ca" in str(rescue(lost).refusals[0].remedy)
     ended = dark()
     over = tuple(
         replace(each, facts=replace(each.facts, not_after=ended.clock.now()))
         for each in ended.recorded.authorities
     )
     ended.recorded = replace(ended.recorded, authorities=over)
-    assert "--new-ca" in rescue(ended).refusals[0].remedy
+    assert "--new-ca" in str(rescue(ended).refusals[0].remedy)
 
 
 def with_client(simulated: SimulatedTlsCluster, authority: str) -> SimulatedTlsCluster:
@@ -352,8 +354,8 @@ def test_the_old_ca_is_kept_while_a_client_uses_its_certificate():
     do(simulated, issued)
     refusal = rotation(simulated).refusals[0]
     assert "billing" in refusal.what
-    assert "etcdpilot pki client billing --cn writer --out /etc/billing" in refusal.remedy
-    assert "etcdpilot pki rotate-ca --allow-client-lockout" in refusal.remedy
+    assert "etcdpilot pki client billing --cn writer --out /etc/billing" in str(refusal.remedy)
+    assert "etcdpilot pki rotate-ca --allow-client-lockout" in str(refusal.remedy)
 
 
 def test_certificates_of_clients_are_renewed_before_the_old_ca_is_removed():

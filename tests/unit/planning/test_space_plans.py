@@ -139,7 +139,7 @@ def test_a_refused_defragmentation_suggests_the_command_that_starts_members(
     first = defrag_plan(planning_input(cluster(), observation(*answers), MEMORY), Worth()).refusals[
         0
     ]
-    assert "\n    etcdpilot up" in first.remedy
+    assert "\n    etcdpilot up" in str(first.remedy)
 
 
 def test_the_former_host_of_a_member_does_not_count_as_a_member_that_is_down() -> None:
@@ -257,7 +257,7 @@ def test_a_learner_cannot_be_promoted_while_the_database_is_full() -> None:
     learner = replace(status(2), is_learner=True)
     found = observation(status(0), status(1), learner, alarms=(NOSPACE,), learner="etcd-2")
     (refusal,) = nospace_plan(planning_input(cluster(), found, MEMORY), 10).refusals
-    assert "etcdpilot apply" not in refusal.remedy and "member remove 3" in refusal.remedy
+    assert "etcdpilot apply" not in str(refusal.remedy) and "member remove 3" in str(refusal.remedy)
 
 
 @pytest.mark.parametrize(

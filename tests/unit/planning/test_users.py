@@ -179,7 +179,7 @@ def test_a_program_keeps_its_password_until_it_has_a_certificate() -> None:
     found = with_users(simulated.inputs(), (update,))
     assert [step.user for step in found if isinstance(step, SaveUser)] == ["web", "orders"]
     assert found[1] == update
-    (warning,) = (each for each in simulated.plan().warnings if "password" in each)
+    (warning,) = (each for each in simulated.plan().warnings if "password" in str(each))
     assert warning.startswith("The password of web is set again.")
 
 
@@ -203,11 +203,11 @@ def test_removing_a_user_or_role_names_the_programs_that_lose_access() -> None:
 
 def test_the_plan_says_how_to_end_watches_of_programs_that_lose_access() -> None:
     simulated = running(AUTH)
-    assert any("etcdpilot restart" in each for each in simulated.plan().warnings)
+    assert any("etcdpilot restart" in str(each) for each in simulated.plan().warnings)
     carry_out(simulated, steps_of(simulated))
-    assert not any("etcdpilot restart" in each for each in simulated.plan().warnings)
+    assert not any("etcdpilot restart" in str(each) for each in simulated.plan().warnings)
     simulated.wanted = replace(simulated.wanted, auth=replace(AUTH, users=AUTH.users[:1]))
-    assert any("etcdpilot restart" in each for each in simulated.plan().warnings)
+    assert any("etcdpilot restart" in str(each) for each in simulated.plan().warnings)
 
 
 def test_users_from_a_restored_snapshot_are_corrected() -> None:
@@ -235,7 +235,7 @@ def test_existing_users_that_the_cluster_file_does_not_list_are_not_removed() ->
     assert [each.what for each in found.refusals] == [
         "The cluster has users that the cluster file does not list: billing."
     ]
-    assert "user delete billing" in found.refusals[0].remedy
+    assert "user delete billing" in str(found.refusals[0].remedy)
 
 
 def test_names_of_users_and_roles_cannot_look_like_advice() -> None:
@@ -252,7 +252,7 @@ def test_names_of_users_and_roles_cannot_look_like_advice() -> None:
     names = (advice, "--endpoints=http://evil.example")
     observed = AuthObservation(users=tuple((name, ()) for name in names), known=False)
     (refusal,) = unknown_user_refusals(AUTH, observed)
-    assert "\n" not in refusal.what and "evil" not in refusal.remedy
+    assert "\n" not in refusal.what and "evil" not in str(refusal.remedy)
 
 
 def test_a_patroni_that_is_not_paused_may_stop_its_primary_which_the_plan_says() -> None:
@@ -270,7 +270,9 @@ def test_a_patroni_that_is_not_paused_may_stop_its_primary_which_the_plan_says()
     for pauses in (False, True):
         consumers = (replace(patroni, pauses=pauses),)
         simulated.wanted = replace(simulated.wanted, consumers=consumers)
-        warned = any("Patroni may stop its primary" in each for each in simulated.plan().warnings)
+        warned = any(
+            "Patroni may stop its primary" in str(each) for each in simulated.plan().warnings
+        )
         assert warned is not pauses
 
 

@@ -77,4 +77,4 @@ def test_doctor_names_the_log_of_the_service_in_the_cluster_file():
     parts["hosts"] = tuple(with_log(wanted, host) for host in parts["hosts"])
     findings = diagnose(doctor_evidence.cluster_evidence(**parts))
     (finding,) = (each for each in findings if each.rule == "HOST-003")
-    assert "journalctl -u etcd-prod" in finding.remedy
+    assert "journalctl -u etcd-prod" in str(finding.remedy)

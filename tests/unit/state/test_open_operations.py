@@ -108,7 +108,7 @@ def test_no_other_command_starts_members_that_a_restore_or_destroy_has_stopped(o
 
 def test_a_refusal_names_the_command_with_its_arguments():
     (refusal,) = operation_refusals("member remove b", "prod", [OPERATIONS[3]])
-    assert "etcdpilot recover quorum --lost 'a b'" in refusal.remedy
+    assert "etcdpilot recover quorum --lost 'a b'" in str(refusal.remedy)
 
 
 def released(tmp_path: Path) -> tuple[StateFolder, RecordsInMemory]:

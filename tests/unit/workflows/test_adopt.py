@@ -250,7 +250,7 @@ def test_certificates_are_renewed_once_adopted_members_use_those_of_etcdpilot() 
         made.say(command)
     inputs = inputs_of(made, *adopted(made))
     for found in (renewal_plan(inputs), rotation_plan(inputs)):
-        assert not found.steps and "etcdpilot restart" in found.refusals[0].remedy
+        assert not found.steps and "etcdpilot restart" in str(found.refusals[0].remedy)
 
 
 @pytest.mark.parametrize("new_authority", [False, True])
@@ -321,7 +321,7 @@ def test_files_that_etcdpilot_did_not_install_are_not_removed() -> None:
     made = formed()
     wanted, observed = adopted(made)
     found = destroy_plan(inputs_of(made, wanted, observed), frozenset(), contained=False)
-    assert not found.steps and "etcdpilot restart" in found.refusals[0].remedy
+    assert not found.steps and "etcdpilot restart" in str(found.refusals[0].remedy)
 
 
 @pytest.mark.parametrize(
@@ -434,4 +434,4 @@ def test_members_that_were_started_by_hand_get_their_services_after_a_reboot() -
 
 def test_down_says_that_it_cannot_stop_members_that_were_started_by_hand() -> None:
     refusals = stop_plan(by_hand(formed()), because="it was requested").refusals
-    assert refusals and "etcdpilot restart" in refusals[0].remedy
+    assert refusals and "etcdpilot restart" in str(refusals[0].remedy)

@@ -254,7 +254,7 @@ async def test_a_declined_stage_records_nothing(file: Path) -> None:
 
     def answer(site: ClusterContext) -> None:
         if not answers.pop(0):
-            raise Refused("no")
+            raise Refused("no", code="REF-002")
 
     async def plan(site: ClusterContext) -> Plan:
         return plan_of(WELL, STEP)

@@ -16,6 +16,7 @@ from etcdpilot.etcd.errors import Failure, TlsProblem, Unavailable
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.etcd.answers import MemberEntry
+from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.external import endpoints_of, names_of
 from etcdpilot.planning.commands.external import for_external_cluster
 from etcdpilot.workflows.context.external import option_for
@@ -172,7 +173,7 @@ def test_a_key_that_an_external_cluster_cannot_have_is_refused(text: str, what: 
     [
         (Failure("https://a:1", "UNAVAILABLE", "", tls=TlsProblem.WRONG_AUTHORITY), "--cacert"),
         (Failure("https://a:1", "UNAVAILABLE", "", tls=TlsProblem.CLIENT_REFUSED), "--cert"),
-        (Failure("http://a:1", "UNAVAILABLE", "it closed the connection"), "https://"),
+        (Failure("http://a:1", "UNAVAILABLE", "", kind=NoAnswer.CLOSED), "https://"),
         (Failure("https://a:1", "UNAVAILABLE", "Connection refused"), ""),
     ],
 )

@@ -423,7 +423,9 @@ async def test_an_interrupted_replacement_of_a_member_that_answers_again_needs_a
 async def test_a_spare_host_that_cannot_be_used_is_reported_with_the_reason(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    foreign = Refusal("/var/lib/etcd has other files.", "", "Move them.", members=("etcd-1",))
+    foreign = Refusal(
+        "/var/lib/etcd has other files.", "", "Move them.", "REF-016", members=("etcd-1",)
+    )
     members = Membership.from_states({"etcd-0": MemberState.VOTING})
 
     async def plan(_: object) -> Plan:
@@ -486,4 +488,4 @@ def test_an_automatic_replacement_does_not_apply_other_changes_of_the_file(step:
     start = Membership.of(**{"etcd-0": MemberState.VOTING, "etcd-1": MemberState.DOWN})
     changed = Plan("prod", start, tuple(planned_steps([step], start)))
     (refusal,) = other_changes(changed, "etcd-1")
-    assert "etcdpilot apply" in refusal.remedy
+    assert "etcdpilot apply" in str(refusal.remedy)

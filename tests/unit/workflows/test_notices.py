@@ -173,7 +173,7 @@ async def test_apprise_sends_the_message_to_the_configured_services(tmp_path: Pa
 async def test_without_a_notification_method_nothing_is_recorded_as_sent(tmp_path: Path) -> None:
     silent = cluster(tmp_path, NotifySpec())
     silent.policy = UpkeepPolicy()
-    assert "upkeep.notify" in (await notify(silent)).text
+    assert "upkeep.notify" in str((await notify(silent)).text)
     assert not (silent.state.root / "notices.json").exists()
 
 

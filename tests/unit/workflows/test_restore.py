@@ -116,7 +116,7 @@ def test_a_restore_says_how_to_free_hosts_that_the_cluster_file_has_exchanged() 
     a, b, _ = inputs.wanted.members
     wanted = replace(inputs.wanted, before=(replace(a, host="old-host"), b))
     warnings = restore_plan(replace(inputs, wanted=wanted), cluster.restore).warnings
-    (advice,) = (each for each in warnings if "etcdpilot destroy" in each)
+    (advice,) = (each for each in warnings if "etcdpilot destroy" in str(each))
     assert str(advice).endswith("--only-host old-host")
 
     back = (ReturnedMember(earlier("a"), "1f"),)
@@ -194,11 +194,11 @@ def test_a_restore_is_refused_while_a_host_is_unreachable_unless_it_is_named_as_
     cluster = begun()
     cluster.hosts["c"].reachable = False
     refused = plan(cluster).refusals
-    assert [each.invariant for each in refused] == ["I18"] and "--lost c" in refused[0].remedy
+    assert [each.invariant for each in refused] == ["I18"] and "--lost c" in str(refused[0].remedy)
     cluster.restore = restore_of(cluster, "c")
     cluster.dies("c")
     agreed = plan(cluster)
-    assert not agreed.refusals and any("continues without" in each for each in agreed.warnings)
+    assert not agreed.refusals and any("continues without" in str(each) for each in agreed.warnings)
     asyncio.run(carried_out(cluster, agreed))
     is_restored(cluster)
     assert cluster.membership_now().names == {"a", "b"}
@@ -290,7 +290,7 @@ def test_a_snapshot_that_cannot_be_restored_or_verified_is_refused(
 def test_a_snapshot_larger_than_the_quota_gets_a_warning() -> None:
     cluster = begun()
     cluster.restore = restore_of(cluster, source=replace(SOURCE, size=2 << 30))
-    assert any("quota-backend-bytes" in each for each in plan(cluster).warnings)
+    assert any("quota-backend-bytes" in str(each) for each in plan(cluster).warnings)
 
 
 @pytest.mark.parametrize(
@@ -334,16 +334,18 @@ def test_a_restore_installs_its_programs_where_somebody_else_has_installed_etcd(
 
 def test_a_restore_warns_that_newer_writes_will_be_missing():
     warnings = plan(begun()).warnings
-    assert any("only have the keys in s.db" in each for each in warnings)
-    assert any("etcdpilot kv undo PREFIX --backup s.db --only-missing" in each for each in warnings)
-    assert not any("only have the keys" in each for each in plan(begun(built=False)).warnings)
+    assert any("only have the keys in s.db" in str(each) for each in warnings)
+    assert any(
+        "etcdpilot kv undo PREFIX --backup s.db --only-missing" in str(each) for each in warnings
+    )
+    assert not any("only have the keys" in str(each) for each in plan(begun(built=False)).warnings)
 
 
 def test_a_restore_explains_how_to_keep_the_primary_of_patroni():
     cluster = begun()
     programs = Programs(patroni=("/service/batman",), kubernetes=True)
     cluster.restore = restore_of(cluster, source=replace(SOURCE, programs=programs))
-    (text,) = [each for each in plan(cluster).warnings if "patronictl" in each]
+    (text,) = [each for each in plan(cluster).warnings if "patronictl" in str(each)]
     steps = [
         "patronictl pause",
         "stop Patroni on every host",
@@ -353,7 +355,7 @@ def test_a_restore_explains_how_to_keep_the_primary_of_patroni():
     ]
     places = [str(text).index(f"{number}. {step}") for number, step in enumerate(steps, 1)]
     assert places == sorted(places)
-    assert "stop every kube-apiserver" in text
+    assert "stop every kube-apiserver" in str(text)
 
 
 def test_keys_in_a_snapshot_are_quoted_in_suggested_commands():
@@ -365,13 +367,13 @@ def test_keys_in_a_snapshot_are_quoted_in_suggested_commands():
 
 def test_a_restore_warns_that_a_snapshot_has_no_keys_of_the_v2_api():
     cluster = begun()
-    assert not any("v2 API" in each for each in plan(cluster).warnings)
+    assert not any("v2 API" in str(each) for each in plan(cluster).warnings)
     members = tuple(
         replace(each, options=(*each.options, ("enable-v2", "true")))
         for each in cluster.wanted.members
     )
     cluster.wanted = replace(cluster.wanted, members=members)
-    assert any("v2 API" in each for each in plan(cluster).warnings)
+    assert any("v2 API" in str(each) for each in plan(cluster).warnings)
 
 
 def test_an_interrupted_restore_is_continued_without_the_members_that_were_lost(

@@ -180,6 +180,7 @@ async def change_for(action: DashboardAction, cluster: WatchedCluster) -> AsyncI
             f"etcdpilot does not reach the hosts of {cluster.name}.",
             why="It only has the endpoints of this cluster.",
             remedy=Remedy("The command line helps with the steps on the hosts:", action.command),
+            code="REF-010",
         )
     for name in (*action.names, action.host, action.backup):
         if is_option(name):  # the command would take it for an option

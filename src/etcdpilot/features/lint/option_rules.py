@@ -17,10 +17,10 @@ from etcdpilot.model.etcd.etcd_options import (
     FORMER_NAMES,
     IGNORED_FLAGS,
     available,
+    describe_absence,
     nearest,
     option,
     translated,
-    why_unavailable,
 )
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Severity
@@ -158,7 +158,7 @@ def missing_in_some_releases(start: EtcdStart, releases: Releases) -> Iterator[L
             Severity.WARNING if ignored or suitable else Severity.ERROR,
             setting.place,
             setting.written,
-            why_unavailable(setting.option, bad[-1]).partition(", and the cluster file names")[0],
+            describe_absence(setting.option, bad[-1]),
             f"etcd {named(bad, releases) or bad[-1]} {outcome} it.",
             _advice(setting, bad[-1]),
             named(bad, releases),

@@ -20,7 +20,7 @@ from etcdpilot.model.etcd.etcd_options import (
     check_value,
     option,
 )
-from etcdpilot.model.etcd.etcd_values import nanoseconds, why_not_meant
+from etcdpilot.model.etcd.etcd_values import NameInListenUrl, nanoseconds, why_not_meant
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Severity
 
@@ -147,10 +147,10 @@ def native_problem(setting: Setting, release: Version) -> tuple[str, str]:
         release = EVERY_LINE[0]  # later releases do not read this key
     try:
         wanted = check_value(found, value, release)
-    except ValueError as error:
-        if "IP addresses only" not in str(error):
-            return str(error), ""
+    except NameInListenUrl:
         return f"is {value!r}, but etcd listens on IP addresses only", _on_all_addresses(value)
+    except ValueError as error:
+        return str(error), ""
     if found.kind is OptionKind.BOOL and value not in GO_BOOLEANS:
         return f"is {value!r}, which etcd does not accept", wanted
     if found.kind in NUMBERS and value != wanted:

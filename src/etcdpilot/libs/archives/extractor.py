@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from itertools import count
 from pathlib import Path
 
-from etcdpilot.libs.archives.formats import FileFormat, described, format_of
+from etcdpilot.libs.archives.formats import FileFormat, described, format_of, is_wrapped
 from etcdpilot.libs.archives.streams import (
     DECOMPRESSORS,
     PIECE,
@@ -66,14 +66,15 @@ def extract(path: Path, folder: Path, check: Callable[[], None] = lambda: None) 
 @dataclass
 class Extraction:
     """`members`: by the name of a folder `member` in the archive. `wals`: by that of any folder
-    with WAL files. `others`: the first files that are of no use, and what each is."""
+    with WAL files. `others`: the first files that are of no use: what each is, and whether it may
+    hide a snapshot."""
 
     folder: Path
     check: Callable[[], None]
     databases: list[Extracted] = field(default_factory=list)
     members: dict[str, Extracted] = field(default_factory=dict)
     wals: dict[str, Extracted] = field(default_factory=dict)
-    others: list[str] = field(default_factory=list)
+    others: list[tuple[str, bool]] = field(default_factory=list)
     numbers: Iterator[int] = field(default_factory=count)
 
     def take(self, stream: Peeked, name: str, size: int, layers: tuple[FileFormat, ...]) -> None:
@@ -83,7 +84,7 @@ class Extraction:
         if kind is FileFormat.DATABASE:
             self.take_database(Extracted(self.keep(stream, self.new_path(), size), name, layers))
         elif kind is FileFormat.OTHER:
-            self.skip(name, described(stream.head))
+            self.skip(name, described(stream.head), may_hide_snapshot=is_wrapped(stream.head))
         elif len(layers) >= MOST_LAYERS:
             self.skip(name, f"is packed more than {MOST_LAYERS} times")
         elif kind is FileFormat.TAR:
@@ -106,7 +107,7 @@ class Extraction:
                     raise ArchiveUnusable(f"has the file {name}, which {content}")
                 self.keep(Peeked(content, layers[-1], self.check), place, size)
             elif isinstance(content, str):
-                self.skip(name, content)
+                self.skip(name, content, may_hide_snapshot=True)
             elif not LEFT_OVER.search(name):
                 self.take(Peeked(content, layers[-1], self.check), name, size, layers)
 
@@ -132,10 +133,10 @@ class Extraction:
             database.path.unlink()
         self.databases.append(database)
 
-    def skip(self, name: str, what: str) -> None:
-        """Those that may hide a snapshot come first."""
+    def skip(self, name: str, what: str, *, may_hide_snapshot: bool = False) -> None:
+        """Note a file that is of no use. Those that may hide a snapshot come first."""
         text = f"{name or 'its content'} {what}"
-        self.others.insert(0 if what.endswith(" first") else len(self.others), text)
+        self.others.insert(0 if may_hide_snapshot else len(self.others), (text, may_hide_snapshot))
         del self.others[MOST_NAMES:]
 
     def new_path(self) -> Path:
@@ -160,8 +161,10 @@ class Extraction:
         if len(candidates) == 1:
             return candidates[0]
         if not candidates:
+            others = "; ".join(text for text, _ in self.others)
             raise ArchiveUnusable(
-                f"has no snapshot and no data directory of etcd: {'; '.join(self.others) or 'it has no files'}"
+                f"has no snapshot and no data directory of etcd: {others or 'it has no files'}",
+                has_remedy=bool(others) and all(may_hide for _, may_hide in self.others),
             )
         names = [each.name or "." for each in candidates]
         shown = ", ".join([*names[:MOST_NAMES], *(["…"] if names[MOST_NAMES:] else [])])

@@ -31,7 +31,7 @@ BEGINNINGS = {
 }
 AGE = rb"age-encryption\.org/|-----BEGIN AGE "
 # Each follows the name of a file. The packets of OpenPGP are those with a session key.
-OTHERS = {
+WRAPPERS = {
     AGE: "is encrypted with age: decrypt it first",
     rb"Salted__|U2FsdGVkX1": "is encrypted with OpenSSL: decrypt it first",
     rb"-----BEGIN PGP MESSAGE|[\x8c\xc3][\x04\x0d\x2e][\x04-\x06][\x01-\x0d]|\x84.\x03|\x85[\x00-\x04].\x03": (
@@ -41,6 +41,9 @@ OTHERS = {
     rb"7z\xbc\xaf\x27\x1c": "is a 7z archive: unpack it first",
     rb"Rar!\x1a\x07": "is a RAR archive: unpack it first",
     rb"\x04\x22\x4d\x18": "is compressed with lz4: unpack it first",
+}
+OTHERS = {
+    **WRAPPERS,
     rb"SQLite format 3\0": "is a database of SQLite, not of etcd",
     rb"\Z": "is empty",
     rb"\0+\Z": "begins with nothing but zeros",
@@ -64,6 +67,11 @@ def format_of(head: bytes) -> FileFormat:
 
 def is_age(head: bytes) -> bool:
     return re.match(AGE, head) is not None
+
+
+def is_wrapped(head: bytes) -> bool:
+    """Tell whether the file is encrypted or packed in a way that the user has to undo."""
+    return any(re.match(beginning, head, re.DOTALL) for beginning in WRAPPERS)
 
 
 def has_meta_page(head: bytes, offset: int) -> bool:

@@ -43,7 +43,11 @@ class ArchiveCut(ArchiveDamaged):
 
 class ArchiveUnusable(Exception):
     """It may be intact, but no single database can be taken from it. The message follows the name
-    of the file."""
+    of the file. `has_remedy`: it also says what to do."""
+
+    def __init__(self, what: str, *, has_remedy: bool = True) -> None:
+        super().__init__(what)
+        self.has_remedy = has_remedy
 
 
 @contextmanager

@@ -43,6 +43,10 @@ class Corrupt(Exception):
     """The file is not a database, or its pages do not fit together. The message names the page."""
 
 
+class NoMetaPage(Corrupt):
+    """Both meta pages are destroyed, or the file has never been a database."""
+
+
 class TooShort(Corrupt):
     """The file has fewer pages than its newest state needs."""
 
@@ -289,7 +293,7 @@ class BoltFile:
             pages = (self._bytes(number * size, 16 + META.size) for number in (0, 1))
             if metas := [meta for page in pages if (meta := meta_in(page, size))]:
                 return max(metas, key=lambda meta: meta.transaction)
-        raise Corrupt("there is no valid meta page in it: this is not a database of etcd")
+        raise NoMetaPage("there is no valid meta page in it: this is not a database of etcd")
 
     def _read(self, offset: int, length: int, at_most: int = 0) -> bytes:
         data = self._bytes(offset, max(length, min(at_most, self.file_size - offset)))

@@ -12,6 +12,7 @@ import re
 from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
+from enum import Enum, auto
 from itertools import groupby, pairwise
 from pathlib import Path
 from typing import NamedTuple
@@ -138,12 +139,13 @@ class WalEntries:
                 break
             at, checksum = resumption
             self._damaged(name, f"is damaged from byte {end} to {at}")
-        ending = ending_of(content, end)
+        ending = classify_ending(content, end)
         is_last = place == len(self.files) - 1
-        if ending == TORN and is_last:
+        is_continued = ending is WalEnding.CLOSED and not is_last
+        if ending is WalEnding.TORN and is_last:
             self.is_torn = True
-        elif ending and (is_last or ending != CLOSED):
-            self._damaged(name, DAMAGED.format(end) if ending == TORN else ending.format(end))
+        elif ending is not WalEnding.INTACT and not is_continued:
+            self._damaged(name, FAULT_TEXTS[ending].format(end))
 
     def _read_records(self, place: int, content: bytes, at: int, checksum: int) -> int:
         """Returns the end of the last intact one."""
@@ -198,7 +200,7 @@ class WalEntries:
 
 
 def readable_content(path: Path) -> bytes:
-    """With ones in the place of blocks that a failing disk cannot read."""
+    """Read the file. Blocks that give EIO become 0xFF."""
     with path.open("rb", buffering=0) as file:
         try:
             return file.readall()
@@ -232,30 +234,50 @@ def next_intact(content: bytes, damaged: int) -> tuple[int, int] | None:
     return None
 
 
-TORN = "torn"
-DAMAGED = "is damaged from byte {} on"
-CUT = "is cut off after byte {}"
-CLOSED = "is full, and the next file is missing"
+class WalEnding(Enum):
+    """How a file goes on after its last intact record."""
+
+    INTACT = auto()
+    CLOSED = auto()  # etcd has begun the next file
+    TORN = auto()  # by a crash during a write
+    CUT = auto()
+    DAMAGED = auto()
+    UNREADABLE = auto()
+    EMPTY = auto()
 
 
-def ending_of(content: bytes, end: int) -> str:
-    """What is wrong after the last intact record, which ends at `end`; empty if nothing is.
+FAULT_TEXTS = {
+    WalEnding.CLOSED: "is full, and the next file is missing",
+    WalEnding.TORN: "is damaged from byte {} on",
+    WalEnding.CUT: "is cut off after byte {}",
+    WalEnding.DAMAGED: "is damaged from byte {} on",
+    WalEnding.UNREADABLE: "is damaged from its beginning",
+    WalEnding.EMPTY: "is empty",
+}
+
+
+def classify_ending(content: bytes, end: int) -> WalEnding:
+    """Judge what follows the last intact record, which ends at `end`.
 
     A crash leaves a record with a sector that was not written, in a file of the full size. etcd's
     repair of that leaves a shorter file, which ends with a record. File systems cut at a sector.
     """
     size = len(content)
     if not end:
-        return "is damaged from its beginning" if content.count(0) < size else "is empty"
+        return WalEnding.UNREADABLE if content.count(0) < size else WalEnding.EMPTY
     if end == size:
-        return CLOSED if size >= FULL_FILE else CUT if size % SECTOR == 0 else ""
+        if size >= FULL_FILE:
+            return WalEnding.CLOSED
+        return WalEnding.CUT if size % SECTOR == 0 else WalEnding.INTACT
     if content.count(0, end) == size - end:
-        return ""
+        return WalEnding.INTACT
     record_end = end + 8 + int.from_bytes(content[end : end + 7], "little")
     if record_end > 2 * FULL_FILE:
-        return DAMAGED
+        return WalEnding.DAMAGED
     if record_end > size:
-        return CUT if size < FULL_FILE else TORN if RECORD.match(content, end + 8) else DAMAGED
+        if size < FULL_FILE:
+            return WalEnding.CUT
+        return WalEnding.TORN if RECORD.match(content, end + 8) else WalEnding.DAMAGED
     last_sector = (record_end - 1) // SECTOR * SECTOR
     is_unwritten = last_sector > end and content.count(0, last_sector) == size - last_sector
-    return TORN if is_unwritten else DAMAGED
+    return WalEnding.TORN if is_unwritten else WalEnding.DAMAGED

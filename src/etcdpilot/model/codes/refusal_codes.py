@@ -37,6 +37,12 @@ REFUSALS: dict[str, Explanation] = {
         "An approval is valid for one plan only.",
         "Read the status of the EtcdCluster.",
     ),
+    "REF-006": Explanation(
+        "An automatic change is postponed",
+        "The change is not allowed now, or is no longer needed.",
+        "It was not carried out.",
+        "Wait for the next run, which decides again.",
+    ),
     # The command does not fit the cluster
     "REF-007": Explanation(
         "An operation is not finished",

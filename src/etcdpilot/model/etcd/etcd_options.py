@@ -98,11 +98,21 @@ def why_unavailable(name: str, version: Version | None) -> str:
     if version is None or available(name, version):
         return ""
     if _is_gone(found, version):
-        return f"was removed in etcd {found.until}, and the cluster file names {version}; {_instead(found, version)}"
-    came = " and ".join(found.since.split())
-    other = _name_in(found, version)
-    advice = f"write {other}" if other else "remove it, or use a newer release"
-    return f"exists from etcd {came} on, and the cluster file names {version}; {advice}"
+        advice = _instead(found, version)
+    else:
+        other = _name_in(found, version)
+        advice = f"write {other}" if other else "remove it, or use a newer release"
+    return f"{describe_absence(name, version)}, and the cluster file names {version}; {advice}"
+
+
+def describe_absence(name: str, version: Version) -> str:
+    """Say when an option that this release lacks was added or removed."""
+    known = BY_NAME.get(name)
+    if known is None:
+        return _unknown(name, version)
+    if _is_gone(known, version):
+        return f"was removed in etcd {known.until}"
+    return f"exists from etcd {' and '.join(known.since.split())} on"
 
 
 def translated(options: Mapping[str, str], version: Version) -> dict[str, str]:

@@ -48,6 +48,10 @@ ROTATION_KEYS = {
 }
 
 
+class NameInListenUrl(ValueError):
+    """A URL to listen on has a host name, where etcd needs an IP address."""
+
+
 def check_value(option: Option, text: str, version: Version | None = None) -> str:  # noqa: C901 - one case for each
     """The value as etcd wants it: bytes for `8GiB`, milliseconds for `100ms`, `true` for `yes`.
 
@@ -250,7 +254,7 @@ def _url(option: Option, text: str) -> str:
     if urlsplit(text).path:
         raise ValueError(f"is {text!r}; remove the slash at the end")
     if option.name.startswith("listen-") and not is_address(url.host) and url.host != "localhost":
-        raise ValueError(
+        raise NameInListenUrl(
             f"is {text!r}; etcd listens on IP addresses only, write the address of {url.host}"
         )
     return str(url)

@@ -87,6 +87,7 @@ class Crash:
     sentence: str = ""
     todo: Advice = ""
     values: tuple[str, ...] = ()
+    needs_cluster_file: bool = False  # `todo` is an edit of it, without a command
 
 
 @dataclass(frozen=True, slots=True)

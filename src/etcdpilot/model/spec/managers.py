@@ -73,12 +73,15 @@ class Manager:
     def copying(self) -> Remedy:
         return BACKUP_FIRST
 
+    @property
+    def notice(self) -> str:
+        return f"These steps were never run with the real program. Compare them with {self.page}"
+
     def with_caveat(self, steps: Advice) -> Remedy:
         """Say once that the steps were never run, and put a copy of the data before them."""
         if not self.page:
             return Remedy(steps)
-        notice = f"These steps were never run with the real program. Compare them with {self.page}"
-        caveat = Remedy(notice, self.copying).lines()
+        caveat = Remedy(self.notice, self.copying).lines()
         return Remedy(*caveat, *(line for line in Remedy(steps).lines() if line not in caveat))
 
     @property
@@ -218,11 +221,10 @@ class Manager:
         if not self.owns_members:
             return advice
         steps = Remedy(advice).expanding(self.steps_for)
-        return (
-            self.with_caveat(steps)
-            if self.stop in Remedy(advice).commands and self.page not in advice
-            else steps
-        )
+        has_caveat = (self.notice,) in Remedy(advice).lines()
+        if self.stop in Remedy(advice).commands and not has_caveat:
+            return self.with_caveat(steps)
+        return steps
 
 
 @dataclass(frozen=True, slots=True)

@@ -180,7 +180,7 @@ def look_at_pair(use: PairUse, texts: Texts, root: Path, now: datetime) -> Given
 
     text, trusted = texts[use.certificate], texts[use.authority]
     if text is None:
-        return pair(None, unreadable(use.certificate, MISSING))
+        return pair(None, unreadable(use.certificate, None))
     try:
         text = clean_pem(text, use.certificate)
         facts = read_certificates(text)[0]
@@ -214,7 +214,7 @@ def look_at_key(path: str, text: bytes | None) -> tuple[str | None, tuple[Findin
     from etcdpilot.pki.keys import load_key, public_key_digest
 
     if text is None:
-        return None, (unreadable(path, MISSING),)
+        return None, (unreadable(path, None),)
     try:
         return public_key_digest(load_key(text, source=path).public_key()), ()
     except SpecError as error:
@@ -229,7 +229,7 @@ def authority_findings(given: GivenFiles, texts: Texts, now: datetime) -> Iterat
     for path in dict.fromkeys((given.of("client_ca"), given.of("peer_ca"))):
         text = texts[path]
         if text is None:
-            yield unreadable(path, MISSING)
+            yield unreadable(path, None)
             continue
         try:
             authorities = read_certificates(text)
@@ -240,17 +240,19 @@ def authority_findings(given: GivenFiles, texts: Texts, now: datetime) -> Iterat
             yield from check_authority(authority, path, IssuedBy.USER, now)
 
 
-def unreadable(path: str, why: str) -> Finding:
+def unreadable(path: str, why: str | None) -> Finding:
+    """Report a file that cannot be used. `why` is None if it is missing."""
     what = "cannot be used"
     if secret_of(path):
         where = source_name(path)
         remedy = (
             "Create a Certificate of cert-manager with this secretName, or correct tls.secrets."
         )
-        what, why = ("is missing", "") if why == MISSING else (what, why)
+        what, why = ("is missing", "") if why is None else (what, why)
         return Finding(NO_FILE, Severity.ERROR, where, what, why, remedy, stops=True)
-    if why == MISSING:
+    if why is None:
         what = "has not been imported" if is_imported(path) else "is missing"
+        why = MISSING
     reason = "" if is_imported(path) else why
     remedy = "Replace the file, or correct its path in the cluster file."
     return Finding(NO_FILE, Severity.ERROR, path, what, reason, remedy, stops=True)
@@ -303,7 +305,7 @@ def look_at_signer(signer: Signer, now: datetime) -> SignerObservation:
 
     text = read(Path(signer.certificate))
     if text is None:
-        return SignerObservation(None, (unreadable(signer.certificate, MISSING),))
+        return SignerObservation(None, (unreadable(signer.certificate, None),))
     try:
         certificates = read_certificates(text)
     except SpecError as error:
@@ -322,7 +324,7 @@ def key_findings(signer: Signer, own: CertificateFacts, text: bytes | None) -> t
     from etcdpilot.pki.keys import load_key, public_key_digest
 
     if text is None:
-        return (unreadable(signer.key, MISSING),)
+        return (unreadable(signer.key, None),)
     try:
         if is_sealed(clean_pem(text, signer.key, is_key=True).decode()):
             return ()

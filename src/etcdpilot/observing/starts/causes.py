@@ -16,6 +16,7 @@ from etcdpilot.model.reports.starts import StartFault
 class Outlook(Enum):
     LASTS = auto()
     PASSES = auto()  # the member waits for another program, and continues by itself
+    DEPENDS_ON_DNS = auto()  # it lasts, unless the name is new
     HIDES_ANOTHER = auto()  # a handshake failed; certificates or other logs may tell why
 
 
@@ -31,6 +32,7 @@ class Cause:
     todo: Advice
     outlook: Outlook = Outlook.LASTS
     fault: StartFault = StartFault.OTHER
+    needs_cluster_file: bool = False  # `todo` is an edit of it, without a command
 
 
 def for_member(todo: Advice, name: str) -> Advice:
@@ -49,13 +51,13 @@ class FoundCause:
     outlook: Outlook = Outlook.LASTS
     fault: StartFault = StartFault.OTHER
     values: tuple[str, ...] = ()  # the groups of the pattern
+    needs_cluster_file: bool = False
 
 
 CHECK_SERVICE = (
     "Check that the hosts reach the discovery service. The members try again until it answers."
 )
 CHECK_DNS = "Run " + Command("dns check") + ", and correct the records that it names."
-CORRECT_NAME = "Correct the name in the cluster file, or the DNS of the host."
 NEW_TOKEN = (
     "Make a new token (see "
     + Command("discovery new --help")
@@ -97,12 +99,14 @@ CAUSES = (
         r"bind: address already in use",
         "its port is taken by another program: {0}",
         "Stop the other program, or give the member other ports in the cluster file.",
+        needs_cluster_file=True,
         fault=StartFault.PORT,
     ),
     Cause(
         r"listen tcp (\S+): bind: cannot assign requested address",
         "its host does not have the address {1}",
         "Correct `address` of the member in the cluster file.",
+        needs_cluster_file=True,
         fault=StartFault.OPTION,
     ),
     Cause(
@@ -206,6 +210,7 @@ CAUSES = (
         r"bad discovery endpoint",
         "there is no discovery service at its discovery URL",
         "Correct `bootstrap.discovery.url` in the cluster file.",
+        needs_cluster_file=True,
     ),
     Cause(
         r"cannot find local etcd member \\?\"(\S+?)\\?\" in SRV",
@@ -296,12 +301,15 @@ CAUSES = (
     Cause(
         r"lookup (\S+).*(?:no such host|server misbehaving)",
         "the name {1} does not resolve",
-        CORRECT_NAME,
+        "Correct the name in the cluster file, or the DNS of the host.",
+        Outlook.DEPENDS_ON_DNS,
+        needs_cluster_file=True,
     ),
     Cause(
         r"too many open files|file descriptor limit",
         "its limit of open files is too low",
         "Raise the limit in the cluster file: `hosts.service.settings: {LimitNOFILE: 65536}`.",
+        needs_cluster_file=True,
     ),
     Cause(
         r"tocommit\(",
@@ -422,7 +430,14 @@ def explained(lines: Iterable[str]) -> FoundCause:
             if found := re.search(cause.pattern, words):
                 sentence = cause.sentence.format(words, *found.groups())
                 values = tuple(filter(None, found.groups()))
-                return FoundCause(sentence, cause.todo, cause.outlook, cause.fault, values)
+                return FoundCause(
+                    sentence,
+                    cause.todo,
+                    cause.outlook,
+                    cause.fault,
+                    values,
+                    cause.needs_cluster_file,
+                )
     return FoundCause()
 
 

@@ -19,7 +19,7 @@ from etcdpilot.hosts.data import INDEXED, indexes
 from etcdpilot.hosts.failed_start_scripts import BLOCK
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
+from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt, NoMetaPage
 from etcdpilot.libs.snapshot.mvcc import KEYS, live_count, read_revisions
 from etcdpilot.libs.snapshot.records import fields
 from etcdpilot.libs.snapshot.samples import newest_writes
@@ -61,6 +61,7 @@ class DatabaseReading:
     damage: str = ""  # follows "its database"
     progress: AppliedProgress = field(default_factory=AppliedProgress)
     members: tuple[StoredMember, ...] = ()
+    is_absent: bool = False  # the file is missing or empty
     is_large: bool = False  # so its keys were not read
     has_auth: bool = False
     revision: int | None = None
@@ -182,7 +183,7 @@ def index_of(file: ListedFile) -> int:
 
 def read_database(file: ListedFile | None, read: ReadPiece, limit: int) -> DatabaseReading:
     if file is None or not file.size:
-        return DatabaseReading("is missing" if file is None else "is empty")
+        return DatabaseReading("is missing" if file is None else "is empty", is_absent=True)
     found = DatabaseReading()
     try:
         database = BoltPieces(file, read, BLOCK)
@@ -200,8 +201,10 @@ def read_database(file: ListedFile | None, read: ReadPiece, limit: int) -> Datab
             found.keys = None if found.is_large else live_count(database)
             found.writes = newest_writes(database)
             found.revision = read_revisions(database).current
+    except NoMetaPage:
+        found.damage = "is damaged: there is no valid meta page in it"
     except Corrupt as wrong:
-        found.damage = f"is damaged: {str(wrong).partition(': this is not')[0]}"
+        found.damage = f"is damaged: {wrong}"
     return found
 
 
@@ -342,8 +345,7 @@ def database_damage(
 ) -> Iterator[Damage]:
     """Before its first snapshot, etcd builds a missing database again by itself. In 3.4, which
     stores no term, the index of the database may lag."""
-    is_absent = database.damage in ("is missing", "is empty")
-    if database.damage and (not is_absent or start.index or max_snapshot(wal)):
+    if database.damage and (not database.is_absent or start.index or max_snapshot(wal)):
         yield Damage(StartFault.DATABASE, f"its database {asked.database} {database.damage}")
     elif start.index and not database.applied:  # a failed start has made a new one
         yield Damage(

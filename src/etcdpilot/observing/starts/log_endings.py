@@ -139,5 +139,7 @@ def crash_of(line: str) -> Crash:
     shown = words if len(words) <= SHOWN else f"{words[:SHOWN]}…"
     if cause.sentence and cause.outlook is not Outlook.HIDES_ANOTHER:
         sentence = cause.sentence.removesuffix(f": {words_of(line)}")[:SHOWN]
-        return Crash(shown, cause.fault, clean(sentence), cause.todo, cause.values)
+        return Crash(
+            shown, cause.fault, clean(sentence), cause.todo, cause.values, cause.needs_cluster_file
+        )
     return Crash(shown)

@@ -14,7 +14,6 @@ from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.interfaces import Addresses, address_on
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.observing.starts.causes import (
-    CORRECT_NAME,
     DAMAGES,
     FoundCause,
     Outlook,
@@ -55,7 +54,8 @@ async def why_not_running(member: MemberSpec, hosts: ClusterHosts) -> FoundCause
             "To check its data: " + Command("doctor"),
         )
     cause = explained(lines)
-    if answer.pod is not None and cause.todo == CORRECT_NAME:  # DNS learns of a new pod late
+    # DNS learns of a new pod late.
+    if answer.pod is not None and cause.outlook is Outlook.DEPENDS_ON_DNS:
         return FoundCause(f"{cause.sentence} yet", POD_DNS, Outlook.PASSES)
     if cause.sentence or answer.process is not None:
         return cause

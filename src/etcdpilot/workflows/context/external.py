@@ -8,11 +8,12 @@ from dataclasses import replace
 
 from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.errors import CLOSED, TlsProblem, Unavailable
+from etcdpilot.etcd.errors import TlsProblem, Unavailable
 from etcdpilot.etcd.tls_files import read_client_files
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import ClientAccess
+from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.installed.own_machine import find_own_etcds, members_at
 from etcdpilot.observing.members.external import FoundCluster, find_cluster
 
@@ -75,7 +76,7 @@ def option_for(error: Unavailable) -> str:
         return ""
     if last.tls in OPTIONS:
         return OPTIONS[last.tls]
-    if last.endpoint.startswith("http:") and CLOSED in last.text:
+    if last.endpoint.startswith("http:") and last.kind is NoAnswer.CLOSED:
         return "It may use TLS. Then write https:// in --endpoints, and pass --cacert, --cert and --key."
     return ""
 

@@ -56,11 +56,13 @@ async def steps_by_hand(config: ClientConfig) -> EtcdpilotError:
             "etcdpilot cannot set the password of root in pods that it does not manage.",
             why="A chart may have put a new random password into the Secret, while etcd has kept the first one.",
             remedy="Look for the first one in earlier revisions of the release, and in the settings of the clients.",
+            code="REF-009",
         )
     member = max(running, key=lambda each: bool(OneStart.of(each, evidence).directory))
     return Refused(
         "The password of root can only be set on the host of a member, and etcdpilot does not manage the hosts.",
         remedy=new_root_password(member, evidence),
+        code="REF-010",
     )
 
 

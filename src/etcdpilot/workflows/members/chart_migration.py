@@ -110,6 +110,7 @@ def require_movable(pods: FoundPods, stateful_set: KubeObject) -> None:
             selecting(Command("backup save etcd.db"), pods, stateful_set["metadata"]["name"]),
             InPods(kubectl=pods.kubectl).restoring,
         ),
+        code="REF-035",
     )
 
 
@@ -136,6 +137,7 @@ def members_by_pod(pods: FoundPods, roster: Roster, asked: PodsAsked) -> dict[st
         why=f"The pods are {listed(tuple(names))}, and the members are {listed(roster.names)}. Each pod must be "
         "a voter, with its own name in its peer URL.",
         remedy=Remedy("To see what is wrong:", selecting(Command("doctor"), pods, asked.name)),
+        code="REF-034",
     )
 
 
@@ -260,6 +262,7 @@ async def require_finished(wanted: ClusterSpec, state: StateFolder, asked: PodsA
         raise Refused(
             f"{wanted.name} is taking over another StatefulSet.",
             remedy=Remedy("Finish that first:", other.command),
+            code="REF-007",
         )
     api = kube_of(pods_of(wanted))
     if (await read_stateful_set(api, asked.namespace, asked.name))["spec"].get("replicas", 1):
@@ -267,6 +270,7 @@ async def require_finished(wanted: ClusterSpec, state: StateFolder, asked: PodsA
             f"{wanted.name} exists already, and statefulset/{asked.name} is not a part of it.",
             why="Two clusters cannot be merged.",
             remedy="Name a file that does not exist yet with -f, and another cluster with --name.",
+            code="I1",
         )
 
 

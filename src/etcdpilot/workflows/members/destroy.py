@@ -311,4 +311,5 @@ def refuse_member(wanted: ClusterSpec, host: str) -> None:
                     "Remove the member, which also frees its host:",
                     Command("member remove {}", member.name),
                 ),
+                code="REF-011",
             )

@@ -151,4 +151,5 @@ def clients_not_ready(clients: tuple[IssuedClient, ...]) -> Refused:
         why="In the last phase, members begin to reject the old one. Until then, they accept both.",
         remedy="\n".join([*with_new_certificates(clients), *RESTART])
         + Remedy("\nThen finish it:", Command("pki rotate-ca --yes")),
+        code="REF-027",
     )

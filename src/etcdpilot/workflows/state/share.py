@@ -122,6 +122,7 @@ def require_own_key(vault: Vault) -> None:
             f"No key in ${KEYS_VARIABLE} belongs to a public key in `state.encrypt-to`.",
             why="You could not read the state afterwards.",
             remedy="Add your public key. To remove it, let somebody who stays in the team run this.",
+            code="TOOL-006",
         )
 
 
@@ -134,6 +135,7 @@ def require_present_file(before: SharedDocument, vault: Vault, path: Path) -> No
             why="Its `state.signed-by` is an earlier one, and its `state.encrypt-to` has other keys.",
             remedy=f"{PULL} Otherwise write these keys into `state.encrypt-to`, and run this again:\n"
             + "\n".join(f"    - {each}" for each in before.recipients),
+            code="TOOL-005",
         )
 
 
@@ -153,6 +155,7 @@ def source_of(sight: VaultSight, store: RecordVault) -> tuple[SharedFrom, Shared
             f"{vault.shelf.url} has a state already, but the cluster file has no `state.signed-by`.",
             why="Without that line, nothing shows that the state is that of your team.",
             remedy=f"{PULL} Otherwise get the line from whoever has shared the state.{known}",
+            code="TOOL-006",
         )
     if problem.fault not in (StateFault.EMPTY, StateFault.NO_SIGNER):
         raise problem
@@ -167,6 +170,7 @@ def source_of(sight: VaultSight, store: RecordVault) -> tuple[SharedFrom, Shared
                 "Check `state.store` in the cluster file, or run this on the machine that made the last change.",
                 "For a cluster that does not exist yet, delete `state.signed-by` and run this again.",
             ),
+            code="TOOL-006",
         )
     source = SharedFrom.DIRECTORY if contents else SharedFrom.NOTHING
     identity = IDENTITY.value_of(contents.get(IDENTITY.name), store.folder.places)

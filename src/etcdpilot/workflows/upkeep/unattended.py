@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, assert_never
 
 from etcdpilot.clusterfile import edit as edit_file
 from etcdpilot.model.advice import UNSELECTED, Command, Remedy, mention
-from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, Refused
+from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, NamedRefusal, Refused
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.spec.upkeep_policy import (
     NEW_VOLUME,
@@ -79,12 +79,16 @@ class MaintainedCluster:
         return StateFolder(self.root)
 
 
-class Proposed(Refused):
+class Proposed(NamedRefusal):
     """The change needs a person. Its plan was saved."""
 
+    code = "REF-004"
 
-class Postponed(Refused):
+
+class Postponed(NamedRefusal):
     """The change can be made later."""
+
+    code = "REF-006"
 
 
 class SpareUnusable(HostFailed):
@@ -131,6 +135,7 @@ def repeated(before: MadeChange) -> Refused:
         f"{before.change.title} again, and is not repaired automatically a second time.",
         why=f"The automatic repair of {before.began:%Y-%m-%d %H:%M} did not last.",
         remedy=before.change.remedy,
+        code="REF-004",
     )
 
 
@@ -268,6 +273,7 @@ def abandoned(name: str) -> Refused:
             "it:",
             Command("apply"),
         ),
+        code="REF-004",
     )
 
 

@@ -208,7 +208,7 @@ def test_a_member_with_a_name_may_be_the_only_one():
 def test_no_correction_makes_a_member_lose_its_data_or_cluster():
     """A member that has run with the mistake has its data in etcd's default directory."""
     misspelled = CONFIG.replace("data-dir", "datadir")
-    assert "move its data to /var/lib/etcd" in found_in(misspelled, "etcd.conf.yml")[0].remedy
+    assert "move its data to /var/lib/etcd" in str(found_in(misspelled, "etcd.conf.yml")[0].remedy)
     assert corrected(misspelled, "etcd.conf.yml") == misspelled
     alone = UNIT.replace(f"  --initial-cluster={CLUSTER} \\\n", "").replace("--name=a ", "")
     assert [each.option for each in found_in(alone)] == ["--initial-advertise-peer-urls"]

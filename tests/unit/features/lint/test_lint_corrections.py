@@ -192,7 +192,7 @@ def test_two_unknown_options_are_not_taken_for_the_same():
 
 def test_the_correction_of_a_recursive_removal_says_that_a_prefix_is_wider():
     (finding,) = found_in("etcdctl rm -r /a\n", "clean.sh")
-    assert "also deletes /ab" in finding.remedy
+    assert "also deletes /ab" in str(finding.remedy)
 
 
 def refusal(path, text):

@@ -37,7 +37,9 @@ def test_a_change_that_keeps_failing_is_tried_less_and_less_often():
         setback = Setback.read(stored)
         waits.append((setback.until - NOW).total_seconds())
     assert waits[:3] == [30, 60, 120] and waits[-1] == 3600
-    assert "etcdpilot doctor -f etcdcluster/shop/demo" in setback.problem("ChangeFailed").remedy
+    assert "etcdpilot doctor -f etcdcluster/shop/demo" in str(
+        setback.problem("ChangeFailed").remedy
+    )
 
 
 class OneLease:
