@@ -100,7 +100,7 @@ class Refused(EtcdpilotError):
 
     exit_code = 3
 
-    def __init__(self, what: str, *, code: str = "", why: str = "", remedy: Advice = "") -> None:
+    def __init__(self, what: str, *, code: str, why: str = "", remedy: Advice = "") -> None:
         super().__init__(what, why=why, remedy=remedy)
         self.code = code
 

@@ -73,7 +73,7 @@ def judged(folder: Path, extra: str = "", clock: float = 0.0) -> tuple[list[str]
         f"{each.what} {each.why} {each.remedy}"
         for each in given_refusals(planning_input(wanted, seen_now(clock), recorded))
     ]
-    return refused, list(given_warnings(wanted, recorded))
+    return refused, [str(each) for each in given_warnings(wanted, recorded)]
 
 
 def test_valid_certificates_pass_without_a_message(outside: OutsideCa, tmp_path: Path):

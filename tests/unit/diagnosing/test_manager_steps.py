@@ -57,7 +57,7 @@ def test_steps_that_never_ran_say_so_link_to_the_maker_and_begin_with_a_copy(man
 
 @pytest.mark.parametrize("manager", [PLAIN, Kubeadm(), AdoptedKubeadm(), InPods()])
 def test_managers_that_run_in_tests_have_no_caveat(manager):
-    assert [name for name, steps in all_steps(manager) if "never run" in steps] == []
+    assert [name for name, steps in all_steps(manager) if "never run" in str(steps)] == []
 
 
 @pytest.fixture(params=["k3s", "rke2"])
@@ -89,9 +89,8 @@ def test_the_first_server_joins_again_after_its_removal(rancher):
 
 
 def test_the_flags_of_the_unit_are_passed_on_without_secrets(rancher):
-    assert "--secrets-encryption=true" in str(rancher.recovery) and "--future" in str(
-        rancher.recovery
-    )
+    assert "--secrets-encryption=true" in str(rancher.recovery)
+    assert "--future" in str(rancher.recovery)
     assert "HUSH" not in str([rancher, *all_steps(rancher)])
 
 

@@ -366,8 +366,8 @@ def test_without_systemd_the_suggested_commands_keep_what_was_typed(
     write_built_cluster(tmp_path)
     refused = run_schedule(tmp_path, "daily", "--keep", "14d").exception
     assert isinstance(refused, SpecError)
-    assert "backup schedule daily --keep-daily 14 --cron" in refused.remedy
-    assert "backup schedule daily --keep-daily 14 --on-members" in refused.remedy
+    assert "backup schedule daily --keep-daily 14 --cron" in str(refused.remedy)
+    assert "backup schedule daily --keep-daily 14 --on-members" in str(refused.remedy)
 
 
 def test_removing_the_schedule_of_this_machine_keeps_that_of_the_members(tmp_path: Path) -> None:

@@ -71,7 +71,7 @@ class Refusal:
     what: str
     why: str
     remedy: Advice
-    code: str = ""
+    code: str
     members: tuple[str, ...] = ()
 
     @property
