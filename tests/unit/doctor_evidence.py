@@ -22,6 +22,7 @@ from etcdpilot.model.reports.evidence import (
     MemberEvidence,
     MemberMetrics,
 )
+from etcdpilot.model.state.member_state import Port, Signs
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import (
     DataObservation,
@@ -31,6 +32,7 @@ from etcdpilot.model.state.observation import (
     ServiceObservation,
 )
 from etcdpilot.model.unreachable import NoAnswer
+from etcdpilot.observing.members.signs import with_own_signs, with_reported_signs
 
 NOW = datetime(2026, 12, 17, 12, tzinfo=UTC)
 HOUR, DAY = 3600.0, 86400.0
@@ -99,7 +101,6 @@ def member(number: int, **changes: Any) -> MemberEvidence:
         f"m{number}",
         f"https://10.0.0.{10 + number}:2379",
         entry(number),
-        accepts=True,
         status=Known(status(number)),
         read=Known(True),
         listed=Known(ENTRIES),
@@ -121,7 +122,7 @@ def member(number: int, **changes: Any) -> MemberEvidence:
 
 def dead(number: int, why: Unknown = REFUSED, **changes: Any) -> MemberEvidence:
     said = dict.fromkeys(("status", "read", "listed", "hash", "metrics", "arguments", "clock"), why)
-    return member(number, accepts=False, **said, **changes)
+    return member(number, signs=Signs(client_port=Port.NO_CONNECTION), **said, **changes)
 
 
 def cut_off(*missing: int, number: int) -> MemberEvidence:
@@ -145,7 +146,13 @@ def cluster_evidence(
             more.append(each)
     listed = tuple(each.entry for each in found.values() if each.entry is not None)
     made = ClusterEvidence("c1", NOW, (*found.values(), *more), Known(listed), Known(()))
-    return replace(made, **changes)
+    return with_signs(replace(made, **changes))
+
+
+def with_signs(evidence: ClusterEvidence) -> ClusterEvidence:
+    """Give the members the signs that an observation with these answers has."""
+    members = [with_own_signs(each) for each in evidence.members]
+    return replace(evidence, members=tuple(with_reported_signs(x, members) for x in members))
 
 
 MACHINE = Machine("amd64", "Linux", 252, 4, 8 * GIB, NOW.timestamp(), False, (), 100 * GIB)

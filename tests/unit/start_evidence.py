@@ -18,7 +18,7 @@ from etcdpilot.model.reports.starts import (
 )
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.observing.starts.log_endings import log_report
-from tests.unit.doctor_evidence import NOW, REFUSED, cluster_evidence, dead, entry
+from tests.unit.doctor_evidence import NOW, REFUSED, cluster_evidence, dead, entry, with_signs
 
 BEGINS = '{"level":"info","caller":"etcdmain/etcd.go:73","msg":"Running: ","args":["etcd"]}'
 SERVES = '{"level":"info","msg":"ready to serve client requests"}'
@@ -59,7 +59,7 @@ def one_down(start: StartEvidence, **changes: Any) -> ClusterEvidence:
 
 def all_down(*starts: StartEvidence, **changes: Any) -> ClusterEvidence:
     members = (MemberEvidence(f"m{n}", entry(n).client_urls[0], status=REFUSED) for n in (1, 2, 3))
-    return ClusterEvidence("c1", NOW, tuple(members), REFUSED, starts=starts, **changes)
+    return with_signs(ClusterEvidence("c1", NOW, tuple(members), REFUSED, starts=starts, **changes))
 
 
 EMPTY = {"has_wal": False, "member_id": "", "cluster_id": "", "voters": 0, "applied": 0}

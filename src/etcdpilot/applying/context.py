@@ -21,7 +21,8 @@ from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.model.state.rollout import ChangedMember, Rollout, settings_digest
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.observing.clock import Clock
-from etcdpilot.observing.members.member_status import ask, membership, patience_with
+from etcdpilot.observing.members.member_status import ask, patience_with
+from etcdpilot.observing.members.membership import membership
 from etcdpilot.observing.recorded_state import open_connection
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.journal import Journal

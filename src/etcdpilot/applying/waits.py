@@ -15,7 +15,8 @@ from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import EtcdObservation
-from etcdpilot.observing.members.member_status import ask, ask_only, membership, require_login
+from etcdpilot.observing.members.member_status import ask, ask_only, require_login
+from etcdpilot.observing.members.membership import membership
 from etcdpilot.observing.starts.causes import FoundCause, Outlook
 from etcdpilot.observing.starts.peer_rejection import diagnose_peer_rejection
 from etcdpilot.observing.starts.services import todos_of, why_not_running

@@ -40,7 +40,7 @@ def not_built(evidence: ClusterEvidence) -> Iterator[Finding]:
             "Its creation was interrupted, or it belongs to another state directory.",
             "Finish the creation, or find out whose it is: " + Command("apply"),
         )
-    elif any(each.accepts for each in evidence.members):
+    elif any(each.handshake or each.signs.client_port.accepts for each in evidence.members):
         yield Finding(
             "TOOL-004",
             Severity.ERROR,

@@ -7,7 +7,6 @@ from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
-    NOT_FOR_US,
     is_one_cluster,
     quorum_of,
     standing,
@@ -18,6 +17,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
+from etcdpilot.model.reports.handshakes import NOT_FOR_US
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import Standing, described
 from etcdpilot.model.state.membership import Quorum

@@ -9,16 +9,12 @@ from urllib.parse import urlsplit
 
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
-    NOT_FOR_US,
     has_process,
     is_connected,
-    is_foreign,
     is_one_cluster,
-    is_somebody_else,
     members_of,
     metrics_of,
     quorum_of,
-    signs_of,
     standing,
     statuses_of,
 )
@@ -30,6 +26,7 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.lost_nodes import for_lost_node
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
+from etcdpilot.model.reports.handshakes import NOT_FOR_US, HandshakeOutcome
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import Port, Standing, described
 from etcdpilot.model.unreachable import (
@@ -112,9 +109,9 @@ def why_down(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, Ad
         return ": etcd does not run on its host", start
     if not evidence.managed:
         start = on_its_host(member, evidence)
-    elif member.accepts:
+    elif member.signs.client_port.accepts:
         start = "Look at its host: is the disk or the processor busy? Then restart the service."
-    signs = signs_of(member, evidence)
+    signs = member.signs
     if evidence.managed and host is None and signs.client_port is Port.NO_CONNECTION:
         start = boot
     if evidence.entrances and signs.is_connected is False:  # its client URL may not be for us
@@ -142,7 +139,7 @@ def for_silent_machine(member: MemberEvidence, evidence: ClusterEvidence) -> Adv
 def on_its_host(member: MemberEvidence, evidence: ClusterEvidence) -> Advice:
     """For a member of an external cluster. Without a quorum, etcd changes no member, and adding one
     needs a connection to each of the others."""
-    start, signs = "Look at its log, and start it.", signs_of(member, evidence)
+    start, signs = "Look at its log, and start it.", member.signs
     if signs.peer_port is Port.RESPONDS and signs.is_connected:
         return (
             "Do not replace it: it runs, and the other members are connected to it. Look at its log. If clients "
@@ -175,22 +172,23 @@ def obstacle(name: str, evidence: ClusterEvidence) -> Refusal | None:
 def reason(member: MemberEvidence, evidence: ClusterEvidence) -> str:
     """The end of a sentence that begins with the URL."""
     status = member.status if isinstance(member.status, Unknown) else Unknown("")
-    if is_foreign(member):
+    if member.is_foreign:
         return "is answered by an etcd that is not this member"
-    if is_somebody_else(member, evidence):
+    outcome = member.handshake.outcome if member.handshake else None
+    if outcome is HandshakeOutcome.WRONG_AUTHORITY and member.signs.client_port is Port.TAKEN:
         return "is answered by another server, whose certificate was signed by another CA"
-    if member.handshake is not None and member.handshake.outcome in NOT_FOR_US:
-        return f"cannot be used: {member.handshake.outcome.value}"
+    if outcome in NOT_FOR_US:
+        return f"cannot be used: {outcome.value}"
     if status.kind is NoAnswer.OTHER_PROGRAM:
         return "is answered by another program, not by etcd"
     if status.kind is NoAnswer.REFUSED:
         is_down = member.entry is not None and standing(member, evidence) is Standing.DOWN
         return "refuses connections" + (", so etcd does not run there" if is_down else "")
-    if status.kind is NoAnswer.HANGING and member.accepts:
+    if status.kind is NoAnswer.HANGING and member.signs.client_port.accepts:
         silent = "accepts connections but does not answer"
-        if member.peer_port is Port.HANGS:
+        if member.signs.peer_port is Port.HANGS:
             return f"{silent}, nor does its peer port, so etcd hangs or is suspended"
-        if member.peer_port is Port.RESPONDS:
+        if member.signs.peer_port is Port.RESPONDS:
             return f"{silent}, although its peer port does"
         return f"{silent}, so etcd hangs, or was started without a quorum"
     if status.kind is NoAnswer.HANGING:

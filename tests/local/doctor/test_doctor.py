@@ -152,7 +152,7 @@ async def test_data_are_compared_and_dead_members_are_recognized_behind_tunnels(
             found = (await look_at_members(connection, roster)).members
         await connection.close()
     assert [isinstance(each.hash, Known) for each in found] == [True, True, False]
-    assert (found[2].accepts, found[2].handshake) == (False, None)
+    assert (found[2].signs.client_port.accepts, found[2].handshake) == (False, None)
 
 
 async def test_a_member_that_advertises_a_unix_socket_does_not_end_the_diagnosis(

@@ -40,7 +40,7 @@ from etcdpilot.model.reports.stream import Recording, StreamGap
 from etcdpilot.model.spec.backups import LastCopy
 from etcdpilot.model.state.auth_differences import OPEN, AuthDifferences
 from etcdpilot.model.state.entrances import Entrance, EntranceKind
-from etcdpilot.model.state.member_state import Port
+from etcdpilot.model.state.member_state import Port, Signs
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import Marker
 from etcdpilot.model.state.returned import ReturnedMember
@@ -231,7 +231,9 @@ FAULTS: dict[str, Fault] = {
     "a client has used up the connections": (
         cluster_evidence(
             replace(
-                dead(2, MUTE), accepts=True, connections=OpenConnections(900, 1024, "::1", 880)
+                dead(2, MUTE),
+                signs=Signs(client_port=Port.HANGS),
+                connections=OpenConnections(900, 1024, "::1", 880),
             ),
             reached=True,
         ),
@@ -745,7 +747,11 @@ def test_a_certificate_is_not_the_cause_if_too_few_members_run() -> None:
 
 
 def test_connections_below_the_limit_do_not_explain_a_mute_member() -> None:
-    mute = replace(dead(2, MUTE), accepts=True, connections=OpenConnections(900, 65536, "::1", 9))
+    mute = replace(
+        dead(2, MUTE),
+        signs=Signs(client_port=Port.HANGS),
+        connections=OpenConnections(900, 65536, "::1", 9),
+    )
     assert [each.rule for each in diagnose(cluster_evidence(mute, reached=True))] == ["CLU-004"]
 
 

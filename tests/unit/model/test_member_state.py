@@ -8,16 +8,17 @@ from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.model.etcd.answers import Header, MemberEntry, MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import PlannedStep
-from etcdpilot.model.reports.evidence import MemberEvidence, MemberMetrics, with_reports
+from etcdpilot.model.reports.evidence import MemberEvidence, MemberMetrics
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.spec.cluster import Roster, RosterEntry
-from etcdpilot.model.state.member_state import Port, Signs, Standing, standings
+from etcdpilot.model.state.member_state import DoesNotRead, Port, Signs, Standing, standings
 from etcdpilot.model.state.membership import Membership, MemberState, Quorum
-from etcdpilot.model.state.observation import EtcdObservation
+from etcdpilot.model.state.observation import EtcdObservation, LoginRefused
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
 from etcdpilot.model.unreachable import NoAnswer
-from etcdpilot.observing.members.member_status import first_inquiry
+from etcdpilot.observing.members.membership import first_inquiry
+from etcdpilot.observing.members.signs import with_own_signs, with_reports
 from etcdpilot.planning.checks.proof import broken_promise
 from tests.unit.doctor_evidence import cluster_evidence
 
@@ -115,10 +116,8 @@ def test_a_failed_member_is_removed_only_if_the_others_have_a_quorum():
 def test_a_late_refusal_of_our_certificate_is_not_taken_for_a_lost_quorum(outcome, rule) -> None:
     url, late = "https://10.0.0.11:2379", Unknown("no connection", kind=NoAnswer.HANGING)
     met = Handshake(url, outcome)
-    asked = MemberEvidence(
-        url, url, accepts=True, status=late, handshake=met, peer_port=Port.RESPONDS
-    )
-    evidence = replace(cluster_evidence(), members=(asked,), entries=late)
+    asked = MemberEvidence(url, url, status=late, handshake=met, signs=WAITING)
+    evidence = replace(cluster_evidence(), members=(with_own_signs(asked),), entries=late)
     assert diagnose(evidence)[0].rule == rule
 
 
@@ -149,3 +148,22 @@ def test_a_member_that_starts_after_the_cluster_was_found_is_not_out_of_reach():
         roster, EtcdObservation(Known((started,)), ()), RecordedState("t", "1", ())
     )
     assert found.standings == {"d": Standing.NEVER_STARTED}
+
+
+@pytest.mark.parametrize(
+    ("status", "expected"),
+    [
+        (Known(ANSWER), Standing.WORKING),
+        (DoesNotRead("", answer=ANSWER), Standing.NO_LEADER),
+        (LoginRefused(""), Standing.REFUSES_LOGIN),
+        (DoesNotRead("", denial=LoginRefused("")), Standing.SILENT),
+        (Unknown("", kind=NoAnswer.REFUSED), Standing.DOWN),
+        (Unknown("a proxy says: Connection refused"), Standing.SILENT),
+        (Unknown("", kind=NoAnswer.TLS_FAILED), Standing.UNSEEN),
+    ],
+)
+def test_the_kind_of_an_answer_decides_the_state_and_not_its_words(status, expected):
+    entry = MemberEntry(ANSWER.member_id, "a", (), ("http://192.0.2.1:2379",), False)
+    observed = EtcdObservation(Known((entry,)), (("a", status),))
+    inquiry = first_inquiry(Roster("1", ()), observed, RecordedState("t", "1", ()))
+    assert inquiry.standings == {"a": expected}

@@ -16,7 +16,7 @@ from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
 from etcdpilot.model.spec.external import external_cluster
 from etcdpilot.model.state.observation import EtcdObservation, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.observing.members.member_status import membership
+from etcdpilot.observing.members.membership import membership
 from etcdpilot.planning.commands.external_members import (
     join_plan,
     leave_plan,

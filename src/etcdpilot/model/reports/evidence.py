@@ -8,17 +8,16 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.client_paths import Addresses, ClientAdmission, ClientApi
 from etcdpilot.model.state.generations import Outdatedness
 from etcdpilot.model.state.installed import InstalledMember, manager_of
-from etcdpilot.model.state.member_state import Port, Signs
+from etcdpilot.model.state.member_state import Signs, Standing, standings
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
-    from collections.abc import Collection, Sequence
+    from collections.abc import Collection
     from datetime import datetime
 
     from etcdpilot.model.etcd.answers import Alarm, MemberEntry, MemberStatus
@@ -40,9 +39,11 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.state.entrances import Entrance
     from etcdpilot.model.state.observation import HostObservation
     from etcdpilot.model.state.returned import ReturnedMember
+    from etcdpilot.model.unreachable import NoAnswer
 
 NOT_ASKED = Unknown("it was not asked")
 BACKLOG = 100  # events or watchers; etcd buffers 128 answers for a client that does not read
+NO_SIGNS = Signs()
 NO_OTHER_ADDRESSES = Addresses()
 UNKNOWN_ADMISSION = ClientAdmission()
 
@@ -130,59 +131,48 @@ class MemberMetrics:
         return self.slow_watchers > 0 and max(self.slow_watchers, self.pending_events) >= BACKLOG
 
 
-def with_reports(
-    signs: Signs, member_id: int, pages: Sequence[MemberMetrics], others: Sequence[Signs]
-) -> Signs:
-    """With what its own metrics and those of the other members say of a member that gives no
-    status. A member lists no peer that it has never reached."""
-    own_id = as_hex(member_id)
-    reports = [
-        dict(each.connected).get(own_id, False)
-        for each in pages
-        if each.member_id != own_id and (each.connected or each.has_leader is False)
-    ]
-    # Only without metrics: a status may name a leader that has just died, while the read beside it
-    # has waited for the election.
-    reports = reports or [
-        True for x in others if x.answer and x.proves_quorum and x.answer.leader == member_id
-    ]
-    signs = replace(signs, is_connected=any(reports) if reports else None)
-    own = next((each for each in pages if each.member_id == own_id), None)
-    if own is None:
-        return signs
-    version = own.version or signs.version
-    return replace(signs, has_leader=own.has_leader, version=version, raft_index=own.raft_index)
-
-
 @dataclass(frozen=True, slots=True)
 class MemberEvidence:
     """One member, or an endpoint that was given and belongs to none.
 
     `status` is what it says of itself, also without a quorum; `read` whether it answered a
-    linearizable read. `listed` is its own copy of the member list.
+    linearizable read. `listed` is its own copy of the member list. `signs` decide its state.
     """
 
     name: str
     url: str
     entry: MemberEntry | None = None
-    accepts: bool = False  # it does not answer, but its port accepts connections
+    signs: Signs = NO_SIGNS
     status: Known[MemberStatus] | Unknown = NOT_ASKED
     read: Known[bool] | Unknown = NOT_ASKED
+    denied: Unknown | None = None  # why it tells this user nothing, although it works
+    # Only `doctor` asks for the rest.
     listed: Known[tuple[MemberEntry, ...]] | Unknown = NOT_ASKED
     hash: Known[Digest] | Unknown = NOT_ASKED
     metrics: Known[MemberMetrics] | Unknown = NOT_ASKED
     arguments: Known[tuple[str, ...]] | Unknown = NOT_ASKED  # of its command line, without argv[0]
     clock: Known[float] | Unknown = NOT_ASKED  # seconds that it is ahead of this machine
-    denied: Unknown | None = None  # why it tells this user nothing, although it works
     handshake: Handshake | None = None  # of a member that accepts connections and does not answer
     gateway: Known[GatewayAnswer] | Unknown = NOT_ASKED
     v2: Known[V2Store] | Unknown = NOT_ASKED
     addresses: Addresses = NO_OTHER_ADDRESSES
-    peer_port: Port = Port.NOT_ASKED  # asked only if it gives no status
     peer: PeerListener | None = None  # asked only if a member is isolated
     connections: OpenConnections | None = None  # counted only if its client port is mute
-    is_indirect: bool = False  # its answers came through a load balancer or a proxy
-    signs: Signs | None = None  # if `status` has collected them, in place of all other questions
+
+    @property
+    def is_indirect(self) -> bool:
+        return self.signs.is_indirect
+
+    @property
+    def is_foreign(self) -> bool:
+        """Whether another etcd answers at the address of this member."""
+        if self.entry is None or not isinstance(self.status, Known):
+            return False
+        return self.status.value.member_id != self.entry.id
+
+    @property
+    def no_answer(self) -> NoAnswer | None:
+        return self.status.kind if isinstance(self.status, Unknown) else None
 
     @property
     def answers(self) -> bool:
@@ -195,6 +185,32 @@ class MemberEvidence:
     @property
     def is_voter(self) -> bool:
         return self.entry is not None and not self.entry.is_learner
+
+
+@dataclass(frozen=True, slots=True)
+class Inquiry:
+    """What was seen of every member, and through which entrances."""
+
+    members: tuple[MemberEvidence, ...]
+    entrances: tuple[Entrance, ...] = ()
+
+    @property
+    def signs(self) -> dict[str, Signs]:
+        """The signs by name, without those of endpoints that belong to no member."""
+        return {each.name: each.signs for each in self.members if each.entry is not None}
+
+    @property
+    def standings(self) -> dict[str, Standing]:
+        return standings(self.signs, is_indirect=bool(self.entrances))
+
+    @property
+    def proves_quorum(self) -> bool:
+        return any(each.proves_quorum for each in self.signs.values())
+
+    @property
+    def is_listed(self) -> bool:
+        """False if a proxy hides the member list: then failed members may be missing."""
+        return not any(each.hides_members for each in self.entrances)
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,6 +31,21 @@ class HandshakeOutcome(Enum):
     FAILED = "the handshake failed"
 
 
+# What to do about a listener that runs, and that this client cannot use.
+NOT_FOR_US = {
+    HandshakeOutcome.WRONG_AUTHORITY: "Pass the CA certificate of this cluster: --cacert FILE",
+    HandshakeOutcome.NAME_MISMATCH: "Use a name or an address that its certificate contains.",
+    HandshakeOutcome.EXPIRED: "Renew its certificate. etcd reads new files without a restart.",
+    HandshakeOutcome.NOT_YET_VALID: "Set the clock of this machine, or issue the certificate again.",
+    HandshakeOutcome.WRONG_USAGE: "Issue its certificate again, for servers and clients.",
+    HandshakeOutcome.CLIENT_MISSING: "Pass a client certificate that its CA signed: --cert FILE --key FILE",
+    HandshakeOutcome.CLIENT_OF_ANOTHER_AUTHORITY: "Pass a client certificate that is valid now, and that the CA of "
+    "this cluster signed: --cert FILE --key FILE",
+    HandshakeOutcome.SPEAKS_HTTP: "Write its endpoint with http://",
+    HandshakeOutcome.SPEAKS_TLS: "Write its endpoint with https://, and pass --cacert, --cert and --key.",
+}
+
+
 @dataclass(frozen=True, slots=True)
 class Handshake:
     """One attempt. `chain`: the certificates of the listener in DER, the leaf first."""

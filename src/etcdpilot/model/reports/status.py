@@ -17,8 +17,8 @@ from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.unreachable import NoAnswer
 
 if TYPE_CHECKING:
+    from etcdpilot.model.reports.evidence import Inquiry
     from etcdpilot.model.state.entrances import Entrance
-    from etcdpilot.model.state.member_state import Inquiry
     from etcdpilot.model.state.observation import EtcdObservation
     from etcdpilot.model.state.returned import ReturnedMember
 

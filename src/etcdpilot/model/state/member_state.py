@@ -16,7 +16,6 @@ from etcdpilot.model.sentences import listed
 
 if TYPE_CHECKING:
     from etcdpilot.model.etcd.answers import MemberStatus
-    from etcdpilot.model.state.entrances import Entrance
 
 
 class Standing(Enum):
@@ -114,10 +113,18 @@ class Port(Enum):
 
 
 @dataclass(frozen=True, slots=True)
+class Denial(Unknown):
+    """In place of a member's status: it runs, but tells this user nothing."""
+
+    explanation: Unknown | None = None  # in whole sentences, for a finding
+
+
+@dataclass(frozen=True, slots=True)
 class DoesNotRead(Unknown):
-    """In place of a member's status: it gives one, but answers no linearizable read."""
+    """In place of a member's status: it gives or denies one, but answers no linearizable read."""
 
     answer: MemberStatus | None = None
+    denial: Denial | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,27 +172,6 @@ class Viewpoint:
     has_quorum: bool  # a linearizable read has proved it
     lacks_quorum: bool  # nothing proves one, and a member says that it has no leader
     is_partial: bool  # the addresses of members are not meant for this machine
-
-
-@dataclass(frozen=True, slots=True)
-class Inquiry:
-    """What was seen of every member, by name, and through which entrances."""
-
-    signs: Mapping[str, Signs]
-    entrances: tuple[Entrance, ...] = ()
-
-    @property
-    def standings(self) -> dict[str, Standing]:
-        return standings(self.signs, is_indirect=bool(self.entrances))
-
-    @property
-    def proves_quorum(self) -> bool:
-        return any(each.proves_quorum for each in self.signs.values())
-
-    @property
-    def is_listed(self) -> bool:
-        """False if a proxy hides the member list: then failed members may be missing."""
-        return not any(each.hides_members for each in self.entrances)
 
 
 def standings(members: Mapping[str, Signs], *, is_indirect: bool = False) -> dict[str, Standing]:

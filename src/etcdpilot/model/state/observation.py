@@ -10,6 +10,7 @@ from etcdpilot.model.etcd.answers import Alarm, MemberEntry, MemberStatus
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.member_refs import earlier
+from etcdpilot.model.state.member_state import Denial
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.returned import OfFormerCluster, ReturnedMember
 
@@ -214,7 +215,7 @@ class HostObservation:
 
 
 @dataclass(frozen=True, slots=True)
-class LoginRefused(Unknown):
+class LoginRefused(Denial):
     """In place of a member's status. etcd checks a login only after a linearizable read, so the
     member runs, and has a quorum."""
 
@@ -231,6 +232,7 @@ class EtcdObservation:
         tuple[str, Known[MemberStatus] | Unknown], ...
     ]  # by name in the cluster file, or by first URL
     alarms: tuple[Alarm, ...] = ()
+    unread_alarms: Unknown | None = None  # why `alarms` is empty, if the request failed
 
     def status(self, name: str) -> Known[MemberStatus] | Unknown:
         """Until it restarts, a member answers only at its earlier address."""

@@ -42,7 +42,8 @@ from etcdpilot.observing.certificates.host_certificates import (
 )
 from etcdpilot.observing.certificates.member_hosts import Hosts, look_at_hosts
 from etcdpilot.observing.certificates.used_certificates import Seen, used_rows, with_remedy
-from etcdpilot.observing.members.member_status import ask, membership
+from etcdpilot.observing.members.member_status import ask
+from etcdpilot.observing.members.membership import membership
 from etcdpilot.observing.probes.handshake import HandshakeTarget, shake_hands
 from etcdpilot.observing.probes.served_certificates import PORTS
 from etcdpilot.pki.remedies import APPLY, RENEW, RESCUE, issue_again

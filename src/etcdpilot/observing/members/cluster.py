@@ -15,7 +15,9 @@ from etcdpilot.model.spec.files import FileSpec
 from etcdpilot.model.state.observation import EtcdObservation, HostObservation, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.members.inquiry import inquire
-from etcdpilot.observing.members.member_status import Hosts, ask, membership, patience_with
+from etcdpilot.observing.members.member_status import ask, patience_with
+from etcdpilot.observing.members.membership import membership
+from etcdpilot.observing.members.signs import Hosts
 
 Files = Mapping[str, tuple[FileSpec, ...]]
 

@@ -1,4 +1,7 @@
-"""Asks the members of a cluster for everything that `doctor` judges, at once. Changes nothing."""
+"""Observes the members as `status` does, and adds the further questions of `doctor`.
+
+Those run beside the common ones, so that a member that hangs is not waited for twice.
+"""
 
 from __future__ import annotations
 
@@ -8,18 +11,17 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import TypeVar
+from functools import partial
 
 from etcdpilot.etcd.authorities import system_authorities
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClusterConnection, listens_behind
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.errors import Denied
 from etcdpilot.etcd.http_session import HttpResponse, HttpSession
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.errors import ClusterFailed, SpecError
-from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberEntry, MemberStatus
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberEntry
 from etcdpilot.model.etcd.comparison import Digest, Effort
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.client_paths import HttpApis
@@ -31,33 +33,33 @@ from etcdpilot.model.reports.evidence import (
 )
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.model.spec.cluster import Roster
+from etcdpilot.model.state.member_state import Port
+from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.returned import OfFormerCluster
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.client_paths import addresses_of, http_apis
 from etcdpilot.observing.members.digests import AnsweringMember, digests_of
 from etcdpilot.observing.members.entrances import owners_of, way_to
 from etcdpilot.observing.members.external import names_of
-from etcdpilot.observing.members.heartbeats import with_heartbeats
+from etcdpilot.observing.members.inquiry import Inquirer
 from etcdpilot.observing.members.member_status import (
     ANSWER_SECONDS,
     DECIDING_SECONDS,
     LONGEST_SECONDS,
-    cause_of,
-    denial,
-    member_list,
-    own_status,
-    read_a_key,
+    ask_all,
+    outcome,
     redetect_schemes,
-    statuses_of,
+    status_at,
     time_to_answer,
-    unanswered,
-    without_password,
+)
+from etcdpilot.observing.members.signs import (
+    with_own_signs,
+    with_status,
 )
 from etcdpilot.observing.members.silent_members import (
     entrances_among,
     with_connections,
     with_peer_listeners,
-    with_peer_ports,
     with_sightings,
     without_quorum,
 )
@@ -66,9 +68,9 @@ from etcdpilot.observing.probes.metrics import ahead_by, read_arguments, read_me
 from etcdpilot.observing.probes.pages import context_of, page, page_in, read_page
 from etcdpilot.rendering.process_options import command_line_options
 
-Value = TypeVar("Value")
 # How members are reached, by the URLs that messages show: some are behind a tunnel.
 Ways = dict[str, Endpoint]
+Ask = Callable[[MemberEvidence, Endpoint, float], Awaitable[MemberEvidence]]
 ACCEPT_SECONDS = 0.5
 CATCH_UP_SECONDS = 1.0
 # What a handshake without our certificate shows of a listener that may answer a patient client.
@@ -119,7 +121,7 @@ def says_no_leader(member: MemberEvidence) -> bool:
 
 def hangs(member: MemberEvidence) -> bool:
     met = member.handshake
-    return member.accepts and (met is None or met.outcome in HANGING)
+    return member.signs.client_port.accepts and (met is None or met.outcome in HANGING)
 
 
 async def look_within(
@@ -129,97 +131,99 @@ async def look_within(
     *,
     effort: Effort,
 ) -> ClusterEvidence:
-    client, context = connection.client(), context_of(connection)
-    ways: Ways = {}
-    returned = await former_members(connection, within)
-
-    async def ask(name: str, endpoint: Endpoint) -> MemberEvidence:
-        if name in returned:
-            return MemberEvidence(name, str(endpoint), status=returned[name])
-        ways[str(endpoint)] = endpoint
-        member = await ask_member(name, endpoint, client, context, within)
-        if member.denied and isinstance(member.status, Unknown):
-            return replace(member, status=denial(member.status.why, connection))
-        if member.read == Known(False) and (refused := without_password(connection)):
-            why = Unknown("This cluster has users, and no user was given.")
-            return replace(member, status=refused, denied=why)
-        return member
-
-    asking = asyncio.gather(*(ask(name, way) for name, way in connection.endpoints.items()))
-    given, entries, alarms = await asyncio.gather(
-        asking,
-        list_unless_nobody_answers(asking, connection, within),
-        asked(lambda: client.maintenance.alarms(timeout=within)),
-    )
+    """Ask the endpoints, then the other members that they list, then about the silent ones."""
+    context = context_of(connection)
+    ask = partial(ask_member, connection, context)
+    observed, given = await ask_endpoints(connection, context, within)
+    entries = observed.members
+    alarms = observed.unread_alarms or Known(observed.alarms)
     entrances = await entrances_among(given, entries, connection, roster)
     shared = {each.url for each in entrances if each.is_shared}
-    members = [each for each in given if each.url not in shared]
+    members: Sequence[MemberEvidence] = [each for each in given if each.url not in shared]
+    ways = {
+        each.url: connection.endpoints[each.name]
+        for each in members
+        if not isinstance(each.status, OfFormerCluster)
+    }
     if isinstance(entries, Unknown) and roster is None:
         members, entries = await without_quorum(members, entries, connection)
     if isinstance(entries, Known):
         members = assigned(members, entries.value, roster)
-        secure = all(endpoint.secure for endpoint in connection.endpoints.values())
-        members = list(
-            await asyncio.gather(
-                *(
-                    other_member(member, ask, secure=secure)
-                    if member.status is NOT_ASKED and member.url and member.url not in shared
-                    else as_it_is(member)
-                    for member in members
-                )
-            )
-        )
+        members, further_ways = await with_other_members(members, shared, connection, ask, within)
+        ways |= further_ways
     members = await with_sightings(members, entrances, connection, within)
-    ways = {url: way for url, way in ways.items() if url not in shared}
-    members = await asyncio.gather(*(with_reason(member, ways, connection) for member in members))
-    slow = slow_members(members)
-    members = await asyncio.gather(
-        *(
-            asked_again(member, ways[member.url], client, context)
-            if member.name in slow
-            else as_it_is(member)
-            for member in members
-        )
-    )
+    members = await asyncio.gather(*(with_handshake(each, ways, connection) for each in members))
+    members = await with_second_chances(members, ways, ask)
+    members = [with_own_signs(each) for each in members]
+
     now = datetime.now(UTC)
-    members, hashes, addresses = await asyncio.gather(
-        with_peer_ports(members, ways, connection, roster, within),
-        hashes_of(client, members, ways, effort, alarms),
-        asyncio.gather(
-            *(addresses_of(x, own_way(x, ways), context, knock, within) for x in members)
-        ),
+    way_of = partial(own_way, ways=ways)
+    silent = [each for each in members if each.signs.answer is None]
+    members, hashes, lists, addresses = await asyncio.gather(
+        Inquirer(connection, roster, way_of, within).explain(silent, members),
+        hashes_of(connection.client(), members, ways, effort, alarms),
+        asyncio.gather(*(own_list(x, way_of(x), connection) for x in members)),
+        asyncio.gather(*(addresses_of(x, way_of(x), context, knock, within) for x in members)),
     )
-    members = await with_heartbeats(members, ways, connection)
     members = await with_peer_listeners(members, ways, connection)
-    members = [with_connections(member, own_way(member, ways)) for member in members]
+    members = [with_connections(each, way_of(each)) for each in members]
     return ClusterEvidence(
         name=roster.cluster if roster else cluster_id_of(members),
         now=now,
         members=tuple(
-            replace(member, hash=hashed, addresses=tried)
-            for member, hashed, tried in zip(members, hashes, addresses, strict=True)
+            replace(member, hash=hashed, listed=listed, addresses=tried)
+            for member, hashed, listed, tried in zip(members, hashes, lists, addresses, strict=True)
         ),
         entries=entries,
         alarms=alarms,
         entrances=entrances,
-        returned=tuple(answer.member(name) for name, answer in returned.items()),
+        returned=observed.returned,
     )
 
 
-async def list_unless_nobody_answers(
-    asking: Awaitable[Sequence[MemberEvidence]], connection: ClusterConnection, within: float
+async def ask_endpoints(
+    connection: ClusterConnection, context: ssl.SSLContext | None, within: float
+) -> tuple[EtcdObservation, list[MemberEvidence]]:
+    """Ask all, also those that do not listen: the errors of the calls tell why."""
+    ways = connection.endpoints
+    unasked = [MemberEvidence(name, str(way)) for name, way in ways.items()]
+    observed, with_their_pages = await asyncio.gather(
+        ask_all(connection, frozenset(ways), within),
+        asyncio.gather(*(with_pages(each, ways[each.name], context, within) for each in unasked)),
+    )
+    members = []
+    for (name, status), member in zip(observed.statuses, with_their_pages, strict=True):
+        if isinstance(status, OfFormerCluster):  # its pages say nothing about this cluster
+            members.append(MemberEvidence(name, member.url, status=status))
+        else:
+            members.append(with_status(member, status))
+    return observed, members
+
+
+async def ask_member(
+    connection: ClusterConnection,
+    context: ssl.SSLContext | None,
+    member: MemberEvidence,
+    way: Endpoint,
+    within: float,
+) -> MemberEvidence:
+    status, member = await asyncio.gather(
+        status_at(way, member.name, connection, within),
+        with_pages(member, way, context, within),
+    )
+    return with_status(replace(member, url=str(way)), status)
+
+
+async def own_list(
+    member: MemberEvidence, way: Endpoint | None, connection: ClusterConnection
 ) -> Known[tuple[MemberEntry, ...]] | Unknown:
-    """With a password, the request tries to log in at one endpoint after the other. That is not
-    waited for if each has just let a login of its own fail."""
-    if not connection.user:
-        return await member_list(connection, within)
-    listing = asyncio.ensure_future(member_list(connection, within))
-    try:
-        if any(each.answers or each.denied for each in await asking) or listing.done():
-            return await listing
-        return Unknown("no member answers")
-    finally:
-        listing.cancel()
+    """Ask a member that answers for its own copy of the member list."""
+    if way is None or not member.answers:
+        return NOT_ASKED
+    pinned = connection.client().at(way)
+    within = time_to_answer(connection, DECIDING_SECONDS)
+    answer = await outcome(pinned.cluster.list(linearizable=False, timeout=within))
+    return Known(answer.value.members) if isinstance(answer, Known) else answer
 
 
 def own_way(member: MemberEvidence, ways: Ways) -> Endpoint | None:
@@ -227,27 +231,18 @@ def own_way(member: MemberEvidence, ways: Ways) -> Endpoint | None:
     return None if member.is_indirect else ways.get(member.url)
 
 
-async def former_members(
-    connection: ClusterConnection, within: float
-) -> dict[str, OfFormerCluster]:
-    """Those that answer with a former ID of this cluster. They are asked nothing else."""
-    if not connection.former_ids:
-        return {}
-    names, listening = tuple(connection.endpoints), await connection.listening()
-    statuses = await statuses_of(connection, names, listening, within, once_it_follows=True)
-    return {name: status for name, status in statuses if isinstance(status, OfFormerCluster)}
-
-
-async def with_reason(
+async def with_handshake(
     member: MemberEvidence, ways: Ways, connection: ClusterConnection
 ) -> MemberEvidence:
     """Why a member does not answer: perhaps it speaks another scheme, or its certificate is not
     accepted."""
     way = ways.get(member.url)  # None if its URL cannot be used from here, such as unix://…
-    if way is None or member.answers or member.denied:
+    if member.answers or member.denied:
         return member
-    accepted = await knock(way)
-    if accepted is None:
+    accepted = await knock(way) if way else None
+    port = Port.HANGS if accepted else Port.NO_CONNECTION  # `with_own_signs` refines it
+    member = replace(member, signs=replace(member.signs, client_port=port))
+    if way is None or accepted is None:
         return member
     if not accepted:
         return replace(member, status=Unknown(NoAnswer.REFUSED.value, kind=NoAnswer.REFUSED))
@@ -257,11 +252,11 @@ async def with_reason(
     try:
         met = await shake_hands(target, within=scaled(ANSWER_SECONDS))
     except SpecError:
-        return replace(member, accepts=True)
+        return member
     if met.outcome is HandshakeOutcome.CLIENT_MISSING and own and own.certificate:
         # This handshake showed none; the calls before did.
         met = replace(met, outcome=HandshakeOutcome.CLIENT_OF_ANOTHER_AUTHORITY)
-    return replace(member, accepts=True, handshake=met)
+    return replace(member, handshake=met)
 
 
 async def knock(endpoint: Endpoint) -> bool | None:
@@ -287,21 +282,21 @@ def slow_members(members: Sequence[MemberEvidence]) -> frozenset[str]:
     return frozenset(slow - {member.name for member in members if member.is_indirect})
 
 
-async def asked_again(
-    member: MemberEvidence, endpoint: Endpoint, client: CoreClient, context: ssl.SSLContext | None
-) -> MemberEvidence:
-    found = await ask_member(member.name, endpoint, client, context, scaled(DECIDING_SECONDS))
-    return replace(
-        found,
-        entry=member.entry,
-        accepts=member.accepts,
-        handshake=member.handshake,
-        peer_port=member.peer_port,
-    )
+async def with_second_chances(
+    members: Sequence[MemberEvidence], ways: Ways, ask: Ask
+) -> list[MemberEvidence]:
+    slow = slow_members(members)
+
+    async def ask_if_slow(member: MemberEvidence) -> MemberEvidence:
+        if member.name not in slow or member.url not in ways:
+            return member
+        return await ask(member, ways[member.url], scaled(DECIDING_SECONDS))
+
+    return await asyncio.gather(*map(ask_if_slow, members))
 
 
 def assigned(
-    members: list[MemberEvidence], entries: tuple[MemberEntry, ...], roster: Roster | None
+    members: Sequence[MemberEvidence], entries: tuple[MemberEntry, ...], roster: Roster | None
 ) -> list[MemberEvidence]:
     """Each with its line of the member list, found by its ID; or else by its name or address, where
     a member of another cluster may answer. Members that were not asked follow."""
@@ -339,31 +334,36 @@ def entry_of(
     return next(iter(by_id or owners_of(Endpoint.parse(member.url), entries)), None)
 
 
-async def other_member(
-    member: MemberEvidence,
-    ask: Callable[[str, Endpoint], Awaitable[MemberEvidence]],
-    *,
-    secure: bool,
-) -> MemberEvidence:
-    """A member that was not among the endpoints, at the address that it advertises.
+async def with_other_members(
+    members: Sequence[MemberEvidence],
+    shared: set[str],
+    connection: ClusterConnection,
+    ask: Ask,
+    within: float,
+) -> tuple[list[MemberEvidence], Ways]:
+    """Ask those that were not among the endpoints at their client URLs, unless these are `shared`.
 
-    If all endpoints use https, it is asked over https as well: another program could answer
+    If all endpoints use https, they are asked over https as well: another program could answer
     http there, and would get the password.
     """
-    assert member.entry is not None
-    try:
-        endpoint = await way_to(member.entry)
-    except SpecError as error:
-        return replace(member, status=Unknown(f"{error.what} {error.why}"))
-    found = await ask(member.name, replace(endpoint, secure=True) if secure else endpoint)
-    return replace(found, entry=member.entry)
+    secure = all(endpoint.secure for endpoint in connection.endpoints.values())
+    ways: Ways = {}
+
+    async def ask_if_new(member: MemberEvidence) -> MemberEvidence:
+        if member.entry is None or member.status is not NOT_ASKED or member.url in ("", *shared):
+            return member
+        try:
+            way = await way_to(member.entry)
+        except SpecError as error:
+            return replace(member, status=Unknown(f"{error.what} {error.why}"))
+        way = replace(way, secure=way.secure or secure)
+        ways[str(way)] = way
+        return await ask(member, way, within)
+
+    return await asyncio.gather(*map(ask_if_new, members)), ways
 
 
-async def as_it_is(member: MemberEvidence) -> MemberEvidence:
-    return member
-
-
-def cluster_id_of(members: list[MemberEvidence]) -> str:
+def cluster_id_of(members: Sequence[MemberEvidence]) -> str:
     return next(
         (
             as_hex(each.status.value.cluster_id)
@@ -406,27 +406,19 @@ async def others_reach(connection: ClusterConnection, name: str, member_id: str)
     return any(dict(each.connected).get(member_id, False) for each in shown)
 
 
-async def ask_member(
-    name: str, endpoint: Endpoint, client: CoreClient, context: ssl.SSLContext | None, within: float
+async def with_pages(
+    member: MemberEvidence, endpoint: Endpoint, context: ssl.SSLContext | None, within: float
 ) -> MemberEvidence:
-    pinned = client.at(endpoint)
-    (status, denied), read, listed, metrics, (variables, apis) = await asyncio.gather(
-        status_or_denial(pinned, within),
-        reads(pinned, within),
-        asked(lambda: pinned.cluster.list(linearizable=False, timeout=within)),
+    """Add what it serves over HTTP, which needs neither a login nor a quorum."""
+    metrics, (variables, apis) = await asyncio.gather(
         page(endpoint, "/metrics", context, within),
         variables_and_apis(endpoint, context, within),
     )
-    return MemberEvidence(
-        name,
-        str(endpoint),
-        status=status,
-        read=read,
-        listed=Known(listed.value.members) if isinstance(listed, Known) else listed,
+    return replace(
+        member,
         metrics=await once_watchers_had_time(read_page(metrics, read_metrics), endpoint, context),
         arguments=read_page(variables, read_arguments),
         clock=read_clock(metrics),
-        denied=denied,
         gateway=apis.gateway,
         v2=apis.v2,
     )
@@ -455,33 +447,6 @@ async def once_watchers_had_time(
         await page(endpoint, "/metrics", context, scaled(LONGEST_SECONDS)), read_metrics
     )
     return later if isinstance(later, Known) else metrics
-
-
-async def status_or_denial(
-    pinned: CoreClient, within: float
-) -> tuple[Known[MemberStatus] | Unknown, Unknown | None]:
-    """The second says that the member works, but tells this user nothing."""
-    try:
-        return Known(await own_status(pinned, within)), None
-    except Denied as error:
-        return Unknown(cause_of(error)), Unknown(error.what, error.advice)
-    except ClusterFailed as error:
-        return unanswered(error), None
-
-
-async def asked(call: Callable[[], Awaitable[Value]]) -> Known[Value] | Unknown:
-    try:
-        return Known(await call())
-    except ClusterFailed as error:
-        return unanswered(error)
-
-
-async def reads(client: CoreClient, within: float) -> Known[bool] | Unknown:
-    """Known if it answers a linearizable read; False if only to say that it wants a user."""
-    try:
-        return Known(await read_a_key(client, within))
-    except ClusterFailed as error:
-        return unanswered(error)
 
 
 def read_clock(found: Known[HttpResponse] | Unknown) -> Known[float] | Unknown:

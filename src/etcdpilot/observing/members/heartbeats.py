@@ -7,12 +7,10 @@ When a machine loses power or its network, nothing closes its connections. The m
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping
 from contextlib import suppress
-from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known
 from etcdpilot.observing.members.member_status import ANSWER_SECONDS, read_a_key, time_to_answer
@@ -21,7 +19,7 @@ from etcdpilot.observing.probes.pages import metrics_at
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClusterConnection
     from etcdpilot.etcd.endpoints import Endpoint
-    from etcdpilot.model.reports.evidence import MemberEvidence, MemberMetrics
+    from etcdpilot.model.reports.evidence import MemberMetrics
 
 PAUSES = (0.0, 0.1, 0.3, 0.6)  # seconds; together etcd's default election timeout
 
@@ -55,26 +53,3 @@ async def unheard_by(
         if not silent:
             break
     return silent
-
-
-async def with_heartbeats(
-    members: Sequence[MemberEvidence], ways: Mapping[str, Endpoint], connection: ClusterConnection
-) -> list[MemberEvidence]:
-    """Their metrics no longer list members as connected that the leader does not hear."""
-    suspects = [
-        as_hex(each.entry.id)
-        for each in members
-        if each.entry and not (each.answers or each.denied or each.peer_port.accepts)
-    ]
-    pages = {
-        ways[each.url]: each.metrics.value
-        for each in members
-        if isinstance(each.metrics, Known) and each.url in ways and not each.is_indirect
-    }
-    dead = await unheard(suspects, pages, connection)
-    return [
-        replace(each, metrics=Known(each.metrics.value.disconnected_from(dead)))
-        if dead and isinstance(each.metrics, Known)
-        else each
-        for each in members
-    ]

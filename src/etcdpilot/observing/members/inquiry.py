@@ -5,7 +5,7 @@ they are connected to them, and their own ports. If all answer, nothing is asked
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -13,29 +13,27 @@ from etcdpilot.etcd.cluster_connection import answer_to, client_hello
 from etcdpilot.etcd.endpoints import HTTP2_GREETING
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.libs.values import dataclass
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.evidence import with_reports
-from etcdpilot.model.state.member_state import Inquiry, Port, Signs
+from etcdpilot.model.reports.evidence import Inquiry
+from etcdpilot.model.state.member_state import Port
 from etcdpilot.model.state.returned import OfFormerCluster
 from etcdpilot.model.unreachable import NoAnswer
-from etcdpilot.observing.members.member_status import (
-    ANSWER_SECONDS,
-    CROSSINGS,
-    Hosts,
-    first_inquiry,
-    known_members,
-    time_to_answer,
-)
+from etcdpilot.observing.members.member_status import ANSWER_SECONDS, CROSSINGS, time_to_answer
+from etcdpilot.observing.members.membership import first_inquiry
+from etcdpilot.observing.members.signs import Hosts, with_reported_signs
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClusterConnection
     from etcdpilot.etcd.endpoints import Endpoint
-    from etcdpilot.model.etcd.answers import MemberEntry
-    from etcdpilot.model.reports.evidence import MemberMetrics
+    from etcdpilot.model.reports.evidence import MemberEvidence, MemberMetrics
     from etcdpilot.model.spec.cluster import Roster
     from etcdpilot.model.state.entrances import Entrance
     from etcdpilot.model.state.observation import EtcdObservation
     from etcdpilot.model.state.recorded_state import RecordedState
+    from etcdpilot.observing.probes.ports import PeerAnswer
+
+    Pages = Sequence[tuple[Endpoint, MemberMetrics]]
 
 # For a member that has had its time at the client port already: `status` must not wait twice.
 SECOND_CHANCE_SECONDS = 0.25
@@ -49,39 +47,114 @@ async def inquire(
     recorded: RecordedState,
     hosts: Hosts = (),
 ) -> Inquiry:
-    """`hosts`: those that were observed."""
-    entries = known_members(roster, observed, recorded)
+    """Complete an observation for `status` or a plan. `hosts`: those that were observed."""
     entrances = await entrances_of(connection, observed)
-    signs = dict(first_inquiry(roster, observed, recorded, hosts, entrances).signs)
-    silent = {name: entries[name] for name, each in signs.items() if each.is_unexplained}
+    first = first_inquiry(roster, observed, recorded, hosts, entrances)
+    silent = [each for each in first.members if each.entry and each.signs.is_unexplained]
     if not silent:
-        return Inquiry(signs, entrances)
-    cluster_id = next(
-        (as_hex(each.answer.cluster_id) for each in signs.values() if each.answer),
-        recorded.cluster_id,
+        return first
+    is_indirect = any(each.is_entrance for each in connection.endpoints.values())
+    patience = ANSWER_SECONDS if is_indirect else SECOND_CHANCE_SECONDS
+    inquirer = Inquirer(
+        connection,
+        roster,
+        way_to=lambda member: connection.endpoints.get(member.name),
+        within=scaled(patience) + CROSSINGS * connection.distance,
+        recorded_id=recorded.cluster_id,
     )
-    metrics, ports = await asyncio.gather(
-        all_metrics(connection, observed, entrances),
-        asyncio.gather(
-            *(
-                at_ports(name, entry, signs[name], connection, observed, cluster_id)
-                for name, entry in silent.items()
-            )
-        ),
-    )
-    from etcdpilot.observing.members.heartbeats import unheard
+    metrics = all_metrics(connection, observed, entrances)
+    return Inquiry(await inquirer.explain(silent, first.members, metrics), entrances)
 
-    suspects = [
-        as_hex(x.id)
-        for x, at in zip(silent.values(), ports, strict=True)
-        if not at.peer_port.accepts
-    ]
-    dead = await unheard(suspects, dict(metrics), connection)
-    ours = [each.disconnected_from(dead) for _, each in metrics if is_of(each, entries.values())]
-    answering = tuple(signs.values())
-    for (name, entry), found in zip(silent.items(), ports, strict=True):
-        signs[name] = with_reports(found, entry.id, ours, answering)
-    return Inquiry(signs, entrances)
+
+@dataclass(frozen=True, slots=True)
+class Inquirer:
+    """Finds out why members give no status, for `status`, plans and `doctor`."""
+
+    connection: ClusterConnection
+    roster: Roster | None
+    way_to: Callable[[MemberEvidence], Endpoint | None]
+    within: float  # seconds for each question to a port
+    recorded_id: str = ""  # of the cluster, for the case that no member tells it
+
+    async def explain(
+        self,
+        silent: Sequence[MemberEvidence],
+        members: Sequence[MemberEvidence],
+        metrics: Awaitable[Pages] | None = None,
+    ) -> tuple[MemberEvidence, ...]:
+        """Return all members, the silent ones with further signs. `metrics` fetches those that the
+        members do not carry already."""
+        answers = (each.signs.answer for each in members if each.entry and each.signs.answer)
+        cluster_id = next((as_hex(each.cluster_id) for each in answers), self.recorded_id)
+        probing = asyncio.gather(*(self.with_ports(each, cluster_id) for each in silent))
+        pages, probed = await asyncio.gather(metrics or asyncio.sleep(0, ()), probing)
+        dead = await self.unheard_among(probed, members, pages)
+        further = [page.disconnected_from(dead) for _, page in pages]
+        explained = [without_connections(each, dead) for each in members]
+        for before, after in zip(silent, probed, strict=True):
+            member = without_connections(after, dead)
+            explained[members.index(before)] = with_reported_signs(member, explained, further)
+        return tuple(explained)
+
+    async def with_ports(self, member: MemberEvidence, cluster_id: str) -> MemberEvidence:
+        if member.denied:
+            return member
+        client, peer = await asyncio.gather(self.client_port(member), self.peer_port(member))
+        peer = peer.expecting(cluster_id)
+        signs = replace(member.signs, client_port=client, peer_port=peer.port, version=peer.version)
+        return replace(member, signs=signs)
+
+    async def client_port(self, member: MemberEvidence) -> Port:
+        from etcdpilot.observing.probes.ports import knock
+
+        way = self.way_to(member)
+        if way is None or member.signs.client_port is not Port.NOT_ASKED:
+            return member.signs.client_port
+        if member.no_answer not in (NoAnswer.SILENT, NoAnswer.HANGING):
+            return Port.RESPONDS
+        if member.no_answer is NoAnswer.SILENT and way.behind:
+            return Port.NO_CONNECTION
+        port = await knock(way, self.within)
+        if not port.accepts:
+            return port
+        # On a busy machine a call can time out although the port is served.
+        greeting = client_hello(way) if way.secure else HTTP2_GREETING
+        return Port.RESPONDS if await answer_to(greeting, way, self.within) else Port.HANGS
+
+    async def peer_port(self, member: MemberEvidence) -> PeerAnswer:
+        """Ask it once. Behind a tunnel, the peer URL means nothing to this machine."""
+        from etcdpilot.observing.probes.ports import PeerAnswer, ask_peer
+
+        way = self.way_to(member)
+        entry = member.entry or (self.roster.entry(member.name) if self.roster else None)
+        was_asked = member.signs.peer_port is not Port.NOT_ASKED
+        if was_asked or entry is None or not entry.peer_urls or (way and way.behind):
+            return PeerAnswer(port=member.signs.peer_port)
+        return await ask_peer(entry.peer_urls[0], self.connection.credentials, self.within)
+
+    async def unheard_among(
+        self, silent: Sequence[MemberEvidence], members: Sequence[MemberEvidence], pages: Pages
+    ) -> frozenset[str]:
+        """Return the IDs of those that only seem to be connected to the leader."""
+        from etcdpilot.observing.members.heartbeats import unheard
+
+        suspects = [
+            as_hex(each.entry.id)
+            for each in silent
+            if each.entry and not (each.denied or each.signs.peer_port.accepts)
+        ]
+        carried = {
+            way: each.metrics.value
+            for each in members
+            if isinstance(each.metrics, Known) and (way := self.way_to(each))
+        }
+        return await unheard(suspects, carried | dict(pages), self.connection)
+
+
+def without_connections(member: MemberEvidence, dead: Collection[str]) -> MemberEvidence:
+    if not isinstance(member.metrics, Known):
+        return member
+    return replace(member, metrics=Known(member.metrics.value.disconnected_from(dead)))
 
 
 async def entrances_of(
@@ -103,7 +176,7 @@ async def all_metrics(
     connection: ClusterConnection,
     observed: EtcdObservation,
     entrances: Sequence[Entrance],
-) -> list[tuple[Endpoint, MemberMetrics]]:
+) -> Pages:
     """From every endpoint that has not let this client wait. They need no login."""
     from etcdpilot.observing.probes.pages import metrics_at
 
@@ -118,48 +191,3 @@ async def all_metrics(
     ways = [connection.endpoints[name] for name in awake for _ in range(shared.get(name, 1))]
     pages = await asyncio.gather(*(metrics_at(way, connection, within) for way in ways))
     return [(way, x.value) for way, x in zip(ways, pages, strict=True) if isinstance(x, Known)]
-
-
-async def at_ports(
-    name: str,
-    entry: MemberEntry,
-    signs: Signs,
-    connection: ClusterConnection,
-    observed: EtcdObservation,
-    cluster_id: str,
-) -> Signs:
-    """Behind a tunnel, the peer URL means nothing to this machine."""
-    from etcdpilot.observing.probes.ports import PeerAnswer, ask_peer, knock
-
-    endpoint, status = connection.endpoints.get(name), observed.status(name)
-    is_indirect = any(each.is_entrance for each in connection.endpoints.values())
-    patience = ANSWER_SECONDS if is_indirect else SECOND_CHANCE_SECONDS
-    within = scaled(patience) + CROSSINGS * connection.distance
-
-    async def client_port() -> Port:
-        if endpoint is None or signs.client_port is not Port.NOT_ASKED:
-            return signs.client_port
-        kind = status.kind if isinstance(status, Unknown) else None
-        if kind not in (NoAnswer.SILENT, NoAnswer.HANGING):
-            return Port.RESPONDS
-        if kind is NoAnswer.SILENT and endpoint.behind:
-            return Port.NO_CONNECTION
-        port = await knock(endpoint, within)
-        if not port.accepts:
-            return port
-        # On a busy machine a call can time out although the port is served.
-        greeting = client_hello(endpoint) if endpoint.secure else HTTP2_GREETING
-        return Port.RESPONDS if await answer_to(greeting, endpoint, within) else Port.HANGS
-
-    async def peer_port() -> PeerAnswer:
-        if not entry.peer_urls or (endpoint is not None and endpoint.behind):
-            return PeerAnswer()
-        answer = await ask_peer(entry.peer_urls[0], connection.credentials, within)
-        return answer.expecting(cluster_id)
-
-    client, peer = await asyncio.gather(client_port(), peer_port())
-    return replace(signs, client_port=client, peer_port=peer.port, version=peer.version)
-
-
-def is_of(metrics: MemberMetrics, entries: Collection[MemberEntry]) -> bool:
-    return not metrics.member_id or any(as_hex(each.id) == metrics.member_id for each in entries)

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping, Sequence, Set
-from dataclasses import replace
-from typing import TYPE_CHECKING
+from collections.abc import Awaitable, Iterable, Set
+from typing import TYPE_CHECKING, TypeVar
 
 from etcdpilot.etcd.cluster_connection import CONNECT_SECONDS, ClusterConnection
 from etcdpilot.etcd.dialer import opening_seconds
@@ -17,19 +16,17 @@ from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import Alarm, MemberEntry, MemberList, MemberStatus
 from etcdpilot.model.etcd.versions import PATTERN as RELEASE
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.member_refs import earlier, retired
-from etcdpilot.model.spec.cluster import Roster, RosterEntry
-from etcdpilot.model.state.member_state import DoesNotRead, Inquiry, Port, Signs, Standing
-from etcdpilot.model.state.membership import Membership, MemberState
-from etcdpilot.model.state.observation import EtcdObservation, HostObservation, LoginRefused
-from etcdpilot.model.state.old_chart import OLD
+from etcdpilot.model.member_refs import earlier
+from etcdpilot.model.state.member_state import Denial, DoesNotRead
+from etcdpilot.model.state.observation import EtcdObservation, LoginRefused
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.returned import BEFORE, OfFormerCluster
 from etcdpilot.model.unreachable import NoAnswer
 
 if TYPE_CHECKING:  # with gRPC
     from etcdpilot.etcd.client import CoreClient
-    from etcdpilot.model.state.entrances import Entrance
+
+Value = TypeVar("Value")
 
 # `status` must answer within a second. A command that changes the cluster waits longer, because it
 # must not take a slow member for one that is down. Distant members get more time: connecting, the
@@ -41,6 +38,7 @@ NO_PERMISSION = "permission denied"
 NO_USER = "user name is empty"
 UNKNOWN_USER = "user name not found"  # that of a certificate
 SILENT = Unknown(NoAnswer.SILENT.value, kind=NoAnswer.SILENT)
+USER_MISSING = Unknown("This cluster has users, and no user was given.")
 HIDDEN_BY_PROXY = Unknown("a gRPC proxy answers with a list of its own")
 
 
@@ -142,11 +140,13 @@ def may_use_other_scheme(
 async def ask_all(
     connection: ClusterConnection, listening: frozenset[str], within: float
 ) -> EtcdObservation:
+    """Ask for the member list, the alarms and the status of the `listening` members, at once."""
     avoided = connection.avoided
+    asking = asyncio.ensure_future(
+        statuses_of(connection, tuple(connection.endpoints), listening, within)
+    )
     members, raised, statuses = await asyncio.gather(
-        member_list(connection, within),
-        alarms(connection, within),
-        statuses_of(connection, tuple(connection.endpoints), listening, within),
+        list_unless_nobody_answers(asking, connection, within), alarms(connection, within), asking
     )
     answering = [name for name, status in statuses if isinstance(status, Known)]
     was_missed = bool(answering) and isinstance(members, Unknown)
@@ -156,10 +156,11 @@ async def ask_all(
         members, raised = await asyncio.gather(
             member_list(connection, within), alarms(connection, within)
         )
-    return EtcdObservation(members, statuses, raised)
+    if isinstance(raised, Unknown):
+        return EtcdObservation(members, statuses, unread_alarms=raised)
+    return EtcdObservation(members, statuses, raised.value)
 
 
-Hosts = tuple[tuple[str, Known[HostObservation] | Unknown], ...]
 Statuses = tuple[tuple[str, Known[MemberStatus] | Unknown], ...]
 
 
@@ -180,10 +181,29 @@ async def statuses_of(
             former := await former_cluster_at(connection.endpoints[name], connection, within)
         ):
             return former
-        return await (status_then_read if once_it_follows else status)(connection, name, within)
+        if once_it_follows:
+            return await status_then_read(connection, name, within)
+        return await status_at(connection.endpoints[name], name, connection, within)
 
     found = await asyncio.gather(*(of(name) for name in names))
     return tuple(zip(names, found, strict=True))
+
+
+async def list_unless_nobody_answers(
+    asking: Awaitable[Statuses], connection: ClusterConnection, within: float
+) -> Known[tuple[MemberEntry, ...]] | Unknown:
+    """With a password, the request tries to log in at one endpoint after the other. That is not
+    waited for if each has just let a login of its own fail."""
+    if not connection.user:
+        return await member_list(connection, within)
+    listing = asyncio.ensure_future(member_list(connection, within))
+    try:
+        answered = any(isinstance(each, Known | DoesNotRead | Denial) for _, each in await asking)
+        if answered or listing.done():
+            return await listing
+        return Unknown("no member answers")
+    finally:
+        listing.cancel()
 
 
 async def member_list(
@@ -218,49 +238,52 @@ def entries_in(answer: MemberList) -> Known[tuple[MemberEntry, ...]] | Unknown:
     return Known(answer.members) if answer.members else Unknown("it has not had a quorum yet")
 
 
-async def alarms(connection: ClusterConnection, within: float) -> tuple[Alarm, ...]:
-    try:
-        return await connection.client().maintenance.alarms(timeout=within)
-    except ClusterFailed:
-        return ()
+async def alarms(
+    connection: ClusterConnection, within: float
+) -> Known[tuple[Alarm, ...]] | Unknown:
+    return await outcome(connection.client().maintenance.alarms(timeout=within))
 
 
-async def status(
-    connection: ClusterConnection, name: str, within: float
-) -> Known[MemberStatus] | Unknown:
-    """The status of a member. Unknown if it does not answer a linearizable read, except for a
-    learner."""
-    pinned = connection.client().at(connection.endpoints[name])
+async def outcome(call: Awaitable[Value]) -> Known[Value] | Unknown:
+    """Return the answer to a call, or why there is none."""
     try:
-        answer, read = await asyncio.gather(
-            own_status(pinned, within),
-            read_a_key(pinned, within),
-            return_exceptions=True,
-        )
-        if isinstance(answer, Denied) and isinstance(read, bool):
-            return denial(cause_of(answer), connection)
-        if isinstance(answer, BaseException):
-            raise answer
-        if former := note_cluster(connection, name, answer):
-            return former
-        if isinstance(read, ClusterFailed) and not answer.is_learner:
-            return unread(answer, read)
-        if isinstance(read, BaseException) and not answer.is_learner:
-            raise read
-        return (read is False and without_password(connection)) or Known(answer)
+        return Known(await call)
     except ClusterFailed as error:
         return unanswered(error)
+
+
+async def status_at(
+    endpoint: Endpoint, name: str, connection: ClusterConnection, within: float
+) -> Known[MemberStatus] | Unknown:
+    """Ask a member for its status and a linearizable read. It is Known only if both are answered,
+    except for a learner."""
+    pinned = connection.client().at(endpoint)
+
+    async def status_or_denial() -> Known[MemberStatus] | Unknown:
+        try:
+            return Known(await own_status(pinned, within))
+        except Denied as error:
+            return denial(cause_of(error), connection, Unknown(error.what, error.advice))
+        except ClusterFailed as error:
+            return unanswered(error)
+
+    status, read = await asyncio.gather(status_or_denial(), outcome(read_a_key(pinned, within)))
+    if isinstance(status, Denial) and isinstance(read, Unknown):
+        return DoesNotRead(status.why, status.remedy, denial=status)
+    if isinstance(status, Unknown):
+        return status
+    return note_cluster(connection, name, status.value) or with_read(status.value, read, connection)
 
 
 async def status_then_read(
     connection: ClusterConnection, name: str, within: float
 ) -> Known[MemberStatus] | Unknown:
-    """Like `status`, but without a read if the member has no leader."""
+    """Like `status_at`, but without a read if the member has no leader."""
     pinned = connection.client().at(connection.endpoints[name])
     try:
         answer = await own_status(pinned, within)
     except Denied:
-        return await status(connection, name, within)
+        return await status_at(connection.endpoints[name], name, connection, within)
     except ClusterFailed as error:
         return unanswered(error)
     if former := note_cluster(connection, name, answer):
@@ -269,24 +292,22 @@ async def status_then_read(
         return Known(answer)
     if not answer.leader:
         return without_leader(answer)
-    try:
-        has_user = await read_a_key(pinned, within)
-    except ClusterFailed as error:
-        return unread(answer, error)
-    return (not has_user and without_password(connection)) or Known(answer)
+    return with_read(answer, await outcome(read_a_key(pinned, within)), connection)
 
 
 def wants_user(message: str) -> bool:
     return NO_USER in message or UNKNOWN_USER in message
 
 
-def denial(cause: str, connection: ClusterConnection) -> Unknown:
-    """`cause`: etcd's message. Other refusals, such as of an old token, pass by themselves."""
-    if connection.if_refused and "authentication failed" in cause:
-        return LoginRefused("it refuses the password of root", connection.if_refused)
-    if connection.if_refused and wants_user(cause) and not connection.user:
-        return LoginRefused("it wants the password of root", connection.if_refused)
-    return Unknown(cause, kind=NoAnswer.PERMISSION_DENIED if NO_PERMISSION in cause else None)
+def denial(cause: str, connection: ClusterConnection, explanation: Unknown | None = None) -> Denial:
+    """Parse etcd's message. Other refusals, such as of an old token, pass by themselves."""
+    remedy = connection.if_refused
+    if remedy and "authentication failed" in cause:
+        return LoginRefused("it refuses the password of root", remedy, explanation=explanation)
+    if remedy and wants_user(cause) and not connection.user:
+        return LoginRefused("it wants the password of root", remedy, explanation=explanation)
+    kind = NoAnswer.PERMISSION_DENIED if NO_PERMISSION in cause else None
+    return Denial(cause, kind=kind, explanation=explanation)
 
 
 def require_login(statuses: Iterable[tuple[str, Known[MemberStatus] | Unknown]]) -> None:
@@ -344,12 +365,6 @@ async def read_a_key(pinned: CoreClient, within: float) -> bool:
     return True
 
 
-def without_password(connection: ClusterConnection) -> Unknown | None:
-    """For a member that wants a user for reads. Some releases tell their status to everybody."""
-    is_missing = connection.lacks_password and not connection.user
-    return denial(NO_USER, connection) if is_missing else None
-
-
 async def own_status(pinned: CoreClient, within: float) -> MemberStatus:
     """What a member says of itself. ClusterFailed where that names a version that is none: all
     others must still be operated, and this one removed."""
@@ -367,10 +382,18 @@ async def own_status(pinned: CoreClient, within: float) -> MemberStatus:
     return answer
 
 
-def unread(answer: MemberStatus, read: ClusterFailed) -> Unknown:
+def with_read(
+    answer: MemberStatus, read: Known[bool] | Unknown, connection: ClusterConnection
+) -> Known[MemberStatus] | Unknown:
+    """Return the status, or what the read beside it has shown to be wrong."""
+    # Some releases tell their status to everybody, and want a user only for reads.
+    if read == Known(False) and connection.lacks_password and not connection.user:
+        return denial(NO_USER, connection, USER_MISSING)
+    if isinstance(read, Known) or answer.is_learner:
+        return Known(answer)
     if not answer.leader:
         return without_leader(answer)
-    return DoesNotRead(f"it runs, but reads fail: {cause_of(read)}", answer=answer)
+    return DoesNotRead(f"it runs, but reads fail: {read.why}", answer=answer)
 
 
 def without_leader(answer: MemberStatus) -> DoesNotRead:
@@ -394,137 +417,3 @@ def cause_of(error: ClusterFailed) -> str:
 def patience_with(recorded: RecordedState) -> float:
     """For commands that change the cluster. Before it has formed, no member can be slow."""
     return DECIDING_SECONDS if recorded.formed else ANSWER_SECONDS
-
-
-def membership(
-    roster: Roster,
-    observed: EtcdObservation,
-    recorded: RecordedState,
-    inquiry: Inquiry | None = None,
-) -> Membership:
-    """The members by their names in the cluster file. Without an `inquiry`, it is not known why
-    silent members are silent."""
-    entries = known_members(roster, observed, recorded)
-    inquiry = inquiry or first_inquiry(roster, observed, recorded)
-    is_listed = isinstance(observed.members, Known)
-    states = {
-        name: state_of(entry, observed if is_listed else None) for name, entry in entries.items()
-    }
-    voting = (name for name in observed.refusing if states.get(name) is MemberState.DOWN)
-    states |= dict.fromkeys(voting, MemberState.VOTING)
-    # A member that answers when nobody gives the list may belong to another cluster.
-    trusted = is_listed or not inquiry.is_listed
-    standings = {
-        name: each if trusted or each is not Standing.WORKING else Standing.UNSEEN
-        for name, each in inquiry.standings.items()
-        if name in states
-    }
-    return replace(
-        Membership.from_states(states),
-        standings=tuple(standings.items()),
-        is_proven=trusted and inquiry.proves_quorum,
-        is_listed=inquiry.is_listed,
-    )
-
-
-def first_inquiry(
-    roster: Roster,
-    observed: EtcdObservation,
-    recorded: RecordedState,
-    hosts: Hosts = (),
-    entrances: tuple[Entrance, ...] = (),
-) -> Inquiry:
-    """What the answers and the hosts say, without further questions."""
-    processes = {name: host.value.runs for name, host in hosts if isinstance(host, Known)}
-    # The pods of a chart that is being taken over are not among the hosts that were observed.
-    for each in roster.former:
-        if each.name.startswith(OLD) and each.client_urls[0].rpartition(":")[0].endswith(".svc"):
-            processes.pop(each.name, None)
-    # Of a member that has started since the cluster was found, there is no address to ask at yet.
-    late = {each.name for each in roster.entries if not each.client_urls}
-    entries = {
-        name: replace(entry, client_urls=()) if name in late else entry
-        for name, entry in known_members(roster, observed, recorded).items()
-    }
-    signs = first_signs(entries, observed, entrances)
-    return Inquiry(
-        {name: replace(each, has_process=processes.get(name)) for name, each in signs.items()},
-        entrances,
-    )
-
-
-def known_members(
-    roster: Roster, observed: EtcdObservation, recorded: RecordedState
-) -> dict[str, MemberEntry]:
-    """By name. If no member gives the list, those that were found or recorded before."""
-    if isinstance(observed.members, Known):
-        return {roster.name_of(each): each for each in observed.members.value}
-    found = [(each.name, each.id) for each in roster.entries if each.id]
-    by_name = {each.name: each for each in (*roster.former, *roster.entries)}
-    remembered = {}
-    for name, member_id in found or (recorded.member_ids if recorded.formed else ()):
-        entry = by_name.get(name) or RosterEntry(name, (), ())
-        remembered[called(roster, name, member_id)] = MemberEntry(
-            int(member_id, 16), name, entry.peer_urls, entry.client_urls, entry.is_learner
-        )
-    return remembered
-
-
-def first_signs(
-    entries: Mapping[str, MemberEntry], observed: EtcdObservation, entrances: Sequence[Entrance]
-) -> dict[str, Signs]:
-    """What the answers say of each member. They are found by ID, because another member may answer
-    at its address."""
-    answers = {
-        each.status.member_id: Signs(answer=each.status, reads=each.reads, is_indirect=True)
-        for entrance in entrances
-        for each in entrance.sightings
-    }
-    for status in own_answers(observed):
-        if isinstance(status, Known):
-            answers[status.value.member_id] = Signs(answer=status.value, reads=True)
-        elif isinstance(status, DoesNotRead) and status.answer is not None:
-            answers[status.answer.member_id] = Signs(answer=status.answer)
-
-    def of(name: str, entry: MemberEntry) -> Signs:
-        if entry.id in answers:
-            return replace(answers[entry.id], is_voter=not entry.is_learner)
-        status = observed.status(name)
-        kind = status.kind if isinstance(status, Unknown) else None
-        is_taken = kind is NoAnswer.OTHER_PROGRAM or isinstance(
-            status, Known | DoesNotRead | OfFormerCluster
-        )
-        return Signs(
-            is_voter=not entry.is_learner,
-            never_started=not entry.client_urls and isinstance(observed.members, Known),
-            reads=name in observed.refusing,
-            refuses_login=name in observed.refusing,
-            refuses_tls=kind is NoAnswer.TLS_FAILED,
-            client_port=Port.TAKEN if is_taken else Port.NOT_ASKED,
-        )
-
-    return {name: of(name, entry) for name, entry in entries.items()}
-
-
-def own_answers(observed: EtcdObservation) -> list[Known[MemberStatus] | Unknown]:
-    """Without those of endpoints that are called by their URL: they are the address of no member,
-    and another one may answer there next time."""
-    return [status for name, status in observed.statuses if "://" not in name]
-
-
-def called(roster: Roster, name: str, member_id: str) -> str:
-    """The name of a recorded member, as `Roster.name_of` returns it: a member that is being
-    replaced has another name than its replacement."""
-    replaced = any(entry.name == name and entry.retire == member_id for entry in roster.entries)
-    return retired(name) if replaced else name
-
-
-def state_of(entry: MemberEntry, observed: EtcdObservation | None) -> MemberState:
-    """Found by its ID, because another member may answer at its address."""
-    answers = observed is not None and any(
-        isinstance(status, Known) and status.value.member_id == entry.id
-        for status in own_answers(observed)
-    )
-    if entry.is_learner:
-        return MemberState.LEARNING if answers else MemberState.ADDED
-    return MemberState.VOTING if answers else MemberState.DOWN

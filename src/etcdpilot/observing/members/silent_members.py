@@ -11,9 +11,12 @@ from etcdpilot.etcd.dialer import DETOURS
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import MemberEvidence
-from etcdpilot.model.state.member_state import Port
+from etcdpilot.model.state.member_state import Port, Signs
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.entrances import metrics_behind, recognise
+from etcdpilot.observing.members.signs import (
+    with_sighting,
+)
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClusterConnection
@@ -45,7 +48,7 @@ async def entrances_among(
 
 
 def is_hanging(member: MemberEvidence) -> bool:
-    return isinstance(member.status, Unknown) and member.status.kind is NoAnswer.HANGING
+    return member.no_answer is NoAnswer.HANGING
 
 
 async def without_quorum(
@@ -59,41 +62,18 @@ async def without_quorum(
 
     listed, peers = await asyncio.gather(list_without_login(connection), peers_of(connection))
     listed = listed or list_in(peers)
-    members = [replace(x, peer_port=peers[x.name].port) if x.name in peers else x for x in given]
+    members = [
+        replace(x, signs=Signs(peer_port=peers[x.name].port)) if x.name in peers else x
+        for x in given
+    ]
     return members, Known(listed.members) if listed else entries
-
-
-async def with_peer_ports(
-    members: Sequence[MemberEvidence],
-    ways: Mapping[str, Endpoint],
-    connection: ClusterConnection,
-    roster: Roster | None,
-    within: float,
-) -> list[MemberEvidence]:
-    """Of those that give no status. Behind a tunnel, a peer URL means nothing to this machine."""
-    answers = (each.status.value for each in members if isinstance(each.status, Known))
-    cluster_id = next((as_hex(each.cluster_id) for each in answers), "")
-
-    async def of(member: MemberEvidence) -> MemberEvidence:
-        listed = member.entry or (roster.entry(member.name) if roster else None)
-        way = ways.get(member.url)
-        if member.answers or member.peer_port is not Port.NOT_ASKED or (way and way.behind):
-            return member
-        if member.denied or listed is None or not listed.peer_urls:
-            return member
-        from etcdpilot.observing.probes.ports import ask_peer
-
-        answer = await ask_peer(listed.peer_urls[0], connection.credentials, within)
-        return replace(member, peer_port=answer.expecting(cluster_id).port)
-
-    return list(await asyncio.gather(*map(of, members)))
 
 
 async def with_peer_listeners(
     members: Sequence[MemberEvidence], ways: Mapping[str, Endpoint], connection: ClusterConnection
 ) -> list[MemberEvidence]:
     """Of all that run, so that they can be compared, and only if one of them is isolated."""
-    running = [x for x in members if x.entry and (x.answers or x.peer_port is Port.RESPONDS)]
+    running = [x for x in members if x.entry and (x.answers or x.signs.peer_port is Port.RESPONDS)]
     if len(running) < 2 or not is_any_isolated(running):
         return list(members)
     from etcdpilot.observing.probes.peers import peer_listener
@@ -117,7 +97,7 @@ def is_any_isolated(running: Sequence[MemberEvidence]) -> bool:
 
 def with_connections(member: MemberEvidence, way: Endpoint | None) -> MemberEvidence:
     """Of a member on this machine whose client port is mute."""
-    if way is None or way.behind or not member.accepts or not is_hanging(member):
+    if way is None or way.behind or not member.signs.client_port.accepts or not is_hanging(member):
         return member
     from etcdpilot.observing.installed.consumers import is_here
     from etcdpilot.observing.probes.sockets import connections_at
@@ -140,7 +120,7 @@ def is_only_sighted(member: MemberEvidence, seen: Mapping[int, Sighting]) -> boo
     """Whether it has answered through an entrance, but not at its own URL."""
     if member.entry is None or member.entry.id not in seen:
         return False
-    return not isinstance(member.status, Known) or member.status.value.member_id != member.entry.id
+    return not member.answers or member.is_foreign
 
 
 async def with_sightings(
@@ -158,16 +138,11 @@ async def with_sightings(
 
     def sighted(name: str, url: str, entry: MemberEntry | None, each: Sighting) -> MemberEvidence:
         page = pages.get(as_hex(each.status.member_id))
-        return MemberEvidence(
-            name,
-            url,
-            entry,
-            status=Known(each.status),
-            read=Known(True) if each.reads else Unknown("it answered no linearizable read"),
+        return replace(
+            with_sighting(MemberEvidence(name, url, entry), each),
             hash=NOT_ONE_BY_ONE,
             metrics=Known(page) if page else NOT_ONE_BY_ONE,
             arguments=NOT_ONE_BY_ONE,
-            is_indirect=True,
         )
 
     if listless is not None:

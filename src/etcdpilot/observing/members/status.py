@@ -12,15 +12,17 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.etcd.answers import MemberEntry, MemberStatus
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.evidence import Inquiry
 from etcdpilot.model.reports.status import MemberRow, Status
 from etcdpilot.model.spec.cluster import Roster, RosterEntry
-from etcdpilot.model.state.member_state import Inquiry, Signs, Standing
+from etcdpilot.model.state.member_state import Signs, Standing
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import NOT_LISTED, EtcdObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.inquiry import inquire
-from etcdpilot.observing.members.member_status import ask, first_inquiry, membership
+from etcdpilot.observing.members.member_status import ask
+from etcdpilot.observing.members.membership import first_inquiry, membership
 from etcdpilot.observing.probes.listeners import certificate_end
 
 Statuses = tuple[tuple[str, Known[MemberStatus] | Unknown], ...]

@@ -20,6 +20,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.backups import LastCopy, interval_of
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.observing.members.signs import with_processes
 from etcdpilot.observing.members.status import look_at_status
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.state.directory import StateFolder
@@ -83,7 +84,7 @@ def to_look_up(status: Status, context: ClusterContext) -> list[str]:
 
 async def with_hosts_of(names: list[str], status: Status, context: ClusterContext) -> Status:
     from etcdpilot.observing.members.cluster import look
-    from etcdpilot.observing.members.member_status import membership
+    from etcdpilot.observing.members.membership import membership
 
     async def host_of(name: str) -> Known[HostObservation] | Unknown:
         try:
@@ -95,15 +96,12 @@ async def with_hosts_of(names: list[str], status: Status, context: ClusterContex
     assert status.observed is not None and status.inquiry is not None
     hosts = tuple(zip(names, await asyncio.gather(*map(host_of, names)), strict=True))
     recorded, roster = remember_identity(context.identity), context.wanted.roster
-    signs = dict(status.inquiry.signs)
-    for name, host in hosts:
-        if isinstance(host, Known):
-            signs[name] = replace(signs[name], has_process=host.value.runs)
-    now = membership(roster, status.observed, recorded, replace(status.inquiry, signs=signs))
+    inquiry = replace(status.inquiry, members=with_processes(status.inquiry.members, hosts))
+    now = membership(roster, status.observed, recorded, inquiry)
     return replace(
         status,
         members=tuple(replace(row, state=now.word_for(row.name)) for row in status.members),
-        inquiry=replace(status.inquiry, signs=signs),
+        inquiry=inquiry,
     )
 
 

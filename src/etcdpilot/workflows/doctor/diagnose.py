@@ -42,7 +42,8 @@ from etcdpilot.observing.installed.consumers import (
 from etcdpilot.observing.members.client_paths import admission_of
 from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.members.external import require_permission
-from etcdpilot.observing.members.member_status import first_inquiry, known_members, membership
+from etcdpilot.observing.members.membership import first_inquiry, known_members, membership
+from etcdpilot.observing.members.signs import with_own_signs, with_reported_signs
 from etcdpilot.observing.probes.served_certificates import ports_of
 from etcdpilot.rendering.process_options import command_line_options
 from etcdpilot.workflows.change.failed_starts import with_installed_starts, with_managed_starts
@@ -90,7 +91,7 @@ async def diagnose_external_cluster(
     async with open_endpoints(config) as connection:
         effort = effort or effort_after(earlier)
         evidence = await ask_members(connection, effort=effort)
-        if any(is_denied(each.status) for each in evidence.members):
+        if any(each.no_answer is NoAnswer.PERMISSION_DENIED for each in evidence.members):
             await require_permission(connection)
         if deep:
             evidence = await look_deeper(evidence, connection)
@@ -167,11 +168,6 @@ def manager_shown_by_members(members: Iterable[MemberEvidence]) -> Manager | Non
     return next(filter(None, (manager_shown_by(command_line_options(x)) for x in lines)), None)
 
 
-def is_denied(status: Known[MemberStatus] | Unknown) -> bool:
-    """The member may be well, and this user may not see it."""
-    return isinstance(status, Unknown) and status.kind is NoAnswer.PERMISSION_DENIED
-
-
 def room_of(here: list[MemberEvidence]) -> Iterator[tuple[str, int]]:
     """Free bytes on the disks of members that run on this machine, as far as they tell where their
     data is."""
@@ -219,8 +215,9 @@ def with_recorded_members(
     ):
         return evidence
     entries = known_members(roster, EtcdObservation(evidence.entries, ()), recorded)
-    members = (replace(each, entry=entries.get(each.name)) for each in evidence.members)
-    return replace(evidence, members=tuple(members))
+    members = [replace(each, entry=entries.get(each.name)) for each in evidence.members]
+    members = [with_own_signs(each, is_listed=False) for each in members]
+    return replace(evidence, members=tuple(with_reported_signs(each, members) for each in members))
 
 
 async def diagnose_cluster(

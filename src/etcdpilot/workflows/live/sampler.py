@@ -15,8 +15,7 @@ from etcdpilot.libs.snapshot.sizes import group_of
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.observing.members.evidence import status_or_denial
-from etcdpilot.observing.members.member_status import cause_of, read_a_key
+from etcdpilot.observing.members.member_status import cause_of, outcome, own_status, read_a_key
 from etcdpilot.observing.probes.metrics import read_metrics
 from etcdpilot.observing.probes.pages import context_of, page, read_page
 
@@ -59,8 +58,8 @@ async def take_sample(connection: ClusterConnection) -> TopSample:
     async def of(name: str) -> MemberSample:
         endpoint = connection.endpoints[name]
         pinned = client.at(endpoint)
-        (status, _), read, metrics = await asyncio.gather(
-            status_or_denial(pinned, scaled(ANSWER_SECONDS)),
+        status, read, metrics = await asyncio.gather(
+            outcome(own_status(pinned, scaled(ANSWER_SECONDS))),
             timed_read(pinned),
             page(endpoint, "/metrics", context, scaled(ANSWER_SECONDS)),
         )
