@@ -24,33 +24,35 @@ from etcdpilot.observing.starts.services import todos_of, why_not_running
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
 
-FIRST_PAUSE, LONGEST_PAUSE = 0.01, 0.1
+FIRST_PAUSE = 0.01
+LONGEST_PAUSE = 0.1
 CAUSE_EVERY = 1.0  # seconds between two checks why a member does not answer
 # On a first start, members that listen but do not serve yet answer when they are ready.
-STARTING_SECONDS, LISTENING_SECONDS = 2.0, 1.0
+STARTING_SECONDS = 2.0
+LISTENING_SECONDS = 1.0
 READY = "it runs and waits for the other members"
-KEPT_OUT_STANDS = 15.0  # for a running member, because a peer that rejects it may be restarting with new certificates
+# A peer that rejects a running member may be restarting with new certificates.
+KEPT_OUT_SECONDS = 15.0
 
 
 async def answers(
     names: tuple[str, ...], context: StepContext, *, refusal_counts: bool = False
 ) -> AsyncGenerator[str]:
-    """Wait until all of them answer a linearizable read (a learner: any read), and are in one
-    cluster. `refusal_counts`: it is enough that they refuse the login."""
-    began, pause = context.clock.monotonic(), FIRST_PAUSE
+    """Wait until these members answer a linearizable read, and belong to this cluster.
+
+    A learner may answer any read. If `refusal_counts`, a refused login is an answer too. Yields
+    what it waits for. Raises ClusterFailed after the deadline, or sooner if a known cause lasts.
+    """
+    began = context.clock.monotonic()
+    pause = FIRST_PAUSE
     known_since: float | None = None
-    for_data: float | None = None
-    why = AskingWhy(context)
+    data_seconds: float | None = None
+    finder = CauseFinder(context)
     if not context.recorded.formed:
         await all_listen(names, context)
     try:
         while True:
-            # During a first start, members in the list count, too.
-            observed = await (
-                ask_only(context.connection, names)
-                if context.recorded.formed
-                else ask(context.connection, STARTING_SECONDS)
-            )
+            observed = await ask_members(names, context)
             silent = [name for name in names if not isinstance(observed.status(name), Known)]
             if refusal_counts:
                 silent = [name for name in silent if name not in observed.refusing]
@@ -58,42 +60,54 @@ async def answers(
                 require_one_cluster(names, observed, context)
                 context.note_observation(observed)
                 return
-            require_login(() if refusal_counts else observed.refusing.items())
+            if not refusal_counts:
+                require_login(observed.refusing.items())
             now = context.clock.monotonic()
-            why.ask(silent)
-            if why.is_told():
-                lasting = [name for name in silent if name in why.lasting]
-                known_since = (known_since or now) if explains(lasting, silent, context) else None
-                yield waiting_for(names, silent, why.causes, observed)
-            if known_since is not None and now - known_since >= why.stands:
-                raise did_not_start(why.causes, why.todos, context)
+            finder.ask(silent)
+            if finder.has_news():
+                lasting = [name for name in silent if name in finder.lasting]
+                if not explains(lasting, silent, context):
+                    known_since = None
+                elif not known_since:
+                    known_since = now
+                yield waiting_for(names, silent, finder.causes, observed)
+            if known_since is not None and now - known_since >= finder.patience:
+                raise did_not_start(finder.causes, finder.todos, context)
             overdue = now - began - context.wanted.abilities.start_seconds
-            if overdue > 0 and for_data is None:
-                for_data = await time_for_data(context, *silent)
-            if overdue > (for_data or 0):
-                raise did_not_start(
-                    {name: why.causes.get(name) or reason(observed, name) for name in silent},
-                    why.todos,
-                    context,
-                )
+            if overdue > 0 and data_seconds is None:
+                data_seconds = await time_for_data(context, *silent)
+            if overdue > (data_seconds or 0):
+                causes = {
+                    name: finder.causes.get(name) or reason(observed, name) for name in silent
+                }
+                raise did_not_start(causes, finder.todos, context)
             await context.clock.sleep(pause)
             pause = min(pause * 1.3, LONGEST_PAUSE)
     finally:
-        await why.end()
+        await finder.end()
+
+
+async def ask_members(names: tuple[str, ...], context: StepContext) -> EtcdObservation:
+    """Ask these members. During a first start ask all, to learn when the cluster has formed."""
+    if context.recorded.formed:
+        return await ask_only(context.connection, names)
+    return await ask(context.connection, STARTING_SECONDS)
 
 
 async def time_for_data(context: StepContext, *silent: str) -> float:
-    """Seconds that a member may need to load, receive or compact the largest database. If no member
-    answers, the data on the hosts of the `silent` ones is measured."""
-    statuses = (await ask(context.connection)).statuses
-    sizes = [status.value.db_size for _, status in statuses if isinstance(status, Known)]
+    """Return the seconds that a member may need to load, receive or compact the largest database.
+
+    If no member answers, the data on the hosts of the `silent` ones is measured.
+    """
+    observed = await ask(context.connection)
+    sizes = [status.value.db_size for _, status in observed.statuses if isinstance(status, Known)]
     if not sizes and context.wanted.has_hosts:
         sizes = list(await gather_all(*(size_on_host(name, context) for name in silent)))
     return seconds_for(max(sizes, default=0))
 
 
 async def size_on_host(name: str, context: StepContext) -> int:
-    """Of the member's database, with a snapshot that it is receiving. 0 if it is unknown."""
+    """Measure a member's database, with a snapshot that it is receiving. Return 0 if that fails."""
     try:
         return await context.driver(name).data_size()
     except HostFailed:
@@ -102,23 +116,24 @@ async def size_on_host(name: str, context: StepContext) -> int:
 
 async def all_listen(names: tuple[str, ...], context: StepContext) -> None:
     """Wait up to a second until all members listen, because they cannot answer before."""
-    enough = context.clock.monotonic() + LISTENING_SECONDS
-    while (
-        len(await context.connection.listening(only=names)) < len(names)
-        and context.clock.monotonic() < enough
-    ):
+    deadline = context.clock.monotonic() + LISTENING_SECONDS
+    while True:
+        listening = await context.connection.listening(only=names)
+        if len(listening) >= len(names) or context.clock.monotonic() >= deadline:
+            return
         await context.clock.sleep(FIRST_PAUSE)
 
 
-class AskingWhy:
+class CauseFinder:
     """Finds out in the background why members do not answer, without delaying the wait."""
 
     def __init__(self, context: StepContext) -> None:
         self.causes: dict[str, str] = {}
         self.todos: list[Advice] = []
         self.lasting: set[str] = set()  # members whose causes do not pass by themselves
-        self.stands = context.wanted.abilities.retry_seconds
-        self._context, self._asked = context, context.clock.monotonic()
+        self.patience = context.wanted.abilities.retry_seconds  # with a lasting cause
+        self._context = context
+        self._asked = context.clock.monotonic()
         self._asking: asyncio.Task[None] | None = None
 
     def ask(self, silent: list[str]) -> None:
@@ -127,21 +142,24 @@ class AskingWhy:
             self._asked = self._context.clock.monotonic()
             self._asking = asyncio.create_task(self._find(silent))
 
-    def is_told(self) -> bool:
-        """Whether there are new `causes`. Raises the error if the check failed."""
+    def has_news(self) -> bool:
+        """Tell whether there are new `causes`. Raises the error of a check that has failed."""
         if self._asking is None or not self._asking.done():
             return False
-        asking, self._asking = self._asking, None
+        asking = self._asking
+        self._asking = None
         asking.result()
         return True
 
     async def end(self) -> None:
+        """Cancel the running check, and wait until it has ended."""
         if self._asking is not None:
             self._asking.cancel()
             await asyncio.gather(self._asking, return_exceptions=True)
 
     async def _find(self, silent: list[str]) -> None:
-        causes = await causes_of(silent, self._context)
+        """Look for causes on the members' own hosts first, and then among their peers."""
+        causes = await own_causes(silent, self._context)
         unexplained = [
             name
             for name in silent
@@ -151,56 +169,58 @@ class AskingWhy:
         self.causes = {name: each.sentence for name, each in causes.items()} | kept_out
         own = {name: each for name, each in causes.items() if name not in kept_out}
         self.todos = todos_of(own, len(self._context.wanted.members))
-        self.lasting = {
-            *kept_out,
-            *(name for name in causes if causes[name].outlook is not Outlook.PASSES),
-        }
-        self.stands = KEPT_OUT_STANDS if kept_out else self.stands
+        self.lasting = {name for name in causes if causes[name].outlook is not Outlook.PASSES}
+        self.lasting.update(kept_out)
+        if kept_out:
+            self.patience = KEPT_OUT_SECONDS
 
 
-async def causes_of(silent: list[str], context: StepContext) -> dict[str, FoundCause]:
+async def own_causes(silent: list[str], context: StepContext) -> dict[str, FoundCause]:
+    """Ask the hosts of the silent members why these do not run."""
     if not context.wanted.has_hosts:
         return {}
     asked = (why_not_running(context.wanted.machine(name), context.hosts) for name in silent)
-    return {
-        name: why
-        for name, why in zip(silent, await gather_all(*asked), strict=True)
-        if why.sentence
-    }
+    causes = await gather_all(*asked)
+    return {name: cause for name, cause in zip(silent, causes, strict=True) if cause.sentence}
 
 
 async def kept_out_causes(silent: list[str], context: StepContext) -> dict[str, str]:
-    """Of members whose logs show no reason: from their certificates, and from the logs of
-    others."""
-    wanted, hosts, now = context.wanted, context.hosts, context.clock.now()
-    found = {
-        name: await diagnose_peer_rejection(wanted.machine(name), wanted, hosts, now)
-        for name in silent
-    }
-    return {name: why for name, why in found.items() if why}
+    """Find out why peers reject these members, from their certificates and the peers' logs."""
+    wanted = context.wanted
+    now = context.clock.now()
+    causes = {}
+    for name in silent:
+        cause = await diagnose_peer_rejection(wanted.machine(name), wanted, context.hosts, now)
+        if cause:
+            causes[name] = cause
+    return causes
 
 
 def explains(lasting: list[str], silent: list[str], context: StepContext) -> bool:
-    """Whether waiting is useless: all members have a known cause, or so many that there can be no
-    quorum."""
+    """Tell whether waiting is useless, because all silent members have a lasting cause, or so many
+    that there can be no quorum."""
     voters = len(context.wanted.members)
-    return len(lasting) == len(silent) or voters - len(lasting) < voters // 2 + 1
+    quorum = voters // 2 + 1
+    return len(lasting) == len(silent) or voters - len(lasting) < quorum
 
 
 def waiting_for(
     names: tuple[str, ...], silent: list[str], causes: dict[str, str], observed: EtcdObservation
 ) -> str:
-    """Members without a known cause wait for those that have one."""
+    """Describe the wait in one line. Members without a known cause wait for those with one."""
     ready = [name for name in silent if causes and not causes.get(name)]
     up = len(names) - len(silent) + len(ready)
-    whys = {
-        name: causes.get(name) or (READY if name in ready else reason(observed, name))
-        for name in silent
-    }
-    return f"waiting: {up} of {len(names)} members ready — {'; '.join(f'{name}: {why}' for name, why in whys.items())}"
+    details = []
+    for name in silent:
+        if name in ready:
+            details.append(f"{name}: {READY}")
+        else:
+            details.append(f"{name}: {causes.get(name) or reason(observed, name)}")
+    return f"waiting: {up} of {len(names)} members ready — {'; '.join(details)}"
 
 
 def reason(observed: EtcdObservation, name: str) -> str:
+    """Say why a silent member gave no answer."""
     status = observed.status(name)
     assert isinstance(status, Unknown)
     return status.why
@@ -209,6 +229,7 @@ def reason(observed: EtcdObservation, name: str) -> str:
 def did_not_start(
     causes: dict[str, str], todos: Iterable[Advice], context: StepContext
 ) -> ClusterFailed:
+    """Build the error for members that did not start, with their causes and what to do."""
     leaving = tuple(name for name in causes if name in context.wanted.former_names)
     without_them = Remedy(
         f"If {', '.join(leaving)} cannot be repaired, and the others have no quorum, continue with those:",
@@ -228,8 +249,10 @@ def did_not_start(
 def require_one_cluster(
     names: tuple[str, ...], observed: EtcdObservation, context: StepContext
 ) -> None:
-    """The cluster ID must be the expected one, so that a member of another cluster is not
-    accepted."""
+    """Raise ClusterFailed if one of these members has the ID of another cluster.
+
+    Otherwise, record the end of a first start once all members vote.
+    """
     expected = int(context.recorded.cluster_id, 16)
     for name in names:
         status = observed.status(name)
@@ -247,5 +270,6 @@ def require_one_cluster(
 
 
 def membership_is_complete(observed: EtcdObservation, context: StepContext) -> bool:
+    """Tell whether every member of the cluster file votes."""
     now = membership(context.wanted.roster, observed, context.recorded)
     return all(now.state_of(member.name) is MemberState.VOTING for member in context.wanted.members)

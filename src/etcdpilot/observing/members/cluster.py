@@ -29,37 +29,48 @@ async def observe(
     connection: ClusterConnection,
     recorded: RecordedState,
 ) -> Observation:
-    """`files`: those whose digests are needed, by member."""
-    etcd, found = await asyncio.gather(
-        ask(connection, patience_with(recorded)), all_hosts(wanted, files, hosts)
+    """Ask etcd and the hosts at the same time, and conclude each member's state from both.
+
+    `files` lists, for each member, the files whose digests are needed.
+    """
+    etcd, host_observations = await asyncio.gather(
+        ask(connection, patience_with(recorded)), observe_hosts(wanted, files, hosts)
     )
-    if misses_ready_pod(etcd, found):
+    if misses_ready_pod(etcd, host_observations):
         etcd = await ask(connection, patience_with(recorded))
-    inquiry = await inquire(wanted.roster, connection, etcd, recorded, found)
-    return Observation(found, etcd, membership(wanted.roster, etcd, recorded, inquiry))
+    inquiry = await inquire(wanted.roster, connection, etcd, recorded, host_observations)
+    members = membership(wanted.roster, etcd, recorded, inquiry)
+    return Observation(host_observations, etcd, members)
 
 
-def misses_ready_pod(etcd: EtcdObservation, found: Hosts) -> bool:
-    """Then the way to it may only have been slow: forwards share the API server with the look at
-    the pods."""
-    pods = ((name, host.value.pod) for name, host in found if isinstance(host, Known))
+def misses_ready_pod(etcd: EtcdObservation, host_observations: Hosts) -> bool:
+    """Tell whether a member gave no answer although its pod is ready.
+
+    The way to it may only have been slow: forwarded ports share the API server with the look at the
+    pods.
+    """
+    pods = ((name, host.value.pod) for name, host in host_observations if isinstance(host, Known))
     return any(
         pod is not None and pod.is_ready and isinstance(etcd.status(name), Unknown)
         for name, pod in pods
     )
 
 
-async def all_hosts(
+async def observe_hosts(
     wanted: ClusterSpec, files: Files, hosts: ClusterHosts
 ) -> tuple[tuple[str, Known[HostObservation] | Unknown], ...]:
+    """Observe the hosts of all present and former members at the same time."""
     names = [member.name for member in (*wanted.members, *wanted.former)]
-    found = await asyncio.gather(*(look(wanted, name, files[name], hosts) for name in names))
-    return tuple(zip(names, found, strict=True))
+    host_observations = await asyncio.gather(
+        *(look(wanted, name, files[name], hosts) for name in names)
+    )
+    return tuple(zip(names, host_observations, strict=True))
 
 
 async def look(
     wanted: ClusterSpec, name: str, files: tuple[FileSpec, ...], hosts: ClusterHosts
 ) -> Known[HostObservation] | Unknown:
+    """Observe one member's host. If that fails, return Unknown with the reason."""
     member = wanted.machine(name)
     try:
         host = await driver_of(wanted, name, hosts).observe(files)
@@ -69,6 +80,7 @@ async def look(
 
         return Known(await with_original_certificates(wanted, name, host, hosts))
     except HostFailed as error:
-        return Unknown(" ".join(part for part in (error.what, error.why) if part), error.advice)
+        why = " ".join(part for part in (error.what, error.why) if part)
+        return Unknown(why, error.advice)
     except ValueError as error:  # one bad host must not keep the others from being operated
         return Unknown(f"The answer of {name} ({member.host}) cannot be read: {error}.")
