@@ -7,9 +7,10 @@ from etcdpilot.console.text import clean, columns, mark, marked, wrapped
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding
+from etcdpilot.model.reports.backups import Backups
 from etcdpilot.model.reports.certificate_rows import is_of_expiry
 from etcdpilot.model.reports.health import Health
-from etcdpilot.model.reports.status import Backups, MemberRow, Status
+from etcdpilot.model.reports.status import MemberRow, Status
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.units import briefly, size

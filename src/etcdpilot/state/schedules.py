@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.model.advice import Command
-from etcdpilot.model.reports.status import MissingSchedule
+from etcdpilot.model.reports.backups import MissingSchedule
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import SCHEDULES, NotedSchedules

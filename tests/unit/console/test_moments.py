@@ -11,7 +11,7 @@ import pytest
 
 from etcdpilot.diagnosing import backup_stream
 from etcdpilot.model.moments import moment_of
-from etcdpilot.model.reports.status import Backups
+from etcdpilot.model.reports.backups import Backups
 from etcdpilot.model.reports.stream import Recording, StreamGap, in_utc
 
 NOW = datetime(2026, 1, 31, 23, 30, tzinfo=UTC)

@@ -20,9 +20,10 @@ from etcdpilot.model.etcd.answers import Header, MemberEntry
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.events import Waiting
+from etcdpilot.model.reports.backups import Backups, MissingSchedule
 from etcdpilot.model.reports.health import Proof
 from etcdpilot.model.reports.progress import DownloadProgress, listener, reported
-from etcdpilot.model.reports.status import Backups, MemberRow, MissingSchedule
+from etcdpilot.model.reports.status import MemberRow
 from etcdpilot.model.spec.cluster import Roster, RosterEntry
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.recorded_state import RecordedState

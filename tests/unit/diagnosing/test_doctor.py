@@ -23,6 +23,7 @@ from etcdpilot.model.etcd.v2_api import V2Store
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import PlannedStep, Refusal
+from etcdpilot.model.reports.backups import Backups, MissingSchedule
 from etcdpilot.model.reports.client_paths import (
     Addresses,
     ClientAdmission,
@@ -35,7 +36,6 @@ from etcdpilot.model.reports.evidence import ClusterEvidence, Consumer, Liveness
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.reports.health import Proof
 from etcdpilot.model.reports.peers import OpenConnections, PeerListener, SigningCa
-from etcdpilot.model.reports.status import Backups, MissingSchedule
 from etcdpilot.model.reports.stream import Recording, StreamGap
 from etcdpilot.model.spec.backups import LastCopy
 from etcdpilot.model.state.auth_differences import OPEN, AuthDifferences

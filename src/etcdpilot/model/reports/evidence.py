@@ -25,6 +25,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.etcd.v2_api import V2Store
     from etcdpilot.model.findings import Finding
     from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.reports.backups import Backups
     from etcdpilot.model.reports.client_paths import GatewayAnswer
     from etcdpilot.model.reports.contents import Contents
     from etcdpilot.model.reports.handshakes import Handshake
@@ -33,7 +34,6 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.reports.peers import OpenConnections, PeerListener
     from etcdpilot.model.reports.pods import PodsEvidence
     from etcdpilot.model.reports.starts import StartEvidence
-    from etcdpilot.model.reports.status import Backups
     from etcdpilot.model.spec.managers import Manager
     from etcdpilot.model.state.auth_differences import AuthDifferences
     from etcdpilot.model.state.entrances import Entrance

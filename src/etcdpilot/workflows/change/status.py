@@ -15,7 +15,8 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.space import DEFAULT_QUOTA
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.status import Backups, Status
+from etcdpilot.model.reports.backups import Backups
+from etcdpilot.model.reports.status import Status
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.backups import LastCopy, interval_of
 from etcdpilot.model.state.operations import OpenOperation, OperationKind

@@ -1,0 +1,50 @@
+"""What `status` and `doctor` know of the backups of a cluster."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.reports.stream import Recording
+from etcdpilot.model.spec.backups import LastBackup, LastCopy
+
+
+@dataclass(frozen=True, slots=True)
+class MissingSchedule:
+    """A schedule of the cluster file that is not installed. `command` installs it."""
+
+    what: str
+    command: Remedy | Command
+
+    @property
+    def warning(self) -> Remedy:
+        return f"{self.what} Run: " + self.command
+
+
+@dataclass(frozen=True, slots=True)
+class Backups:
+    """The newest verified backup, and the schedule."""
+
+    newest: LastBackup | None
+    age: timedelta | None
+    wanted_every: timedelta | None  # None: not in the cluster file
+    missing_schedules: tuple[MissingSchedule, ...] = ()
+    on_members: bool = False  # only the members take backups, and this machine collects them
+    copy: LastCopy | None = None  # if there is a second store
+    unencrypted: tuple[str, ...] = ()  # the URLs of remote stores that get plain backups
+    signers: tuple[str, ...] = ()  # what `signed-by` should be, if it lacks this machine's key
+    recording: Recording | None = None  # None: the cluster file does not ask for `backup stream`
+    by_operator: bool = False  # the operator for Kubernetes takes them, not a timer
+
+    @property
+    def command(self) -> str:
+        """The verb that brings a new backup."""
+        return "backup collect" if self.on_members else "backup save"
+
+    @property
+    def overdue(self) -> bool:
+        """Whether a backup was missed: the last one is older than twice the interval."""
+        if self.wanted_every is None:
+            return False
+        return self.age is None or self.age > 2 * self.wanted_every
