@@ -1,6 +1,5 @@
 """What each drawn action means in the present state: a command line, an edit, or a fault."""
 
-import re
 import shlex
 
 from etcdpilot.libs.envelope.keys import public_key_of
@@ -205,9 +204,12 @@ def encrypt(user, pick):
             backup["copy"] = f"file://{site.home}/copies"
     site.export_key(key)
     user.say(f"sets backup to {backup}")
-    if signers := re.search(r"signed-by: \[(.*)\]", user.type("backup save").text):
-        with site.editing() as document:
-            document["backup"]["signed-by"] = signers[1].split(", ")
+    signers = backup.get("signed-by", [])
+    for saved in user.type("backup save").documents.backups:
+        signature = saved["manifest"].get("signature")
+        if signature and signature["key"] not in signers:
+            with site.editing() as document:
+                document["backup"]["signed-by"] = [*signers, signature["key"]]
 
 
 def fault(user, name, pick):

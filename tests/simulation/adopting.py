@@ -1,7 +1,6 @@
 """The user meets etcdpilot only when the cluster is broken."""
 
 import shutil
-from itertools import takewhile
 
 import yaml
 
@@ -28,10 +27,7 @@ def adopt_broken(user, pick):
         raise Failure("`adopt` has changed something")
     if result.code:
         raise Failure("`adopt` does not describe a broken cluster")
-    printed = result.text[result.text.index("name: ") :].partition("\nadopted:")
-    section = printed[2].split("\n")
-    kept = [*section[:1], *takewhile(lambda line: line.startswith(" "), section[1:])]
-    document = yaml.safe_load("".join(printed[:2]) + "\n".join(kept))
+    document = yaml.safe_load(result.out)
     if {(x["name"], x["host"]) for x in document["members"]} != {
         (x["name"], x["host"]) for x in before["members"]
     }:

@@ -15,9 +15,23 @@ SHELL = re.compile(r" [>|] .*")
 PLACEHOLDER = re.compile(r"[A-Z][A-Z-]+|.*…")
 
 
+def advised(result):
+    """List the words of our commands in the JSON. Those that solve a problem come first."""
+    documents = (*result.documents.problems, *result.documents.advice)
+    commands = (each for document in documents for each in document["commands"])
+    lines = (each["argv"] for each in commands if each["argv"] and not each["inline"])
+    return list(dict.fromkeys(tuple(words) for program, *words in lines if program == "etcdpilot"))
+
+
+def unprinted(result):
+    """List the commands that the JSON of a problem has, and its text lacks."""
+    commands = (each for problem in result.documents.problems for each in problem["commands"])
+    return [each["line"] for each in commands if each["line"] not in result.text]
+
+
 def suggestions(text, *, complete=False):
-    """The words of each, in the order of the text. `complete`: without those between backticks,
-    which may only name a command."""
+    """Find the commands in a text, to check how they are printed. `complete`: without those between
+    backticks, which may only name a command."""
     found = (
         each
         for each in SUGGESTED.finditer(re.sub(r" \\\n +", " ", text))

@@ -1,22 +1,40 @@
 """How a sequence may end without a healthy cluster."""
 
-import re
 from collections.abc import Callable
 from typing import NamedTuple
 
+from etcdpilot.model.member_refs import plain_name, read_member
+from tests.simulation.documents import code_of, facts_of
+from tests.simulation.world.tls import parsed
+
 
 class Ending(NamedTuple):
-    """`applies` gets the user, and the text of the failure."""
+    """`applies` gets the user, and the `DeadEnd`."""
 
     code: str
     why: str
     applies: Callable
 
 
-def printed(user, pattern):
-    """Since nothing fails any more."""
-    end = user.transcript[user.transcript.index("# nothing fails any more") :]
-    return any(re.search(pattern, each) for each in end)
+def reported(end, code):
+    """List the facts of each problem with this code."""
+    return [facts_of(each) for each in end.problems if code_of(each) == code]
+
+
+def failed_setting(end):
+    return facts_of(end.last).get("setting")
+
+
+def needs_expired_member(user, end):
+    """Tell whether a replaced member did not start, and runs with an expired peer certificate."""
+    failed = map(read_member, facts_of(end.last).get("not_started", ()))
+    replaced = {plain_name(each) for each in failed if plain_name(each) != each}
+    return any(
+        certificate.not_valid_after_utc.timestamp() < user.world.now
+        for each in user.world.processes
+        if each.options["name"] in replaced
+        for certificate in parsed(each.party("peer-").certificate)
+    )
 
 
 def lost_hosts(user):
@@ -37,34 +55,27 @@ QUESTIONS = (
     Ending(
         "new-cluster-without-hosts",
         "The cluster was destroyed, and a host is gone. Where shall the next one run?",
-        lambda user, _: (
-            lost_hosts(user)
-            and printed(user, "The cluster does not exist|listens at the addresses of members")
-        ),
+        lambda user, end: lost_hosts(user) and reported(end, "TOOL-004"),
     ),
     Ending(
         "move-before-restart",
         "Shall the data of an adopted member move? Then the cluster file must be set back first.",
-        lambda user, _: printed(
-            user, "cannot be moved before etcdpilot has installed its own files"
-        ),
+        lambda _, end: any("paths.data" in x.get("present", ()) for x in reported(end, "I7")),
     ),
     Ending(
         "incomplete-file",
         "Which cluster file contains all members that `destroy` shall stop?",
-        lambda user, _: printed(user, "has members that the cluster file lacks"),
+        lambda _, end: any("unlisted" in facts for facts in reported(end, "I2")),
     ),
     Ending(
         "adopted-and-destroyed",
         "The cluster that the file has adopted was destroyed. Shall it return, or a new one be built?",
-        lambda user, problem: (
-            user.world.promises.is_destroyed and "its certificates cannot be found" in problem
-        ),
+        lambda user, end: user.world.promises.is_destroyed and failed_setting(end) == "adopted",
     ),
     Ending(
         "ca-key-of-adopted-cluster",
         "The state directory is lost, and the host with the CA key has left. Where is that key?",
-        lambda user, problem: "state lost" in user.notes and "ca-key.pem was not found" in problem,
+        lambda user, end: "state lost" in user.notes and failed_setting(end) == "adopted.ca-key",
     ),
     Ending(
         "nothing-left",
@@ -74,16 +85,12 @@ QUESTIONS = (
     Ending(
         "certificate-of-replaced-member",
         "The quorum needs a replaced member whose given certificate has expired. Who signs another?",
-        lambda user, problem: (
-            user.site.variant.tls == "given"
-            and "(old) did not start" in problem
-            and printed(user, r"\(old\): its peer certificate expired")
-        ),
+        lambda user, end: user.site.variant.tls == "given" and needs_expired_member(user, end),
     ),
     Ending(
         "backups-or-auth",
         "Shall the members get a certificate of root, or stop taking backups?",
-        lambda user, _: printed(user, "the members could not take their backups"),
+        lambda _, end: reported(end, "REF-032"),
     ),
     Ending(
         "external-without-quorum",

@@ -45,6 +45,7 @@ from etcdpilot.state.record_types import Stored
 from etcdpilot.workflows.backup import backups
 from etcdpilot.workflows.context import cluster_file, prompts
 from tests.simulation import company
+from tests.simulation.documents import record_documents
 from tests.simulation.world.connection import MemoryConnection
 from tests.simulation.world.host import MemoryHost, NotSimulated, start_evidence_of
 from tests.simulation.world.kubernetes.api import MemoryKube
@@ -214,4 +215,5 @@ def simulated():
         replace_everywhere(patch, of_etcdpilot(stage).items())
         for owner, name, stand_in in of_others(stage):
             patch.setattr(owner, name, stand_in)
+        record_documents(patch, stage)
         yield stage

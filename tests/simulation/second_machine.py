@@ -3,16 +3,16 @@
 Both machines use the same paths: the files of one are swapped for those of the other.
 """
 
-import re
 import shutil
 from dataclasses import dataclass
 
 from tests.simulation import folder
+from tests.simulation.advice import advised
 from tests.simulation.user import Failure
 
 # What is old on the second machine. In pods, the state is always shared.
 FILE, STATE, BOTH = COPIES = ("file", "state", "both")
-OUTDATED = re.compile(r"^✗ .*(is outdated|is older than the cluster file|lacks the state)", re.M)
+OUTDATED = "TOOL-005"
 OF_ONE_CLONE = "applied-here.json"
 
 
@@ -72,6 +72,10 @@ def generations_of(user):
     return [file.content for each in files for path, file in each if path.endswith(".generation")]
 
 
+def is_outdated(result):
+    return result.error.get("code") == OUTDATED
+
+
 def act_there(user, old, act, *, catches_up=False):
     """Calls `act` on the second machine, where `old` is outdated. It must take no change back.
     Afterwards, the user works on the machine that has made the last change."""
@@ -85,7 +89,7 @@ def act_there(user, old, act, *, catches_up=False):
     act()
     if old != FILE or text != first.text:
         require_nothing_undone(second.facts, first.facts, facts_of(user.world))
-    refused = [each for each in user.results[seen:] if OUTDATED.search(each.text)]
+    refused = [each for each in user.results[seen:] if is_outdated(each)]
     if refused and catches_up and first.state and catch_up(user, first, old, refused[-1]):
         user.second = first
     elif generations_of(user) != generations:
@@ -107,14 +111,15 @@ def catch_up(user, first, old, refusal):
     """As the refusal says. False if the first machine is outdated, too."""
     second, export = clone_of(user), user.site.home / f"{user.world.number()}.state"
     put_in_place(user, first.text, first.state)
-    is_newest = not OUTDATED.search(user.type("plan").text)
+    is_newest = not is_outdated(user.type("plan"))
     is_newest = is_newest and user.type(f"state export {export}").code == 0
     put_in_place(user, first.text if is_newest else second.text, second.state)
     if not is_newest:
         return False
     user.say("pulls the cluster file")
-    if "state of" in refusal.text and (done := user.type(f"state import {export}")).code:
+    needs_state = any(words[0] == "state" for words in advised(refusal))
+    if needs_state and (done := user.type(f"state import {export}")).code:
         raise Failure(f"The advised import fails: {done.text.splitlines()[0]}")
-    if OUTDATED.search(user.type("plan").text):
+    if is_outdated(user.type("plan")):
         raise Failure(f"With {old} outdated, the advice does not help to catch up.")
     return True

@@ -16,13 +16,26 @@ from tests.simulation.user import Failure, User
 
 MOST_COMMANDS = 25  # of the advice, at the end
 HEALTHY, FAILED = "healthy", "FAILED"
-ERROR = re.compile(r"^✗ (.*)", re.M)
-ACHIEVED = re.compile(r"✓ \[|^The state (from|is in|has the) |^Imported: |its hosts are free", re.M)
+# If one of these succeeds, it has achieved something without any step.
+WITHOUT_STEPS = (
+    "state import",
+    "state take-over",
+    "state share",
+    "state revert",
+    "pki import",
+    "destroy",
+)
 VARYING = re.compile(r"etcd-\d+|\b[0-9a-f]{12,}\b|\d[\d.]*")
 
 
 class DeadEnd(Failure):
-    """No advice is left that was not tried."""
+    """No advice is left that was not tried. `problems`: the JSON of all that was reported since
+    the faults have ended. `last`: that of the last `apply`, or `doctor` for an external cluster."""
+
+    def __init__(self, why, problems, last):
+        super().__init__(f"The advice leads nowhere: {why}. {last.get('what', '')}")
+        self.problems = problems
+        self.last = last
 
 
 @dataclass(frozen=True)
@@ -50,7 +63,7 @@ def live(site, sequence):
     except Failure as failure:
         problem = str(failure)
         allowed = (*QUESTIONS, *EXCLUSIONS) if isinstance(failure, DeadEnd) else ()
-        ending = next((each.code for each in allowed if each.applies(user, problem)), FAILED)
+        ending = next((each.code for each in allowed if each.applies(user, failure)), FAILED)
     transcript = "\n".join(user.transcript).replace(str(site.root), "")
     return Run(ending, problem, transcript, user.counts)
 
@@ -94,9 +107,8 @@ def act(user, action):
 
 
 def followable(user, result):
-    """The suggestions from the first error on, as printed."""
-    text = result.text[max(result.text.find("✗"), 0) :]
-    filled = [filled_in(user, words) for words in advice.suggestions(text, complete=True)]
+    """List the advised commands that the user can complete and run."""
+    filled = [filled_in(user, words) for words in advice.advised(result)]
     complete = [words for words in filled if not any(map(advice.PLACEHOLDER.fullmatch, words))]
     return [
         words
@@ -155,15 +167,17 @@ def settle(user, *, hosts_return=True):
             return
         suggested = followable(user, result) if result.code or words == first[-1] else []
         waiting = [*suggested, *(waiting if progress(user) == before else first)]
-    errors = [
-        error
-        for each in user.results[begun:]
-        if each.words == first[0]
-        for error in ERROR.findall(each.text)
-    ]
-    raise DeadEnd(
-        f"The advice leads nowhere: {why_unhealthy(user) or 'etcdpilot is not content'}. {errors[-1] if errors else ''}"
-    )
+    results = user.results[begun:]
+    problems = [problem for each in results for problem in each.documents.problems]
+    own = [x for each in results if each.words == first[0] for x in each.documents.problems]
+    why = why_unhealthy(user) or "etcdpilot is not content"
+    raise DeadEnd(why, problems, own[-1] if own else {})
+
+
+def has_achieved(result):
+    if result.code != 0:
+        return False
+    return bool(result.events("done")) or advice.parse(result.words)[0] in WITHOUT_STEPS
 
 
 def progress(user):
@@ -172,7 +186,7 @@ def progress(user):
     return (
         user.site.file.read_text(),
         frozenset(x.words for x in user.results if x.code == 0 and "--allow-revert" in x.words),
-        sum(each.code == 0 and bool(ACHIEVED.search(each.text)) for each in user.results),
+        sum(map(has_achieved, user.results)),
         tuple(
             (each.pid, each.store.is_full, *each.store.members.values()) for each in world.processes
         ),

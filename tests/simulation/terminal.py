@@ -6,11 +6,12 @@ import io
 import os
 import sys
 from contextlib import redirect_stderr, redirect_stdout
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import pairwise
 
 from etcdpilot.cli.main import run_command
 from tests.simulation import folder
+from tests.simulation.documents import Documents
 from tests.simulation.world.world import Controller
 
 KILLED = -9
@@ -24,6 +25,15 @@ class Result:
     code: int
     text: str  # stdout and stderr
     out: str = ""
+    documents: Documents = field(default_factory=Documents)
+
+    @property
+    def error(self):
+        """The JSON of the error that has ended the command; empty without one."""
+        return next((each for each in self.documents.problems if "exit_code" in each), {})
+
+    def events(self, name):
+        return [each for each in self.documents.events if each["event"] == name]
 
 
 class Keyboard:
@@ -45,19 +55,7 @@ class Keyboard:
 
 
 class Screen(io.StringIO):
-    """Calls `between_steps` whenever a step is shown as done."""
-
     encoding = "utf-8"
-
-    def __init__(self, between_steps):
-        super().__init__()
-        self.between_steps = between_steps
-
-    def write(self, text):
-        count = super().write(text)
-        if text.startswith("✓ ["):
-            self.between_steps()
-        return count
 
 
 class Stdout(io.StringIO):
@@ -79,16 +77,27 @@ class Command(Controller):
     def __init__(self, stage, home, killed_at, between_steps):
         """`killed_at`: the number of a moment, or the beginning of the last finished step."""
         self.stage, self.home, self.killed_at, self.moments = stage, home, killed_at, 0
-        self.screen, self.task = Screen(lambda: self.is_dead or between_steps()), None
+        self.screen, self.task = Screen(), None
+        self.between_steps = between_steps
+        self.documents = Documents()
+        self.planned_steps = 0
+        self.has_passed_last_step = False
+
+    def record(self, kind, document):
+        if self.is_dead:
+            return
+        self.documents.add(kind, document)
+        match document:
+            case {"event": "planned", "steps": steps}:
+                self.planned_steps = steps
+            case {"event": "done", "number": number} if number <= self.planned_steps:
+                if isinstance(self.killed_at, str):
+                    self.has_passed_last_step |= document["says"].startswith(self.killed_at)
+                self.between_steps()
 
     def moment(self):
         self.moments += 1
-        is_named = isinstance(self.killed_at, str)
-        is_due = (
-            f"] {self.killed_at}" in self.screen.getvalue()
-            if is_named
-            else self.moments == self.killed_at
-        )
+        is_due = self.has_passed_last_step or self.moments == self.killed_at
         if is_due and not self.is_dead:
             self.is_dead = True
             self.last_files, self.last_text = folder.copy_of(self.home), self.screen.getvalue()
@@ -125,8 +134,8 @@ class Command(Controller):
         finally:
             (sys.argv, sys.stdin), world.controller = before, Controller()
         if not self.is_dead:
-            return Result(words, code, self.screen.getvalue(), out.getvalue())
+            return Result(words, code, self.screen.getvalue(), out.getvalue(), self.documents)
         directory = os.getcwd()
         folder.put_back(self.home, self.last_files)
         os.chdir(directory)
-        return Result(words, KILLED, self.last_text)
+        return Result(words, KILLED, self.last_text, documents=self.documents)

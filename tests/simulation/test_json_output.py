@@ -97,6 +97,27 @@ def test_what_is_left_to_do_by_hand_stays_out_of_the_json(begin, command):
     assert len(result.text) > len(result.out)
 
 
+def test_the_options_of_a_member_to_start_by_hand_are_in_the_json(begin):
+    site = begin(origin="external", tls="off").site
+    result = site.run(["member", "add", "etcd-3", "192.0.2.13", "-o", "json"])
+    event = documents_in(result.out)[-1]
+    assert event["host"] == "192.0.2.13"
+    assert event["options"]["name"] == "etcd-3"
+    assert all(f"--{name}={value}\n" in result.text for name, value in event["options"].items())
+
+
+def test_the_simulated_user_reads_the_documents_that_json_has(begin):
+    user = begin()
+    fault(user, "lose", 0)
+
+    def printed(command):
+        return documents_in(user.site.run([*command.split(), "-o", "json"]).out)[-1]
+
+    removal = "member remove etcd-1"
+    assert user.type(removal).error == printed(removal)["error"]
+    assert user.type("doctor").documents.problems == printed("doctor")["findings"]
+
+
 def test_the_former_option_for_events_prints_the_same(begin):
     def events(*option):
         printed = begin().site.run(["restart", "--member", "etcd-0", *option]).out

@@ -14,7 +14,7 @@ NEW = HOSTS[5:8]
 
 
 def advised(user, result):
-    return [filled_in(user, words) for words in advice.suggestions(result.text, complete=True)]
+    return [filled_in(user, words) for words in advice.advised(result)]
 
 
 def follow(user, commands):

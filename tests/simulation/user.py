@@ -17,9 +17,8 @@ from tests.simulation.world.tls import parsed
 
 INTERNAL_ERROR = 70
 LOCK_SECONDS = 31.0
-LOCKED = re.compile(r"^✗ Another etcdpilot|^✗ .*is locked", re.M)
+LOCKED = "I16"
 OF_HOSTS = re.compile(r"systemctl|journalctl|\bssh |\bsudo |etcdpilot (member|destroy).* HOST")
-START_BY_HAND = re.compile(r"^Start etcd (\S+) on (\S+), with an empty data directory", re.M)
 
 
 class Failure(Exception):
@@ -52,11 +51,11 @@ class User:
         if member_id := advice.removed_by_etcdctl(words):
             return self.remove_with_etcdctl(words, member_id)
         result = self.run(words, killed_at)
-        if result.code > 0 and LOCKED.search(result.text):
+        if result.code > 0 and result.error.get("code") == LOCKED:
             self.transcript[-2:] = ["# waits until the lock has expired"]
             self.world.pass_time(LOCK_SECONDS)
             result = self.run(words, killed_at)
-        if result.code == 0 and self.start_by_hand(result.text):
+        if result.code == 0 and self.start_by_hand(result):
             result = self.run(words, 0)
             self.unfinished = [words] if result.code else []
         return result
@@ -145,6 +144,8 @@ class User:
             raise Failure(f"`{name}` ends with a traceback: {lines[-1]}")
         if self.site.variant.in_pods and (found := OF_HOSTS.search(result.text)):
             raise Failure(f"`{name}` speaks of `{found[0]}` to the user of a cluster in pods")
+        if missing := advice.unprinted(result):
+            raise Failure(f"`{name}` has `{missing[0]}` in its JSON, but does not print it")
         for words in advice.suggestions(result.text, complete=True):
             if why := advice.why_unusable(words, result.words):
                 raise Failure(f"The suggestion `{shlex.join(words[:2])}` of `{name}` {why}")
@@ -153,13 +154,12 @@ class User:
         if self.world.promises.broken:
             raise Failure(self.world.promises.broken[0])
 
-    def start_by_hand(self, text):
-        asked = START_BY_HAND.search(text)
-        if asked is None or not self.world.machines[asked[2]].is_on:
+    def start_by_hand(self, result):
+        asked = next(iter(result.events("awaitsstart")), None)
+        if asked is None or not self.world.machines[asked["host"]].is_on:
             return False
-        self.say(f"starts etcd on {asked[2]} with these options")
-        options = dict(re.findall(r"^    --([a-z-]+)=([^…\s]+)$", text, re.M))
-        company.run_by_hand(self.world, asked[2], asked[1], options)
+        self.say(f"starts etcd on {asked['host']} with these options")
+        company.run_by_hand(self.world, asked["host"], asked["version"], asked["options"])
         self.world.settle()
         return True
 

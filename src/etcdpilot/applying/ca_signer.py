@@ -57,7 +57,7 @@ def issuing(name: str, pair: KeptPair, wanted: ClusterSpec) -> Issue:
             "Set tls.signer back in the cluster file. Or, if no other change is waiting, change to the new CA:",
             Command("pki rotate-ca"),
         ),
-    )
+    ).with_facts(setting="tls.signer", ca=name)
 
 
 def opened(pair: KeptPair) -> bytes | None:

@@ -289,7 +289,11 @@ class ClusterLock:
             f"{', '.join(missing)}.",
             remedy="Start those hosts, then run this again." + self._way_without(missing),
             code="I18",
-        )
+        ).with_facts(not_joined=missing if self._are_newcomers(missing) else [])
+
+    def _are_newcomers(self, missing: list[str]) -> bool:
+        """Tell whether only the hosts of members that do not vote yet are missing."""
+        return bool(self._voters) and not self._voters & {*missing, *self._without}
 
     def _way_without(self, missing: list[str]) -> Advice:
         """How to go on if these machines never come back, where the cluster has no quorum without
@@ -300,7 +304,7 @@ class ClusterLock:
                 "\nIf their machines are gone for good, go on destroying the cluster without them:",
                 DESTROY.option("--lost", *sorted(gone)),
             )
-        if self._voters and not self._voters & gone:
+        if self._are_newcomers(missing):
             return Remedy(
                 f"\n{', '.join(missing)} did not join the cluster yet, and can also be removed from the cluster file.",
                 "Or give each one another host:",

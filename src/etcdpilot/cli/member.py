@@ -285,3 +285,6 @@ def change_members(
     outcome = asyncio.run(execute_on(chosen, change, terminal))
     if outcome.status and (text := left_to_do(outcome.status, outcome.steps)):
         say(text)
+    if outcome.status and not call.prints_text:
+        for event in texts.start_documents(outcome.status):
+            click.echo(documents.line(event))

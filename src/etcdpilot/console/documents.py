@@ -20,7 +20,7 @@ from etcdpilot.model.state.membership import Membership
 if TYPE_CHECKING:  # most commands that import this module need neither plans nor steps
     from etcdpilot.model.findings import Finding
     from etcdpilot.model.plans.events import Event
-    from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.plans.plans import Plan, Refusal
     from etcdpilot.model.reports.health import Health
     from etcdpilot.model.reports.status import Backups, MemberRow, Status
     from etcdpilot.model.state.entrances import Entrance
@@ -121,12 +121,16 @@ def plan_document(plan: Plan, cluster: Selection | None = None) -> dict[str, Any
             {**step_document(each.step), "leaves": membership_document(each.leaves)}
             for each in plan.steps
         ],
-        "refusals": [
-            asdict(each) | {"invariant": each.invariant} | remedy_fields(each.remedy, cluster)
-            for each in plan.refusals
-        ],
+        "refusals": [refusal_document(each, cluster) for each in plan.refusals],
         "warnings": [rendered(each, cluster) for each in plan.warnings],
         "files": [asdict(change) for change in plan.changes],
+    }
+
+
+def refusal_document(refusal: Refusal, cluster: Selection | None = None) -> dict[str, Any]:
+    return {
+        **fields_of(refusal, "what", "why", "code", "invariant", "members", "facts"),
+        **remedy_fields(refusal.remedy, cluster or selection()),
     }
 
 

@@ -98,6 +98,7 @@ def document(error: EtcdpilotError, cluster: Selection) -> dict[str, object]:
         "why": error.why,
         **remedy_fields(error.advice, cluster),
         "exit_code": error.exit_code,
+        "facts": error.facts,
     }
     if isinstance(error, Refused):
         found["code"] = error.code

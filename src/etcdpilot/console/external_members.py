@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.advice import shown
 from etcdpilot.console.status import summary
@@ -12,6 +12,7 @@ from etcdpilot.model.spec.managers import PLAIN, Manager
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.status import MemberRow, Status
+    from etcdpilot.rendering.join_instructions import Newcomer
 
 
 def added_text(name: str, status: Status, steps: int) -> str:
@@ -66,11 +67,15 @@ def next_step(name: str, status: Status, steps: int) -> str:
     row = row_of(status, name)
     if row is None or row.state != "added":
         return f"{summary(status)}\n{client_urls(status)}" if steps else ""
-    from etcdpilot.rendering.join_instructions import Newcomer, start_instructions
+    return start_text(newcomer(name, row, status))
+
+
+def newcomer(name: str, row: MemberRow, status: Status) -> Newcomer:
+    from etcdpilot.rendering.join_instructions import Newcomer
 
     other = next(each for each in status.members if each.client_urls and each.peer_urls)
     peers = {each.name: each.peer_urls for each in status.members}
-    new = Newcomer(
+    return Newcomer(
         name,
         row.peer_urls[0],
         peers,
@@ -78,5 +83,29 @@ def next_step(name: str, status: Status, steps: int) -> str:
         other.peer_urls[0],
         status.version or "",
     )
+
+
+def start_documents(status: Status) -> list[dict[str, Any]]:
+    """Make an event for each member that waits to be started by hand."""
+    if not any(row.client_urls and row.peer_urls for row in status.members):
+        return []
+    added = (row for row in status.members if row.state == "added" and row.peer_urls)
+    return [start_document(newcomer(row.name, row, status)) for row in added]
+
+
+def start_document(new: Newcomer) -> dict[str, Any]:
+    from etcdpilot.rendering.join_instructions import options
+
+    return {
+        "event": "awaitsstart",
+        "host": new.host,
+        "version": new.version,
+        "options": dict(options(new)),
+    }
+
+
+def start_text(new: Newcomer) -> str:
+    from etcdpilot.rendering.join_instructions import start_instructions
+
     again = "When it runs, run the same command again: it gives the new member its vote."
     return "\n".join(["", *start_instructions(new), "", again])

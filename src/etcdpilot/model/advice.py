@@ -338,7 +338,7 @@ def rendered(advice: Advice, selection: Selection, *, space: str = " ") -> str:
 def remedy_fields(advice: Advice, selection: Selection) -> dict[str, Any]:
     """For JSON: the text, and each command as a line for a shell and as arguments of a process."""
 
-    def document(command: Command) -> dict[str, Any]:
+    def document(command: Command, line: tuple[Part, ...]) -> dict[str, Any]:
         words = [
             w.argument if isinstance(w, UnusualKey) else w for w in command.selected(selection)
         ]
@@ -347,7 +347,13 @@ def remedy_fields(advice: Advice, selection: Selection) -> dict[str, Any]:
             "line": command.line(selection),
             "argv": None if has_syntax else [w if isinstance(w, str) else w.text for w in words],
             "placeholders": [each.text for each in words if isinstance(each, Placeholder)],
+            "inline": command is not set_apart(line),
         }
 
-    commands = [document(each) for each in Remedy(advice).commands]
+    commands = [
+        document(each, line)
+        for line in Remedy(advice).lines()
+        for each in line
+        if isinstance(each, Command)
+    ]
     return {"remedy": rendered(advice, selection), "commands": commands}

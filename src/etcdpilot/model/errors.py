@@ -7,7 +7,7 @@ running. InternalError: a bug in etcdpilot. Each says what happened, why, and wh
 
 from __future__ import annotations
 
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Self
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy, cleaned
@@ -23,7 +23,13 @@ class EtcdpilotError(Exception):
 
     def __init__(self, what: str, *, why: str = "", remedy: Advice = "") -> None:
         self.what, self.why, self.advice = clean(what), clean(why), cleaned(remedy)
+        self.facts: dict[str, Any] = {}
         super().__init__(self.what)
+
+    def with_facts(self, **facts: Any) -> Self:
+        """Add values that the message names, so that readers of JSON need not parse it."""
+        self.facts |= facts
+        return self
 
     @property
     def remedy(self) -> str:

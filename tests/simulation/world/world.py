@@ -21,6 +21,9 @@ class Controller:
     def moment(self):
         """The command could be killed now."""
 
+    def record(self, kind, document):
+        """Take note of the JSON of something that was printed."""
+
     def time_moved(self):
         pass
 

@@ -106,8 +106,11 @@ def test_json_has_each_command_as_a_line_and_as_arguments():
         "line": "etcdpilot member replace m1 HOST -f 'a b'",
         "argv": ["etcdpilot", "member", "replace", "m1", "HOST", "-f", "a b"],
         "placeholders": ["HOST"],
+        "inline": False,
     }
     assert second["argv"] is None  # it needs a shell
+    (mentioned,) = remedy_fields("Then " + REPLACE + " works.", Selection())["commands"]
+    assert mentioned["inline"]
 
 
 def test_a_terminal_never_breaks_a_line_within_a_command(monkeypatch):

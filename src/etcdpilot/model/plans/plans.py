@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import field
 from datetime import datetime
+from typing import Any
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
@@ -66,13 +68,14 @@ class PlannedStep:
 @dataclass(frozen=True, slots=True)
 class Refusal:
     """Why a plan may not be carried out. `code`: one of `model/codes/codes.py`. `members`:
-    those that cannot start because of it."""
+    those that cannot start because of it. `facts`: values that the texts name, for JSON."""
 
     what: str
     why: str
     remedy: Advice
     code: str
     members: tuple[str, ...] = ()
+    facts: dict[str, Any] = field(default_factory=dict, compare=False)
 
     @property
     def invariant(self) -> str:
@@ -84,7 +87,7 @@ class Refusal:
         number = f" [{self.invariant}]" if self.invariant else ""
         error = Refused(self.what + number, code=self.code, why=self.why, remedy=self.remedy)
         error.promise = self.invariant
-        return error
+        return error.with_facts(**self.facts)
 
 
 @dataclass(frozen=True, slots=True)

@@ -286,6 +286,7 @@ def unguarded_move_refusals(
                 ),
                 "I7",
                 members=(name,),
+                facts={"present": {"paths.data": place}},
             )
 
 

@@ -194,6 +194,7 @@ def missing_member_refusals(inputs: PlanningInput, machines: list[MemberSpec]) -
                 former,
             ),
             "I2",
+            facts={"unlisted": list(missing)},
         )
 
 

@@ -187,6 +187,7 @@ def tls_migration_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 "Then change paths.data again, and repeat the command.",
             ),
             "I4",
+            facts={"present": {"paths.data": min(places.values())}},
         )
     away = sorted((observed.voters & names) - inputs.observed.reachable.keys())
     if away:

@@ -191,6 +191,7 @@ def moved_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 ),
                 "I7",
                 members=(member.name,),
+                facts={"on_another_host": [member.name]},
             )
 
 
@@ -211,6 +212,7 @@ def occupied_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                     f"If {member.name} is only a new name for {old}, keep its peer URL as it was.",
                 ),
                 "I2",
+                facts={"not_joined": [member.name]},
             )
 
 

@@ -48,7 +48,12 @@ def repair_first(refused: Plan, inputs: PlanningInput) -> Plan:
         if not (repair := plan_of(inputs, steps, warnings=warnings)).refusals:
             return replace(repair, continues=True)
     first, *others = refused.refusals
-    ways = (*ways_to_replace(refused, inputs), *ways_to_take_back(inputs))
+    ways = [*ways_to_replace(refused, inputs)]
+    waiting = members_to_repair(inputs)
+    if waiting and (present := settings_to_take_back(inputs)):
+        ways.append(way_to_take_back(waiting, present, inputs))
+        all_present = first.facts.get("present", {}) | present
+        first = replace(first, facts=first.facts | {"present": all_present})
     if not ways:
         return refused
     return replace(refused, refusals=(replace(first, remedy=Remedy(first.remedy, *ways)), *others))
@@ -126,26 +131,34 @@ def ways_to_replace(refused: Plan, inputs: PlanningInput) -> Iterator[Advice]:
     )
 
 
-def ways_to_take_back(inputs: PlanningInput) -> Iterator[Advice]:
-    """For refused changes that no member has made yet."""
+def members_to_repair(inputs: PlanningInput) -> tuple[str, ...]:
+    """List the members that have to be replaced or added."""
     absent = inputs.wanted.names - inputs.observed.membership.voters
-    lost = tuple(
-        sorted({*map(plain_name, (*lost_members(inputs), *leaving_down(inputs))), *absent})
+    lost = map(plain_name, (*lost_members(inputs), *leaving_down(inputs)))
+    return tuple(sorted({*lost, *absent}))
+
+
+def way_to_take_back(
+    waiting: tuple[str, ...], present: dict[str, str], inputs: PlanningInput
+) -> str:
+    edits = {key: f"{key} to {value}" for key, value in present.items()}
+    if "etcd.version" in edits and isinstance(inputs.wanted.source, Directory):
+        edits["etcd.version"] += " (and etcd.source as it was)"
+    return (
+        f"To replace or add {listed(waiting)} first, take the other change back: in the cluster file, "
+        f"set {listed(tuple(edits.values()))}. Make it again when all members run."
     )
-    if lost and (edits := tuple(edits_to_take_back(inputs))):
-        yield (
-            f"To replace or add {listed(lost)} first, take the other change back: in the cluster file, "
-            f"set {listed(edits)}. Make it again when all members run."
-        )
 
 
-def edits_to_take_back(inputs: PlanningInput) -> Iterator[str]:
+def settings_to_take_back(inputs: PlanningInput) -> dict[str, str]:
+    """Return the present values of settings whose change is refused, and that no member has yet."""
+    present = {}
     running = set(running_releases(inputs.observed).values())
     if len(running) == 1 and any(version_refusals(inputs)):
-        also = " (and etcd.source as it was)" if isinstance(inputs.wanted.source, Directory) else ""
-        yield f"etcd.version to {running.pop()}{also}"
+        present["etcd.version"] = str(running.pop())
     if any(tls_migration_refusals(inputs)):
         is_encrypted = inputs.wanted.encrypted
         before = PeerScheme.HTTP if is_encrypted else PeerScheme.HTTPS
         if set(peer_schemes(inputs).values()) == {before}:
-            yield f"tls.mode to {(TlsMode.OFF if is_encrypted else TlsMode.MUTUAL).value}"
+            present["tls.mode"] = (TlsMode.OFF if is_encrypted else TlsMode.MUTUAL).value
+    return present

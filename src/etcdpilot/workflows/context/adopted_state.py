@@ -170,7 +170,7 @@ async def encrypted_members(
         why="".join(failures[:1]),
         remedy="If you have changed paths or units in the cluster file, set them back until the first change is done. "
         "Otherwise start one member as it was started before. Then run this again.",
-    )
+    ).with_facts(setting="adopted")
 
 
 async def ca_key_of(wanted: ClusterSpec, hosts: ClusterHosts) -> bytes:
@@ -187,7 +187,7 @@ async def ca_key_of(wanted: ClusterSpec, hosts: ClusterHosts) -> bytes:
     raise SpecError(
         f"The key {adopted.ca_key} was not found on the hosts of {wanted.name}.",
         remedy="Correct adopted.ca-key in the cluster file. Or set adopted.ca-key-file to a file on this machine.",
-    )
+    ).with_facts(setting="adopted.ca-key")
 
 
 async def trust_of(host: SshHost, member: FoundMember) -> TlsCredentials:

@@ -1,0 +1,92 @@
+"""Gives the user the JSON of all that a command prints as text.
+
+A command changes the world, so it cannot run once for each format. It prints text, and each value
+that it shows also passes through the function that `-o json` uses for it.
+"""
+
+import json
+from dataclasses import dataclass, field
+
+from etcdpilot.console import (
+    advice,
+    backups,
+    diagnosis,
+    documents,
+    errors,
+    external_members,
+    plans,
+    status,
+    text,
+)
+from etcdpilot.model.advice import Remedy, remedy_fields
+
+
+@dataclass
+class Documents:
+    """`problems`: errors, refusals and findings. `advice`: any text with commands, such as what
+    JSON leaves to stderr."""
+
+    problems: list = field(default_factory=list)
+    events: list = field(default_factory=list)
+    backups: list = field(default_factory=list)
+    advice: list = field(default_factory=list)
+
+    def add(self, kind, document):
+        """Keep a document. The first problem makes earlier advice obsolete."""
+        if kind == "problems" and not self.problems:
+            self.advice.clear()
+        getattr(self, kind).append(document)
+
+
+def error_document(error, call=None):
+    return errors.document(error, advice.selection(call))
+
+
+def worst_finding(shown):
+    return shown.worst and not shown.undiagnosed and documents.finding_document(shown.worst)
+
+
+def event_document(_printer, event):
+    return json.loads(documents.event_line(event))
+
+
+def advice_document(shown, selection, **_):
+    return isinstance(shown, Remedy) and shown.commands and remedy_fields(shown, selection)
+
+
+# The owner and name of a function that shows a value, the field of `Documents`, and the JSON.
+PRINTERS = (
+    (errors, "show", "problems", error_document),
+    (plans, "refusal_lines", "problems", documents.refusal_document),
+    (diagnosis, "finding_text", "problems", documents.finding_document),
+    (status, "findings_text", "problems", worst_finding),
+    (plans.ProgressPrinter, "show", "events", event_document),
+    (external_members, "start_text", "events", external_members.start_document),
+    (backups, "saved_text", "backups", backups.saved_document),
+    (advice, "rendered", "advice", advice_document),
+    (text, "rendered", "advice", advice_document),
+)
+
+
+def record_documents(patch, stage):
+    """Let each printer hand its document to the running command."""
+
+    def recording(printer, kind, to_document):
+        def print_and_record(*given, **named):
+            printed = printer(*given, **named)
+            if document := to_document(*given, **named):
+                stage.world.controller.record(kind, json.loads(documents.line(document)))
+            return printed
+
+        return print_and_record
+
+    for owner, name, kind, to_document in PRINTERS:
+        patch.setattr(owner, name, recording(getattr(owner, name), kind, to_document))
+
+
+def code_of(problem):
+    return problem.get("code") or problem.get("rule")
+
+
+def facts_of(problem):
+    return problem.get("facts", {})
