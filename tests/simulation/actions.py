@@ -205,7 +205,7 @@ def encrypt(user, pick):
     site.export_key(key)
     user.say(f"sets backup to {backup}")
     signers = backup.get("signed-by", [])
-    for saved in user.type("backup save").documents.backups:
+    for saved in user.type("backup save").documents.results:
         signature = saved["manifest"].get("signature")
         if signature and signature["key"] not in signers:
             with site.editing() as document:

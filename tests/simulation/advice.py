@@ -16,9 +16,8 @@ PLACEHOLDER = re.compile(r"[A-Z][A-Z-]+|.*…")
 
 
 def advised(result):
-    """List the words of our commands in the JSON. Those that solve a problem come first."""
-    documents = (*result.documents.problems, *result.documents.advice)
-    commands = (each for document in documents for each in document["commands"])
+    """List the words of our commands in the JSON, except those within a sentence."""
+    commands = (each for document in result.documents.advice for each in document["commands"])
     lines = (each["argv"] for each in commands if each["argv"] and not each["inline"])
     return list(dict.fromkeys(tuple(words) for program, *words in lines if program == "etcdpilot"))
 

@@ -7,6 +7,7 @@ that it shows also passes through the function that `-o json` uses for it.
 import json
 from dataclasses import dataclass, field
 
+from etcdpilot.cli import up
 from etcdpilot.console import (
     advice,
     backups,
@@ -18,24 +19,30 @@ from etcdpilot.console import (
     status,
     text,
 )
+from etcdpilot.console.invocation import Invocation
+from etcdpilot.model import advice as advice_model
 from etcdpilot.model.advice import Remedy, remedy_fields
 
 
 @dataclass
 class Documents:
-    """`problems`: errors, refusals and findings. `advice`: any text with commands, such as what
-    JSON leaves to stderr."""
+    """`problems`: errors, refusals and findings. `advice`: these, and all other texts with
+    commands, from the first sign of trouble on."""
 
     problems: list = field(default_factory=list)
     events: list = field(default_factory=list)
-    backups: list = field(default_factory=list)
+    results: list = field(default_factory=list)
     advice: list = field(default_factory=list)
+    has_trouble: bool = False
 
     def add(self, kind, document):
-        """Keep a document. The first problem makes earlier advice obsolete."""
-        if kind == "problems" and not self.problems:
+        is_trouble = kind == "problems" or document.get("healthy") is False
+        if is_trouble and not self.has_trouble:
+            self.has_trouble = True
             self.advice.clear()
         getattr(self, kind).append(document)
+        if kind == "problems":
+            self.advice.append(document)
 
 
 def error_document(error, call=None):
@@ -46,8 +53,20 @@ def worst_finding(shown):
     return shown.worst and not shown.undiagnosed and documents.finding_document(shown.worst)
 
 
+def cluster_document(shown, **_):
+    return documents.status_document(shown)["cluster"]
+
+
+def result_document(_call, document, _text):
+    return document
+
+
 def event_document(_printer, event):
     return json.loads(documents.event_line(event))
+
+
+def command_document(command):
+    return remedy_fields(Remedy(command), advice.selection())
 
 
 def advice_document(shown, selection, **_):
@@ -62,9 +81,10 @@ PRINTERS = (
     (status, "findings_text", "problems", worst_finding),
     (plans.ProgressPrinter, "show", "events", event_document),
     (external_members, "start_text", "events", external_members.start_document),
-    (backups, "saved_text", "backups", backups.saved_document),
-    (advice, "rendered", "advice", advice_document),
-    (text, "rendered", "advice", advice_document),
+    (backups, "saved_text", "results", backups.saved_document),
+    (status, "summary", "results", cluster_document),
+    (Invocation, "print_result", "results", result_document),
+    (up, "as_called", "advice", command_document),
 )
 
 
@@ -80,6 +100,12 @@ def record_documents(patch, stage):
 
         return print_and_record
 
+    def rendered(*given, **named):
+        """Look the function up at each call, because a test may put a defect in its place."""
+        return advice_model.rendered(*given, **named)
+
+    for module in (advice, text):
+        patch.setattr(module, "rendered", recording(rendered, "advice", advice_document))
     for owner, name, kind, to_document in PRINTERS:
         patch.setattr(owner, name, recording(getattr(owner, name), kind, to_document))
 

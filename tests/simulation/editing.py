@@ -1,5 +1,6 @@
 """Advice that is not a command: an edit of the cluster file."""
 
+from etcdpilot.state.directory import StateFolder
 from tests.simulation import in_pods
 from tests.simulation.documents import code_of, facts_of
 
@@ -32,7 +33,7 @@ def set_data_path(user, document, path):
 
 
 def restore_signer(user, document, ca):
-    present = (user.site.state / f"authorities/{ca}.crt").read_bytes()
+    present = StateFolder(user.site.state).store.read(f"authorities/{ca}.crt")
     for path in user.site.file.parent.glob("vault*.crt"):
         if path.read_bytes() == present:
             document["tls"]["signer"] = {"cert": path.name, "command": ["sign", path.stem]}

@@ -17,14 +17,7 @@ from tests.simulation.user import Failure, User
 MOST_COMMANDS = 25  # of the advice, at the end
 HEALTHY, FAILED = "healthy", "FAILED"
 # If one of these succeeds, it has achieved something without any step.
-WITHOUT_STEPS = (
-    "state import",
-    "state take-over",
-    "state share",
-    "state revert",
-    "pki import",
-    "destroy",
-)
+WITHOUT_STEPS = ("pki import", "destroy")
 VARYING = re.compile(r"etcd-\d+|\b[0-9a-f]{12,}\b|\d[\d.]*")
 
 
@@ -177,6 +170,9 @@ def settle(user, *, hosts_return=True):
 def has_achieved(result):
     if result.code != 0:
         return False
+    # A shared state was changed, or a state was taken from a backup.
+    if any(each.get("changed") or each.get("backup") for each in result.documents.results):
+        return True
     return bool(result.events("done")) or advice.parse(result.words)[0] in WITHOUT_STEPS
 
 

@@ -92,7 +92,7 @@ class Command(Controller):
                 self.planned_steps = steps
             case {"event": "done", "number": number} if number <= self.planned_steps:
                 if isinstance(self.killed_at, str):
-                    self.has_passed_last_step |= document["says"].startswith(self.killed_at)
+                    self.has_passed_last_step |= document["title"].startswith(self.killed_at)
                 self.between_steps()
 
     def moment(self):

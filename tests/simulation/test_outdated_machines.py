@@ -13,10 +13,10 @@ from tests.simulation.health import why_unhealthy
 from tests.simulation.second_machine import (
     BOTH,
     FILE,
-    OUTDATED,
     act_there,
     clone_of,
     facts_of,
+    is_outdated,
     put_in_place,
     with_shared_records,
 )
@@ -31,7 +31,7 @@ RECORD = "/var/lib/etcdpilot/prod.generation"
 def refused(user, command):
     before = user.world.changes
     text = must(user, command, 3)
-    assert OUTDATED.search(text), text
+    assert is_outdated(user.results[-1]), text
     assert user.site.variant.in_pods or user.world.changes == before
     return text
 

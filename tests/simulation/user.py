@@ -144,11 +144,11 @@ class User:
             raise Failure(f"`{name}` ends with a traceback: {lines[-1]}")
         if self.site.variant.in_pods and (found := OF_HOSTS.search(result.text)):
             raise Failure(f"`{name}` speaks of `{found[0]}` to the user of a cluster in pods")
-        if missing := advice.unprinted(result):
-            raise Failure(f"`{name}` has `{missing[0]}` in its JSON, but does not print it")
         for words in advice.suggestions(result.text, complete=True):
             if why := advice.why_unusable(words, result.words):
                 raise Failure(f"The suggestion `{shlex.join(words[:2])}` of `{name}` {why}")
+        if missing := advice.unprinted(result):
+            raise Failure(f"`{name}` has `{missing[0]}` in its JSON, but does not print it")
 
     def check_promises(self):
         if self.world.promises.broken:

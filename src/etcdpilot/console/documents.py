@@ -135,7 +135,7 @@ def refusal_document(refusal: Refusal, cluster: Selection | None = None) -> dict
 
 
 def step_document(step: Step) -> dict[str, Any]:
-    return {"step": name_of(step), "says": str(step)}
+    return {"step": name_of(step), "title": step.title, "says": str(step)}
 
 
 def name_of(value: Step | Event) -> str:

@@ -276,9 +276,6 @@ class Remedy:
     def __hash__(self) -> int:
         return hash(str(self))
 
-    def __contains__(self, text: str) -> bool:
-        return text in str(self)
-
     def __str__(self) -> str:
         return rendered(self, UNSELECTED)
 

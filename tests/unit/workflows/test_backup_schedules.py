@@ -81,7 +81,7 @@ def refusals(*, client_file: str, access_control: bool) -> dict[str, str]:
 
 def test_members_without_permission_to_take_snapshots_get_no_schedule() -> None:
     remedy = refusals(client_file="", access_control=True)[NOT_ALLOWED]
-    assert "client-file: client" in remedy
+    assert "client-file: client" in str(remedy)
     assert [each.verb for each in remedy.commands[:2]] == ["apply", "backup schedule"]
     assert NOT_ALLOWED not in refusals(client_file="client", access_control=True)
     assert NOT_ALLOWED not in refusals(client_file="", access_control=False)

@@ -90,7 +90,7 @@ def test_a_new_member_joins_as_a_learner_and_is_promoted_once_it_runs() -> None:
 
 def test_no_member_is_added_while_another_is_down() -> None:
     (refused,) = join_plan(inputs("VVD", newcomer="d"), "d", (URLS["d"],)).refusals
-    assert "c is unreachable" in refused.why and "member replace c" in refused.remedy
+    assert "c is unreachable" in refused.why and "member replace c" in str(refused.remedy)
     assert replace_plan(inputs("VVVD"), "d", (URLS["d"],)).refusals == ()
 
 

@@ -41,7 +41,7 @@ def routes_to(installed: Sequence[InstalledMember]) -> dict[Address, Route]:
 
 def distinct_url(member: InstalledMember, installed: Sequence[InstalledMember]) -> str:
     """Its client URL. If that names only the loopback address, the member is told from the others
-    by the address of its machine, as `entrances.way_to` does it."""
+    by the address of its machine, as `entrances.client_endpoint` does it."""
     own = Endpoint.parse(client_url(member))
     if not is_own_machine(own.host):
         return str(own)

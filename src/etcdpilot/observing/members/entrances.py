@@ -54,7 +54,7 @@ async def recognise(
     async def of(name: str) -> Entrance | Endpoint | None:
         if await is_other_name(connection.endpoints[name], answering.get(name), entries):
             return None
-        entrance = await look_through(connection, name, entries, within)
+        entrance = await classify_endpoint(connection, name, entries, within)
         return entrance and (await own_address(entrance, entries, connection) or entrance)
 
     names = [
@@ -136,15 +136,15 @@ def is_this_machine(host: str) -> bool:
     return is_own_machine(host) or (is_address(host) and is_here(host))
 
 
-async def look_through(
+async def classify_endpoint(
     connection: ClusterConnection, name: str, entries: Entries, within: float
 ) -> Entrance | None:
-    """What is behind an endpoint. None if no member of this cluster answers there."""
+    """Find out what is behind an endpoint. None if no member of this cluster answers there."""
     endpoint = connection.endpoints[name]
     listed = entries.value if isinstance(entries, Known) else ()
     count = min(LINES_FOR_EACH_MEMBER * (len(listed) or USUAL_MEMBERS), MOST_LINES)
-    lines = [endpoint, endpoint, *(replace(endpoint, line=each) for each in range(1, count))]
-    found = await asyncio.gather(*(sighting(connection, line, within) for line in lines))
+    connections = [endpoint, endpoint, *(replace(endpoint, line=each) for each in range(1, count))]
+    found = await asyncio.gather(*(sighting(connection, each, within) for each in connections))
     ids = {entry.id for entry in listed}
     seen = distinct(each for each in found if each and (not ids or each.status.member_id in ids))
     if not seen:
@@ -184,7 +184,7 @@ async def own_address(
         return None
     given = connection.endpoints[entrance.name]
     try:
-        way = await way_to(entry)
+        way = await client_endpoint(entry)
     except SpecError:
         return None
     way = replace(way, secure=way.secure or given.secure)
@@ -259,7 +259,7 @@ def known_to(entrances: Sequence[Entrance], pages: Iterable[MemberMetrics]) -> d
     return dict.fromkeys(named, False) | {each.member_id: each.is_learner for each in seen}
 
 
-async def way_to(entry: MemberEntry) -> Endpoint:
+async def client_endpoint(entry: MemberEntry) -> Endpoint:
     """Its client URL. If that names its own machine, or a host that is unknown here, the address at
     which the other members reach it, with the port for clients."""
     client = Endpoint.parse(entry.client_urls[0])

@@ -39,7 +39,7 @@ from etcdpilot.model.state.returned import OfFormerCluster
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.client_paths import addresses_of, http_apis
 from etcdpilot.observing.members.digests import AnsweringMember, digests_of
-from etcdpilot.observing.members.entrances import owners_of, way_to
+from etcdpilot.observing.members.entrances import client_endpoint, owners_of
 from etcdpilot.observing.members.external import names_of
 from etcdpilot.observing.members.inquiry import Inquirer
 from etcdpilot.observing.members.member_status import (
@@ -353,7 +353,7 @@ async def with_other_members(
         if member.entry is None or member.status is not NOT_ASKED or member.url in ("", *shared):
             return member
         try:
-            way = await way_to(member.entry)
+            way = await client_endpoint(member.entry)
         except SpecError as error:
             return replace(member, status=Unknown(f"{error.what} {error.why}"))
         way = replace(way, secure=way.secure or secure)

@@ -21,10 +21,10 @@ from etcdpilot.model.spec.cluster import PLAIN_NAME, Roster, RosterEntry
 from etcdpilot.model.state.member_state import DoesNotRead
 from etcdpilot.observing.members.entrances import (
     answers_at,
+    client_endpoint,
     known_to,
     metrics_behind,
     recognise,
-    way_to,
 )
 from etcdpilot.observing.members.member_status import ANSWER_SECONDS, SILENT, ask, entries_in
 
@@ -145,7 +145,7 @@ async def endpoints_of(
     get the password.
     """
     others = [entry for entry in members if entry.client_urls and entry.id not in answering]
-    ways = await asyncio.gather(*(way_to(entry) for entry in others))
+    ways = await asyncio.gather(*(client_endpoint(entry) for entry in others))
     secure = all(each.secure for each in given.values())
     advertised = {
         entry.id: replace(way, secure=way.secure or secure)

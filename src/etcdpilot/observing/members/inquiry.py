@@ -58,7 +58,7 @@ async def inquire(
     inquirer = Inquirer(
         connection,
         roster,
-        way_to=lambda member: connection.endpoints.get(member.name),
+        client_endpoint=lambda member: connection.endpoints.get(member.name),
         within=scaled(patience) + CROSSINGS * connection.distance,
         recorded_id=recorded.cluster_id,
     )
@@ -72,7 +72,7 @@ class Inquirer:
 
     connection: ClusterConnection
     roster: Roster | None
-    way_to: Callable[[MemberEvidence], Endpoint | None]
+    client_endpoint: Callable[[MemberEvidence], Endpoint | None]
     within: float  # seconds for each question to a port
     recorded_id: str = ""  # of the cluster, for the case that no member tells it
 
@@ -107,7 +107,7 @@ class Inquirer:
     async def client_port(self, member: MemberEvidence) -> Port:
         from etcdpilot.observing.probes.ports import knock
 
-        way = self.way_to(member)
+        way = self.client_endpoint(member)
         if way is None or member.signs.client_port is not Port.NOT_ASKED:
             return member.signs.client_port
         if member.no_answer not in (NoAnswer.SILENT, NoAnswer.HANGING):
@@ -125,7 +125,7 @@ class Inquirer:
         """Ask it once. Behind a tunnel, the peer URL means nothing to this machine."""
         from etcdpilot.observing.probes.ports import PeerAnswer, ask_peer
 
-        way = self.way_to(member)
+        way = self.client_endpoint(member)
         entry = member.entry or (self.roster.entry(member.name) if self.roster else None)
         was_asked = member.signs.peer_port is not Port.NOT_ASKED
         if was_asked or entry is None or not entry.peer_urls or (way and way.behind):
@@ -146,7 +146,7 @@ class Inquirer:
         carried = {
             way: each.metrics.value
             for each in members
-            if isinstance(each.metrics, Known) and (way := self.way_to(each))
+            if isinstance(each.metrics, Known) and (way := self.client_endpoint(each))
         }
         return await unheard(suspects, carried | dict(pages), self.connection)
 
@@ -163,11 +163,11 @@ async def entrances_of(
     names = [name for name, each in connection.endpoints.items() if each.is_entrance]
     if not names:
         return ()
-    from etcdpilot.observing.members.entrances import look_through
+    from etcdpilot.observing.members.entrances import classify_endpoint
 
     within = time_to_answer(connection, ANSWER_SECONDS)
     found = await asyncio.gather(
-        *(look_through(connection, name, observed.members, within) for name in names)
+        *(classify_endpoint(connection, name, observed.members, within) for name in names)
     )
     return tuple(filter(None, found))
 
