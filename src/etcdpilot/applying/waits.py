@@ -243,7 +243,7 @@ def did_not_start(
             "Solve this, then run the same command again to continue.",
             without_them if leaving else "",
         ),
-    )
+    ).with_facts(not_started=list(causes))
 
 
 def require_one_cluster(

@@ -141,10 +141,10 @@ class WalEntries:
             self._damaged(name, f"is damaged from byte {end} to {at}")
         ending = classify_ending(content, end)
         is_last = place == len(self.files) - 1
-        is_continued = ending is WalEnding.CLOSED and not is_last
-        if ending is WalEnding.TORN and is_last:
+        is_continued = ending is WalFileEnding.CLOSED and not is_last
+        if ending is WalFileEnding.TORN and is_last:
             self.is_torn = True
-        elif ending is not WalEnding.INTACT and not is_continued:
+        elif ending is not WalFileEnding.INTACT and not is_continued:
             self._damaged(name, FAULT_TEXTS[ending].format(end))
 
     def _read_records(self, place: int, content: bytes, at: int, checksum: int) -> int:
@@ -234,7 +234,7 @@ def next_intact(content: bytes, damaged: int) -> tuple[int, int] | None:
     return None
 
 
-class WalEnding(Enum):
+class WalFileEnding(Enum):
     """How a file goes on after its last intact record."""
 
     INTACT = auto()
@@ -247,16 +247,16 @@ class WalEnding(Enum):
 
 
 FAULT_TEXTS = {
-    WalEnding.CLOSED: "is full, and the next file is missing",
-    WalEnding.TORN: "is damaged from byte {} on",
-    WalEnding.CUT: "is cut off after byte {}",
-    WalEnding.DAMAGED: "is damaged from byte {} on",
-    WalEnding.UNREADABLE: "is damaged from its beginning",
-    WalEnding.EMPTY: "is empty",
+    WalFileEnding.CLOSED: "is full, and the next file is missing",
+    WalFileEnding.TORN: "is damaged from byte {} on",
+    WalFileEnding.CUT: "is cut off after byte {}",
+    WalFileEnding.DAMAGED: "is damaged from byte {} on",
+    WalFileEnding.UNREADABLE: "is damaged from its beginning",
+    WalFileEnding.EMPTY: "is empty",
 }
 
 
-def classify_ending(content: bytes, end: int) -> WalEnding:
+def classify_ending(content: bytes, end: int) -> WalFileEnding:
     """Judge what follows the last intact record, which ends at `end`.
 
     A crash leaves a record with a sector that was not written, in a file of the full size. etcd's
@@ -264,20 +264,20 @@ def classify_ending(content: bytes, end: int) -> WalEnding:
     """
     size = len(content)
     if not end:
-        return WalEnding.UNREADABLE if content.count(0) < size else WalEnding.EMPTY
+        return WalFileEnding.UNREADABLE if content.count(0) < size else WalFileEnding.EMPTY
     if end == size:
         if size >= FULL_FILE:
-            return WalEnding.CLOSED
-        return WalEnding.CUT if size % SECTOR == 0 else WalEnding.INTACT
+            return WalFileEnding.CLOSED
+        return WalFileEnding.CUT if size % SECTOR == 0 else WalFileEnding.INTACT
     if content.count(0, end) == size - end:
-        return WalEnding.INTACT
+        return WalFileEnding.INTACT
     record_end = end + 8 + int.from_bytes(content[end : end + 7], "little")
     if record_end > 2 * FULL_FILE:
-        return WalEnding.DAMAGED
+        return WalFileEnding.DAMAGED
     if record_end > size:
         if size < FULL_FILE:
-            return WalEnding.CUT
-        return WalEnding.TORN if RECORD.match(content, end + 8) else WalEnding.DAMAGED
+            return WalFileEnding.CUT
+        return WalFileEnding.TORN if RECORD.match(content, end + 8) else WalFileEnding.DAMAGED
     last_sector = (record_end - 1) // SECTOR * SECTOR
     is_unwritten = last_sector > end and content.count(0, last_sector) == size - last_sector
-    return WalEnding.TORN if is_unwritten else WalEnding.DAMAGED
+    return WalFileEnding.TORN if is_unwritten else WalFileEnding.DAMAGED
