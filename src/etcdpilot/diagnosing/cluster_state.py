@@ -36,16 +36,8 @@ def standing(member: MemberEvidence, evidence: ClusterEvidence) -> Standing:
 
 def signs_with_host(member: MemberEvidence, evidence: ClusterEvidence) -> Signs:
     """Add what its host or its pod says. `doctor` observes these while it asks the members."""
-    runs = has_process(member, evidence)
+    runs = evidence.has_process(member.name)
     return member.signs if runs is None else replace(member.signs, has_process=runs)
-
-
-def has_process(member: MemberEvidence, evidence: ClusterEvidence) -> bool | None:
-    """None if its host was not observed."""
-    host = evidence.host(member.name)
-    if host is None and evidence.pods and (pod := evidence.pods.of(member.name)):
-        return pod.condition.has_process
-    return host.observed.value.runs if host and isinstance(host.observed, Known) else None
 
 
 def is_connected(member_id: str, evidence: ClusterEvidence) -> bool:

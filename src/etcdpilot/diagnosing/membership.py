@@ -9,7 +9,6 @@ from urllib.parse import urlsplit
 
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
-    has_process,
     is_connected,
     is_one_cluster,
     members_of,
@@ -24,7 +23,6 @@ from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.lost_nodes import for_lost_node
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.handshakes import NOT_FOR_US, HandshakeOutcome
 from etcdpilot.model.sentences import listed
@@ -105,7 +103,7 @@ def why_down(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, Ad
     if host is not None and isinstance(host.observed, Unknown):
         return f", and its host cannot be looked at: {host.observed.why.removesuffix('.')}", boot
     start: Advice = "Start it, or see why it does not start: " + Command("apply")
-    if has_process(member, evidence) is False:
+    if evidence.has_process(member.name) is False:
         return ": etcd does not run on its host", start
     if not evidence.managed:
         start = on_its_host(member, evidence)
@@ -126,14 +124,7 @@ def for_silent_machine(member: MemberEvidence, evidence: ClusterEvidence) -> Adv
     if len(evidence.members) > 1:
         replace = Command("member replace {} HOST", member.name)
         return "Start the machine. If it is gone for good: " + replace
-    if evidence.pods is not None:
-        return for_lost_node(member.name, is_alone=True)
-    return Remedy(  # nobody could give its data to a replacement
-        "Start the machine. If it has a new address:",
-        Command("member update {} HOST", member.name),
-        "If it is gone for good, write another host into the cluster file, and restore a backup:",
-        Command("restore latest"),
-    )
+    return evidence.manager.for_silent_only_member(member.name)
 
 
 def on_its_host(member: MemberEvidence, evidence: ClusterEvidence) -> Advice:

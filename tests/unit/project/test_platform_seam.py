@@ -4,10 +4,12 @@ processes. `make check` runs this file, for what ruff and import-linter cannot s
 from __future__ import annotations
 
 import ast
+import re
 
 import pytest
 
 from tests.paths import ROOT
+from tests.unit.project import pod_seam
 
 PACKAGE = ROOT / "src" / "etcdpilot"
 KINDS = {"local", "ssh", "external"}
@@ -22,6 +24,22 @@ MAY_KNOW_THE_KIND = (
 )
 # Of a member of the cluster file, and of an observed host.
 BELOW_THE_SEAM = {"paths", "service", "process", "etcds", "busy_ports"}
+
+CORE = ("planning/", "applying/", "diagnosing/")
+ABOUT_PODS = {
+    "applying/chart_migration.py",
+    "applying/client_secrets.py",
+    "diagnosing/pod_faults.py",
+    "diagnosing/pod_risks.py",
+    "diagnosing/pod_rules.py",
+    "planning/checks/old_chart.py",
+    "planning/commands/chart_migration.py",
+}
+# The core hands over to those modules with these names, whatever the platform is.
+ENTRY_POINTS = {"RetireOldPod", "with_pod_findings", "with_pod_gaps"}
+# Tests for pods are counted outside these packages, and outside modules that are named after pods.
+NOT_COUNTED = (*CORE, "platforms/", "drivers/", "kube/", "libs/")
+TESTS_FOR_PODS = 86  # may only fall
 
 
 def words(*nodes):
@@ -61,19 +79,22 @@ def lines(source, rule):
     return [node.lineno for node in ast.walk(ast.parse(source)) if rule(node)]
 
 
-def violations(folder, rule, exempt=()):
+def violations(folder, rule, exempt=(), having=""):
+    """Apply the rule to the files that match the pattern `having`."""
     names = {path: path.relative_to(PACKAGE).as_posix() for path in folder.rglob("*.py")}
     assert len(names) > 20
     return [
         f"{name}:{line}"
         for path, name in sorted(names.items())
-        if not name.startswith(exempt)
+        if not name.startswith(exempt) and re.search(having, path.read_text())
         for line in lines(path.read_text(), rule)
     ]
 
 
 def test_only_the_platforms_ask_for_the_kind_of_hosts():
-    found = violations(PACKAGE, asks_for_the_kind, MAY_KNOW_THE_KIND)
+    found = violations(
+        PACKAGE, asks_for_the_kind, MAY_KNOW_THE_KIND, "|".join(("kind", "KIND", *HOST_CLASSES))
+    )
     assert not found, "ask `wanted.abilities`, the platform or the driver"
 
 
@@ -96,3 +117,107 @@ def test_the_planner_reads_no_paths_units_or_processes():
 )
 def test_each_way_to_ask_for_the_kind_is_noticed(source):
     assert lines(source, asks_for_the_kind)
+
+
+@pytest.fixture(scope="module")
+def sources():
+    return {
+        path.relative_to(PACKAGE).as_posix(): path.read_text() for path in PACKAGE.rglob("*.py")
+    }
+
+
+@pytest.fixture(scope="module")
+def aliases(sources):
+    """Collect the aliases in the packages that the core can import."""
+    above = ("cli/", "features/", "console/", "workflows/", "testing/")
+    texts = (text for name, text in sources.items() if not name.startswith(above))
+    return pod_seam.aliases_in(ast.parse(text) for text in texts if pod_seam.may_mention(text))
+
+
+def test_the_core_knows_pods_only_in_the_modules_about_them(sources, aliases):
+    assert sources.keys() >= ABOUT_PODS
+    places = [
+        f"{name}:{line}"
+        for name, text in sources.items()
+        if name.startswith(CORE) and name not in ABOUT_PODS
+        for line in pod_seam.mentions(ast.parse(text), aliases, ENTRY_POINTS)
+    ]
+    assert not places, f"ask `wanted.abilities`, the platform or the driver in {places}"
+
+
+def test_the_other_packages_get_no_more_tests_for_pods(sources, aliases):
+    places = sorted(
+        f"{name}:{line}"
+        for name, text in sources.items()
+        if not name.startswith(NOT_COUNTED) and not pod_seam.is_about_pods(name)
+        if pod_seam.may_mention(text, aliases)
+        for line in pod_seam.decisions(ast.parse(text), aliases)
+    )
+    assert len(places) <= TESTS_FOR_PODS, f"ask for an ability in the new one of {places}"
+    assert len(places) == TESTS_FOR_PODS, f"lower TESTS_FOR_PODS to {len(places)}"
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "wanted.pods is None",
+        "None != inputs.wanted.pods",
+        "if evidence.pods: pass",
+        "a if host.pod else b",
+        "runs and not host.pod",
+        "bool(wanted.pods)",
+        "[host for host in hosts if host.pod]",
+        "if getattr(wanted, 'pods', None): pass",
+        "if (place := wanted.pods): pass",
+        "place = wanted.pods\nif place: pass",
+        "if step.in_pods: pass",
+        "match wanted.pods:\n case None: pass",
+        "match wanted:\n case ClusterSpec(pods=None): pass",
+        "match manager:\n case InPods(): pass",
+        "isinstance(platform, MemberPods)",
+        "isinstance(wanted.manager, Scheduler)",
+        "type(driver) is kubernetes.KubernetesDriver",
+        "hasattr(manager, 'kubectl')",
+        "wanted.abilities is OF_PODS",
+        "wanted.abilities.lock is LockPlace.LEASE",
+    ],
+)
+def test_each_test_for_pods_is_refused_in_the_core_and_counted_elsewhere(source):
+    assert pod_seam.mentions(ast.parse(source))
+    assert len(pod_seam.decisions(ast.parse(source))) == 1
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "attrgetter('wanted.pods')(inputs)",
+        "asdict(wanted)['pods']",
+        "from etcdpilot.model.spec.pods import PodsSpec as Place",
+        "host.pod.claim",
+        "wanted.abilities.machine != 'host'",
+        "evidence.manager.name == 'Kubernetes'",
+        "platform.wording is FOR_HOSTS",
+        "platform.wording.data_is_kept == 'renamed'",
+    ],
+)
+def test_the_core_cannot_find_out_by_a_detour(source):
+    assert pod_seam.mentions(ast.parse(source))
+
+
+@pytest.mark.parametrize(
+    "definition",
+    [
+        "def is_hosted(self): return self.pods is None",
+        "def is_hosted(self):\n if self.pods: return False\n return True",
+        "def place(self): return self.pods\ndef is_hosted(self): return not self.place",
+        "def is_hosted(self): return self.kind is not HostKind.KUBERNETES",
+        "self.is_hosted = not wanted.pods",
+        "Inputs(is_hosted=wanted.pods is None)",
+    ],
+)
+def test_another_name_does_not_hide_a_test_for_pods(definition):
+    aliases = pod_seam.aliases_in([ast.parse(definition)])
+    use = ast.parse("if wanted.is_hosted: pass")
+    assert not pod_seam.mentions(use)
+    assert pod_seam.mentions(use, aliases)
+    assert pod_seam.decisions(use, aliases)

@@ -314,5 +314,12 @@ class ClusterEvidence:
         shown = (each.auth_enabled for each in gateways if each.auth_enabled is not None)
         return next(shown, self.admission.auth_enabled)
 
+    def has_process(self, member: str) -> bool | None:
+        """Tell whether its etcd runs. Return None if neither its host nor its pod was observed."""
+        host = self.host(member)
+        if host is None and self.pods and (pod := self.pods.of(member)):
+            return pod.condition.has_process
+        return host.observed.value.runs if host and isinstance(host.observed, Known) else None
+
     def host(self, member: str) -> HostEvidence | None:
         return next((each for each in self.hosts if each.name == member), None)

@@ -197,6 +197,16 @@ class Manager:
         """If the quorum is lost for good."""
         return Remedy(BACKUP_FIRST, self.restoring)
 
+    @copy_first
+    def for_silent_only_member(self, member: str) -> Remedy:
+        """Advise on a silent machine, if no other member could give its data to a replacement."""
+        return Remedy(
+            "Start the machine. If it has a new address:",
+            Command("member update {} HOST", member),
+            "If it is gone for good, write another host into the cluster file, and restore a backup:",
+            Command("restore latest"),
+        )
+
     def through_adoption(self, repair: Command) -> Remedy:
         """`with_hosts` fills in the hosts, where they are known."""
         return Remedy(

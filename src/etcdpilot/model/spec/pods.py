@@ -8,6 +8,7 @@ from enum import Enum
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.lost_nodes import for_lost_node
 from etcdpilot.model.spec.managers import Manager
 
 GROUP = "etcdpilot.invalid"  # of labels, annotations and resources; nobody can own this domain
@@ -49,6 +50,9 @@ class Toleration:
 @dataclass(frozen=True, slots=True)
 class Scheduler(Manager):
     """Kubernetes chooses the node of a member, so no command names a host."""
+
+    def for_silent_only_member(self, member: str) -> Remedy:
+        return for_lost_node(member, is_alone=True)
 
     def corrected(self, advice: Advice) -> Advice:
         return Remedy(advice).replacing(Command.without_host)
