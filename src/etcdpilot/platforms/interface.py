@@ -14,7 +14,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import FileSpec
-from etcdpilot.model.spec.wording import Wording
+from etcdpilot.model.spec.plan_phrases import Wording
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState

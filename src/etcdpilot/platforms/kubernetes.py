@@ -10,6 +10,7 @@ from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.files import FileSpec, Text
+from etcdpilot.model.spec.plan_phrases import FOR_PODS
 from etcdpilot.model.spec.pods import (
     DATA_LABEL,
     ClaimState,
@@ -18,7 +19,6 @@ from etcdpilot.model.spec.pods import (
     object_name,
     pod_name,
 )
-from etcdpilot.model.spec.wording import FOR_PODS
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState

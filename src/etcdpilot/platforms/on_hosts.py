@@ -8,7 +8,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.files import FileSpec, InstalledFile, Text
-from etcdpilot.model.spec.wording import FOR_HOSTS
+from etcdpilot.model.spec.plan_phrases import FOR_HOSTS
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.platforms.interface import Platform
 from etcdpilot.rendering.certificate_files import files_owner

@@ -12,7 +12,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.files import FileSpec, LeafCertificate
-from etcdpilot.model.spec.wording import FOR_HOSTS, Wording
+from etcdpilot.model.spec.plan_phrases import FOR_HOSTS, Wording
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.adoption_steps import MoveIntoService
 from etcdpilot.model.steps.certificate_steps import (
