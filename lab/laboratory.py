@@ -144,7 +144,9 @@ class Lab:
         """The environment for commands on the controller: that of this process with another HOME,
         and without variables that would select other clusters or SSH keys."""
         kept = {
-            name: value for name, value in os.environ.items() if not name.startswith(_NOT_INHERITED)
+            name: value
+            for name, value in os.environ.items()
+            if name == "ETCDPILOT_PROBE_SCALE" or not name.startswith(_NOT_INHERITED)
         }
         no_watch = {"ETCDPILOT_WATCH_AFTER_CHANGE": "0s"}  # it would add 15 s to every change
         return {**kept, **no_watch, "HOME": str(self.home), **more}

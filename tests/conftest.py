@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+from etcdpilot.etcd.probe_deadlines import SCALE_VARIABLE
 from lab import forking
 from tests.durations import FileTimes, put_slowest_first
 from tests.etcd_versions import usual_etcd
@@ -64,6 +65,12 @@ SLOW_UNIT_TESTS = (
     "tests/unit/project/test_suggested_commands.py",
     "tests/unit/project/test_terms.py",
 )
+WITH_REAL_MEMBERS = ("tests/local/", "tests/hosts/", "tests/kubernetes/")
+# These show that the deadlines which users get are long enough on a busy machine.
+WITH_USUAL_DEADLINES = (
+    "tests/local/doctor/test_one_judgement.py",
+    "tests/local/doctor/test_status_and_health.py",
+)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -104,6 +111,16 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             item.add_marker(
                 pytest.mark.skip(reason="needs test hosts, which ETCDPILOT_LAB=no disables")
             )
+
+
+@pytest.hookimpl(tryfirst=True)  # before the fixtures
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Give members twice the time to answer, because several clusters share the processors."""
+    os.environ.pop(SCALE_VARIABLE, None)
+    if item.nodeid.startswith(WITH_REAL_MEMBERS) and not item.nodeid.startswith(
+        WITH_USUAL_DEADLINES
+    ):
+        os.environ[SCALE_VARIABLE] = "2"
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self
 
+from etcdpilot.etcd.probe_deadlines import SCALE_VARIABLE
 from etcdpilot.hosts.processes import all_processes
 from lab import forking
 from tests.etcd_versions import usual_etcd
@@ -45,7 +46,7 @@ class Folder:
         kept = {
             name: value
             for name, value in os.environ.items()
-            if not name.startswith(("ETCD", "PYTHONDONT"))
+            if name == SCALE_VARIABLE or not name.startswith(("ETCD", "PYTHONDONT"))
         }
         homes = {"XDG_CACHE_HOME": str(path / "cache"), "XDG_STATE_HOME": str(path / "state-home")}
         own = homes | {"TERM": "dumb", "ETCDPILOT_ETCD": usual_etcd()} | port_range_environment()
