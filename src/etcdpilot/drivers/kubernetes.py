@@ -59,7 +59,6 @@ from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA, RestoreSource
-from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering import pods
 
 PAUSE_SECONDS = 0.2
@@ -186,7 +185,7 @@ class KubernetesDriver(Driver):
         return max(map(int, SAVED_SNAPSHOT.findall(log)), default=0)
 
     async def way_to_stop(self) -> Command | None:
-        return platform_of(self.wanted).stop_command(self.member, await self.inspect())
+        return pods.pods_of(self.wanted).kubectl("scale statefulset {} --replicas 0", self.own_name)
 
     def start_question(self) -> StartQuestion:
         urls = {"initial-advertise-peer-urls": ",".join(self.member.advertise_peer_urls)}
