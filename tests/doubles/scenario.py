@@ -52,8 +52,7 @@ class Scenario:
         self.cluster: SimulatedCluster = SimulatedCluster(self.wanted())
 
     def wanted(self) -> ClusterSpec:
-        from etcdpilot.clusterfile.build import build
-        from etcdpilot.clusterfile.load import resolve
+        from etcdpilot.clusterfile.load import load
 
         rows = "\n".join(
             f"  - {{name: {name}, host: 10.0.0.{ord(name) - 86}}}" for name in self.names
@@ -61,13 +60,8 @@ class Scenario:
         options = ", ".join(f"{name}: {value}" for name, value in self.options.items())
         hosts = f"hosts: {{paths: {{data: {self.data}}}}}\n" if self.data else ""
         tls = "mutual" if self.encrypted else "off"
-        return build(
-            resolve(
-                FILE.format(options=options, members=rows, hosts=hosts, tls=tls),
-                "cluster.yaml",
-                "/",
-            )
-        )
+        text = FILE.format(options=options, members=rows, hosts=hosts, tls=tls)
+        return load(text, "cluster.yaml", "/").spec
 
     def say(self, command: str) -> list[str]:
         verb, *words = command.split()

@@ -8,12 +8,14 @@ from typing import Annotated, Literal
 from pydantic import AfterValidator, Field
 
 from etcdpilot.clusterfile import fields
-from etcdpilot.clusterfile.logins import Document, absolute_path
+from etcdpilot.clusterfile.draft import ClusterDraft
+from etcdpilot.clusterfile.logins import absolute_path
 from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.clusterfile.sections import Flag, LocalPath, Section, SubjectPart, optional
 from etcdpilot.etcd.keys import key_range
-from etcdpilot.model.spec.consumers import DEFAULTS, Program
-from etcdpilot.model.spec.users import ROOT
+from etcdpilot.model.etcd.answers import Access
+from etcdpilot.model.spec.consumers import DEFAULTS, ConsumerSpec, Program
+from etcdpilot.model.spec.users import ROOT, AuthSpec, Grant, Login, RoleSpec, UserSpec
 
 Problems = Iterator[tuple[Path, str]]
 KeyText = Annotated[str, AfterValidator(fields.key_text)]
@@ -65,54 +67,48 @@ class AuthSection(Section):
 
 
 def fill_auth(
-    auth: AuthSection, consumers: Sequence[Document], folder: str, *, encrypted: bool
-) -> Document:
+    auth: AuthSection, consumers: Sequence[ConsumerSpec], folder: str, *, encrypted: bool
+) -> AuthSpec:
     """With a user and a role for each program that has none."""
     roles = {
         role.name: [grant(each) for each in role.permissions or ()] for role in auth.roles or ()
     }
     users = {user.name: user for user in auth.users or ()}
-    uses_http = {each["etcd_user"] for each in consumers if Program(each["program"]).uses_http}
+    uses_http = {each.etcd_user for each in consumers if each.program.uses_http}
     for consumer in consumers:
-        name = consumer["etcd_user"]
+        name = consumer.etcd_user
         if name not in users and name != ROOT:
-            program = Program(consumer["program"])
+            program = consumer.program
             own = ROOT if program.compacts else name
             users[name] = UserSection.model_construct(name=name, roles=[own])
             if own != ROOT:
                 roles.setdefault(name, usual_grants(program))
-    return {
-        "enabled": auth.enabled is not False,
-        "roles": [{"name": name, "grants": grants} for name, grants in roles.items()],
-        "users": [
-            {
-                "name": name,
-                "roles": list(dict.fromkeys(user.roles or ())),
-                "login": user.login
-                or (
-                    "password"
-                    if user.password_file or name in uses_http or not encrypted
-                    else "certificate"
-                ),
-                "password_file": absolute_path(folder, user.password_file)
-                if user.password_file
-                else "",
-            }
+    return AuthSpec(
+        enabled=auth.enabled is not False,
+        roles=tuple(RoleSpec(name, tuple(grants)) for name, grants in roles.items()),
+        users=tuple(
+            fill_user(user, folder, needs_password=name in uses_http or not encrypted)
             for name, user in users.items()
-        ],
-    }
+        ),
+    )
 
 
-def grant(permission: PermissionSection) -> list[str]:
-    """Access, start and end."""
+def fill_user(user: UserSection, folder: str, *, needs_password: bool) -> UserSpec:
+    usual = Login.PASSWORD if user.password_file or needs_password else Login.CERTIFICATE
+    roles = tuple(dict.fromkeys(user.roles or ()))
+    password_file = absolute_path(folder, user.password_file)
+    return UserSpec(user.name, roles, Login(user.login or usual), password_file)
+
+
+def grant(permission: PermissionSection) -> Grant:
     prefixed = permission.prefix is not None
     key = permission.prefix if prefixed else permission.key
     start, end = key_range(key or "", prefixed, "" if prefixed else permission.range_end or "")
     texts = (part.decode(errors="surrogateescape") for part in (start, end))
-    return [permission.access, *texts]
+    return Grant(Access(permission.access), *texts)
 
 
-def usual_grants(program: Program) -> list[list[str]]:
+def usual_grants(program: Program) -> list[Grant]:
     prefixes = DEFAULTS[program].prefixes if program in DEFAULTS else ()
     return [
         grant(PermissionSection.model_construct(access="readwrite", prefix=each))
@@ -121,15 +117,15 @@ def usual_grants(program: Program) -> list[list[str]]:
 
 
 def check_auth(
-    auth: AuthSection, document: Document, consumers: Sequence[Path], report: Report
+    auth: AuthSection, draft: ClusterDraft, consumers: Sequence[Path], report: Report
 ) -> None:
-    """`document`: the complete cluster file. `consumers`: the path of each filled consumer."""
+    """Check users and roles. `consumers` has the path of each filled consumer."""
     for path, problem in (
         *name_problems("roles", [role.name for role in auth.roles or ()]),
         *name_problems("users", [user.name for user in auth.users or ()]),
         *role_problems(auth.roles or ()),
-        *user_problems(auth.users or (), document),
-        *consumer_problems(auth, document, consumers),
+        *user_problems(auth.users or (), draft),
+        *consumer_problems(auth, draft, consumers),
     ):
         report.error(path, problem)
 
@@ -149,9 +145,9 @@ def role_problems(roles: Sequence[RoleSection]) -> Problems:
                 yield ("auth", "roles", place, "permissions", number), problem
 
 
-def user_problems(users: Sequence[UserSection], document: Document) -> Problems:
-    encrypted = document["tls"]["mode"] == "mutual"
-    roles = {role["name"] for role in document["auth"]["roles"]} | {ROOT}
+def user_problems(users: Sequence[UserSection], draft: ClusterDraft) -> Problems:
+    assert draft.auth is not None
+    roles = {role.name for role in draft.auth.roles} | {ROOT}
     for place, user in enumerate(users):
         path: Path = ("auth", "users", place)
         for name in user.roles or ():
@@ -159,7 +155,7 @@ def user_problems(users: Sequence[UserSection], document: Document) -> Problems:
                 yield (*path, "roles"), f"contains {name}, which is not in auth.roles"
         if user.login == "certificate" and user.password_file:
             yield (*path, "password-file"), "needs login: password"
-        if user.login == "certificate" and not encrypted:
+        if user.login == "certificate" and not draft.encrypted:
             yield (*path, "login"), "needs tls.mode: mutual; write login: password"
 
 
@@ -173,22 +169,23 @@ def why_no_range(permission: PermissionSection) -> str:
     return ""
 
 
-def consumer_problems(auth: AuthSection, document: Document, places: Sequence[Path]) -> Problems:
+def consumer_problems(auth: AuthSection, draft: ClusterDraft, places: Sequence[Path]) -> Problems:
     """Programs that could not log in. Those that the file lists come first."""
+    assert draft.auth is not None
     listed = {user.name for user in auth.users or ()}
-    logins = {user["name"]: user["login"] for user in document["auth"]["users"]}
-    for path, consumer in zip(places, document["consumers"][: len(places)], strict=True):
-        program, name = Program(consumer["program"]), consumer["etcd_user"]
+    logins = {user.name: user.login for user in draft.auth.users}
+    for path, consumer in zip(places, draft.consumers[: len(places)], strict=True):
+        program, name = consumer.program, consumer.etcd_user
         if name == ROOT:
             yield path, "cannot be root, which belongs to etcdpilot; write another etcd-user:"
         elif program is Program.OTHER and name not in listed:
             yield path, f"needs an etcd user who may use its keys; add {name} to auth.users"
-        elif program.uses_http and logins[name] == "certificate":
+        elif program.uses_http and logins[name] is Login.CERTIFICATE:
             yield (
                 path,
                 f"uses etcd's HTTP API, which accepts no user names in certificates; write login: password for {name}",
             )
-        elif not program.takes_password and logins[name] == "password":
+        elif not program.takes_password and logins[name] is Login.PASSWORD:
             yield (
                 path,
                 f"can only log in with a certificate; use tls.mode: mutual, and login: certificate for {name}",

@@ -8,11 +8,12 @@ import os
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
-from typing import Any
 
 from etcdpilot import __version__
+from etcdpilot.clusterfile.loaded import Loaded
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.permissions import is_trusted, make_directory
+from etcdpilot.model.codec import decode, encode
 from etcdpilot.releases.local_binaries import cache_root
 
 MAX_FILES = 200
@@ -21,22 +22,20 @@ PACKAGE = Path(__file__).parents[1]
 CHECKING = ("clusterfile", "etcd", "files", "libs", "model")
 
 
-def recall(text: str, folder: Path) -> dict[str, Any] | None:
-    """The complete document for this text and folder that this code has made, or None."""
-    if not is_trusted(place(text, folder)):
-        return None
+def recall(text: str, folder: Path) -> Loaded | None:
+    """Return what this code has loaded from this text and folder, or None."""
     try:
-        found = json.loads(place(text, folder).read_text())
-    except (OSError, ValueError, RecursionError):
+        entry = place(text, folder)
+        return decode(Loaded, json.loads(entry.read_text())) if is_trusted(entry) else None
+    except Exception:  # there is no entry, or it is damaged in any way
         return None
-    return found if isinstance(found, dict) else None
 
 
-def keep(text: str, folder: Path, resolved: dict[str, Any]) -> None:
-    """Save a checked document. Errors are ignored: the file is then checked again next time."""
+def keep(text: str, folder: Path, loaded: Loaded) -> None:
+    """Save a checked file. Errors are ignored: the file is then checked again next time."""
     try:
         make_directory(place(text, folder).parent)
-        write_private(place(text, folder), json.dumps(resolved).encode())
+        write_private(place(text, folder), json.dumps(encode(loaded)).encode())
         forget_old(place(text, folder).parent)
     except OSError:
         return

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import asdict
 
 from etcdpilot.clusterfile import schema
-from etcdpilot.clusterfile.defaults import Document
+from etcdpilot.clusterfile.draft import ClusterDraft
 from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.clusterfile.signers import SignerSection
 from etcdpilot.model.advice import mention
@@ -32,9 +33,9 @@ WITHOUT_EFFECT = {
 }
 
 
-def check_certificates(file: schema.ClusterFile, document: Document, report: Report) -> None:
+def check_certificates(file: schema.ClusterFile, draft: ClusterDraft, report: Report) -> None:
     tls = file.tls
-    if tls is None or document["tls"]["mode"] == "off":
+    if tls is None or not draft.encrypted:
         return
     kind = tls.certificates or ("given" if tls.given or tls.secrets else "own")
     for path, what in conflicting_settings(tls, kind, is_adopted=file.adopted is not None):
@@ -52,8 +53,8 @@ def check_certificates(file: schema.ClusterFile, document: Document, report: Rep
             "its own certificate request; remove it",
         )
     if tls.given:
-        check_given(tls.given, document, report)
-    elif tls.secrets and not tls.secrets.peer and not document["tls"]["subject"]["common_name"]:
+        check_given(tls.given, draft, report)
+    elif tls.secrets and not tls.secrets.peer and not draft.tls.subject.common_name:
         problem = "with a single CA, every client certificate is accepted on the peer ports"
         report.warn((*TLS, "secrets"), f"{problem}; add peer, from another issuer")
 
@@ -109,11 +110,14 @@ def conflicts_of_signer(
             yield (*path, "command"), "leaves no key to encrypt; remove authority-passphrase"
 
 
-def check_given(given: schema.GivenSection, document: Document, report: Report) -> None:
+def check_given(given: schema.GivenSection, draft: ClusterDraft, report: Report) -> None:
     path: Path = (*TLS, "given")
     if (given.peer_cert is None) != (given.peer_key is None):
         report.error(path, "contains only one of peer-cert and peer-key; write both, or neither")
-    sources, files = document["tls"]["given"], document["tls"]["files"]
+    if draft.tls.issuer.provided_files is None:
+        return  # `check_kubeadm` refuses the whole section
+    sources = asdict(draft.tls.issuer.provided_files)
+    files = asdict(draft.tls.files)
     for role, other in (
         ("peer_cert", "server_cert"),
         ("peer_key", "server_key"),
@@ -127,10 +131,10 @@ def check_given(given: schema.GivenSection, document: Document, report: Report) 
     for name in sorted(public & {files["server_key"], files["peer_key"]}):
         clash = f"{name} is the file of a key and of a certificate, which all users can read; set two file names"
         report.error((*TLS, "files"), clash)
-    if "{name}" not in given.server_key and len(document["members"]) > 1:
+    if "{name}" not in given.server_key and len(draft.members) > 1:
         problem = "all members share one key, so one stolen key is enough to act as any member; use {name} in the path"
         report.warn((*path, "server-key"), problem)
-    if sources["peer_ca"] == sources["client_ca"] and not document["tls"]["subject"]["common_name"]:
+    if sources["peer_ca"] == sources["client_ca"] and not draft.tls.subject.common_name:
         problem = "with a single CA, every client certificate is accepted on the peer ports"
         report.warn(
             (*path, "peer-ca"),

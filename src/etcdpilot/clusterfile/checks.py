@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from dataclasses import asdict
+from datetime import timedelta
 
 from etcdpilot.clusterfile import fields, schema
 from etcdpilot.clusterfile.auth import check_auth
 from etcdpilot.clusterfile.certificate_checks import check_certificates
 from etcdpilot.clusterfile.consumers import check_consumers
-from etcdpilot.clusterfile.defaults import Document
+from etcdpilot.clusterfile.draft import ClusterDraft
 from etcdpilot.clusterfile.kubeadm import check_kubeadm
 from etcdpilot.clusterfile.managed_options import why_setting_is_owned
 from etcdpilot.clusterfile.member_checks import check_member, check_members_differ
@@ -17,14 +19,19 @@ from etcdpilot.clusterfile.pod_members import check_pods
 from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.clusterfile.upkeep import check_upkeep
 from etcdpilot.model.etcd.releases import NEWEST
+from etcdpilot.model.spec.cluster import (
+    CERTIFICATE_ROLES,
+    HostKind,
+    Profile,
+)
 
 
 def check(
-    file: schema.ClusterFile, document: Document, damaged: frozenset[int], report: Report
+    file: schema.ClusterFile, draft: ClusterDraft, damaged: frozenset[int], report: Report
 ) -> None:
     """`damaged`: members with invalid values, which are not compared with others."""
     valid_members = [
-        (place, member) for place, member in enumerate(document["members"]) if place not in damaged
+        (place, member) for place, member in enumerate(draft.members) if place not in damaged
     ]
     for check_section in (
         check_what_runs,
@@ -37,31 +44,31 @@ def check(
         check_kubeadm,
         check_pods,
     ):
-        check_section(file, document, report)
-    check_consumers(file.consumers or (), document, report, with_users=file.auth is not None)
+        check_section(file, draft, report)
+    check_consumers(file.consumers or (), draft, report, with_users=file.auth is not None)
     if file.auth is not None:
         places: list[Path] = [
             ("consumers", place)
             for place, consumer in enumerate(file.consumers or ())
             for _ in consumer.hosts or [""]
         ]
-        check_auth(file.auth, document, places, report)
-    check_upkeep(file.upkeep, document["kind"], report)
-    check_count(document, report)
-    check_loopback(file, document, report)
-    check_keys_shared(file, document, report)
-    for place, member in enumerate(document["members"]):
-        check_member(file.members[place], document, place, member, report)
-    check_members_differ(document, valid_members, report)
+        check_auth(file.auth, draft, places, report)
+    check_upkeep(file.upkeep, draft.kind, report)
+    check_count(draft, report)
+    check_loopback(file, draft, report)
+    check_keys_shared(file, draft, report)
+    for place, member in enumerate(draft.members):
+        check_member(file.members[place], draft, place, member, report)
+    check_members_differ(draft, valid_members, report)
 
 
-def check_what_runs(file: schema.ClusterFile, document: Document, report: Report) -> None:
+def check_what_runs(file: schema.ClusterFile, draft: ClusterDraft, report: Report) -> None:
     etcd = file.etcd or schema.EtcdSection()
     source = etcd.source or schema.SourceSection()
     given = [
         key for key in ("archive", "directory", "package", "wheel", "found") if getattr(source, key)
     ]
-    local: bool = document["kind"] == "local"
+    local = draft.kind is HostKind.LOCAL
     path = ("etcd", "source")
     if len(given) > 1:
         report.error(path, f"contains {' and '.join(given)}; keep only one source")
@@ -83,7 +90,7 @@ def check_what_runs(file: schema.ClusterFile, document: Document, report: Report
         problem = "with http, an attacker can change the archive and its published digest"
         report.error((*path, "sha256"), f"{problem}; use https, or write the digest of the archive")
     check_digests(source, (*path, "sha256"), report)
-    if document["timers"] == "loopback" and not local:
+    if draft.timers == "loopback" and not local:
         report.warn(
             ("etcd", "timers"),
             "an election after 300 ms is too short for members on different machines",
@@ -106,7 +113,7 @@ def check_digests(source: schema.SourceSection, path: Path, report: Report) -> N
             )
 
 
-def check_bootstrap(file: schema.ClusterFile, document: Document, report: Report) -> None:
+def check_bootstrap(file: schema.ClusterFile, draft: ClusterDraft, report: Report) -> None:
     bootstrap = file.bootstrap or schema.BootstrapSection()
     given = [key for key in ("static", "discovery", "dns") if getattr(bootstrap, key)]
     if len(given) > 1:
@@ -127,71 +134,67 @@ def check_bootstrap(file: schema.ClusterFile, document: Document, report: Report
             )
         if found.url and found.cert:
             report.error((*path, "cert"), "can only be used with endpoints")
-        if found.url and document["version"] and not before_3_7(document["version"]):
+        if found.url and draft.version and draft.version.line >= (3, 7):
             report.error(
                 (*path, "url"),
-                f"does not work with etcd {document['version']}; use endpoints in place of url, with a new token",
+                f"does not work with etcd {draft.version}; use endpoints in place of url, with a new token",
             )
 
 
-def before_3_7(version: str) -> bool:
-    return tuple(int(part) for part in version.split(".")) < (3, 7, 0)
-
-
-def check_tls(file: schema.ClusterFile, document: Document, report: Report) -> None:
+def check_tls(file: schema.ClusterFile, draft: ClusterDraft, report: Report) -> None:
     tls = file.tls or schema.TlsSection()
     given = [schema.hyphened(key) for key in sorted(tls.model_fields_set - {"mode"})]
-    if document["tls"]["mode"] == "off":
+    if not draft.encrypted:
         if given:
             report.warn(
                 ("tls",),
                 f"{', '.join(given)} {'has' if len(given) == 1 else 'have'} no effect while tls.mode is off",
             )
         return
-    if document["tls"]["leaf_lifetime"] > document["tls"]["authority_lifetime"]:
+    if draft.tls.leaf_lifetime > draft.tls.authority_lifetime:
         shorter = "make tls.lifetime.ca longer than tls.lifetime.leaf"
         report.warn(
             ("tls", "lifetime", "leaf"),
             f"the certificates would be valid longer than their CA; {shorter}",
         )
-    for key, field in (("leaf", "leaf_lifetime"), ("ca", "authority_lifetime")):
-        minutes = document["tls"][field] // 60
+    for key, lifetime in (("leaf", draft.tls.leaf_lifetime), ("ca", draft.tls.authority_lifetime)):
+        minutes = lifetime // timedelta(minutes=1)
         if minutes <= 120:  # ten years, if months were meant
             report.warn(
                 ("tls", "lifetime", key),
                 f"is {minutes} minutes, because m means minutes; for months, write `{minutes} months`",
             )
-    country = dict(document["tls"]["subject"]["parts"]).get("C", "US")
+    country = dict(draft.tls.subject.parts).get("C", "US")
     if len(country) != 2 or not country.isascii():
         report.error(
             ("tls", "subject", "C"),
             f"{fields.shown(country)} is not a country; write a code of two letters",
         )
-    if document["tls"]["authority_name"] == document["tls"]["subject"]["common_name"]:
+    if draft.tls.authority_name == draft.tls.subject.common_name:
         problem = "a certificate with the same name as its CA is rejected by OpenSSL, Python and curl; rename one"
         report.error(("tls", "subject", "CN"), problem)
 
 
-def check_keys_shared(file: schema.ClusterFile, document: Document, report: Report) -> None:
+def check_keys_shared(file: schema.ClusterFile, draft: ClusterDraft, report: Report) -> None:
     """Warnings about shared keys."""
-    tls = document["tls"]
-    if tls["mode"] == "off" or tls["given"] or document["kind"] == "kubeadm":
+    tls = draft.tls
+    if not draft.encrypted or tls.issuer.provided_files or draft.kind is HostKind.KUBEADM:
         return
-    shared = tls["profile"] == "shared"
-    if shared and len(document["members"]) > 1:
+    shared = tls.profile is Profile.SHARED
+    if shared and len(draft.members) > 1:
         problem = "all members share one key, so one stolen key is enough to act as any member; use per-member"
         report.warn(("tls", "profile"), problem)
     options = (file.etcd.options if file.etcd else None) or {}
     # With one common name on all peers, etcd has to accept that one only
     # (`peer-cert-allowed-cn`).
-    accepted = tls["clients_may_be_peers"]
+    accepted = tls.clients_may_be_peers
     guarded = (
         accepted
         or shared
-        or tls["subject"]["common_name"]
+        or tls.subject.common_name
         or any(key.startswith("peer-cert-allowed") for key in options)
     )
-    if tls["single_authority"] and not guarded and len(document["members"]) > 1:
+    if tls.single_authority and not guarded and len(draft.members) > 1:
         problem = "with a single CA, every client certificate is accepted on the peer ports"
         report.warn(
             ("tls", "authorities"),
@@ -199,29 +202,28 @@ def check_keys_shared(file: schema.ClusterFile, document: Document, report: Repo
         )
 
 
-def check_loopback(file: schema.ClusterFile, document: Document, report: Report) -> None:
-    if not file.tls or file.tls.loopback != "http" or document["tls"]["mode"] == "off":
+def check_loopback(file: schema.ClusterFile, draft: ClusterDraft, report: Report) -> None:
+    if not file.tls or file.tls.loopback != "http" or not draft.encrypted:
         return
-    for place, member in enumerate(document["members"]):
+    for place, member in enumerate(draft.members):
         if (
-            any("//0.0.0.0:" in url for url in member["listen_client_urls"])
+            any("//0.0.0.0:" in url for url in member.listen_client_urls)
             and not file.members[place].listen_client_urls
         ):
             taken = "has no http listener on loopback, because etcd listens on all addresses if host is a name"
             report.warn(("members", place, "host"), f"{taken}; add address: or interface:")
 
 
-ROLES = ("server_cert", "server_key", "peer_cert", "peer_key", "client_ca", "peer_ca")
 MAY_SHARE = ({"server_cert", "peer_cert"}, {"server_key", "peer_key"}, {"client_ca", "peer_ca"})
 
 
-def check_tls_files(file: schema.ClusterFile, document: Document, report: Report) -> None:
+def check_tls_files(file: schema.ClusterFile, draft: ClusterDraft, report: Report) -> None:
     """Two roles can have the same file only if one certificate can serve both."""
-    files, single = document["tls"]["files"], document["tls"]["single_authority"]
-    if document["tls"]["mode"] == "off":
+    files = asdict(draft.tls.files)
+    if not draft.encrypted:
         return
-    for place, role in enumerate(ROLES):
-        for other in ROLES[:place]:
+    for place, role in enumerate(CERTIFICATE_ROLES):
+        for other in CERTIFICATE_ROLES[:place]:
             if files[role] != files[other]:
                 continue
             path: Path = ("tls", "files", schema.hyphened(role))
@@ -230,7 +232,7 @@ def check_tls_files(file: schema.ClusterFile, document: Document, report: Report
                     path,
                     f"{files[role]} is already used for {schema.hyphened(other)}; choose another file name",
                 )
-            elif not single and not (document["tls"]["given"] or document["tls"]["installed"]):
+            elif not draft.tls.single_authority and draft.tls.issuer.issues_here:
                 problem = f"shares {files[role]} with {schema.hyphened(other)}, but two CAs cannot sign one certificate"
                 report.error(path, f"{problem}; set tls.authorities to single, or use two files")
     if (files["server_cert"] == files["peer_cert"]) != (files["server_key"] == files["peer_key"]):
@@ -240,7 +242,7 @@ def check_tls_files(file: schema.ClusterFile, document: Document, report: Report
         )
 
 
-def check_service(file: schema.ClusterFile, document: Document, report: Report) -> None:
+def check_service(file: schema.ClusterFile, draft: ClusterDraft, report: Report) -> None:
     for path, service in services(file):
         settings = service.settings or {}
         for key, value in settings.items():
@@ -260,17 +262,17 @@ def check_service(file: schema.ClusterFile, document: Document, report: Report) 
             )
 
 
-def check_adopted(file: schema.ClusterFile, document: Document, report: Report) -> None:
+def check_adopted(file: schema.ClusterFile, draft: ClusterDraft, report: Report) -> None:
     if file.adopted is None:
         if file.tls and file.tls.client_certificates is False:
             only = "can only be false for a cluster that was adopted; remove it"
             report.error(("tls", "client-certificates"), only)
         return
-    tls = document["tls"]
-    issued_here = tls["mode"] != "off" and not (tls["installed"] or tls["given"] or tls["signer"])
-    if document["kind"] not in ("ssh", "kubeadm"):
+    issued_here = draft.encrypted and draft.tls.issuer.creates_authorities
+    has_key = file.adopted.ca_key or file.adopted.ca_key_file
+    if draft.kind not in (HostKind.SSH, HostKind.KUBEADM):
         report.error(("adopted",), "can only be used for members on hosts")
-    elif issued_here and not (document["adopted"]["ca_key"] or file.adopted.ca_key_lost):
+    elif issued_here and not (has_key or file.adopted.ca_key_lost):
         missing = "is missing, but needed to issue certificates; write it, or set tls.certificates to installed"
         report.error(("adopted", "ca-key"), missing)
 
@@ -283,10 +285,10 @@ def services(file: schema.ClusterFile) -> Iterator[tuple[Path, schema.ServiceSec
             yield ("members", place, "service"), member.service
 
 
-def check_count(document: Document, report: Report) -> None:
-    if document["kind"] == "kubeadm":
+def check_count(draft: ClusterDraft, report: Report) -> None:
+    if draft.kind is HostKind.KUBEADM:
         return  # its file need not list all members
-    count = len(document["members"])
+    count = len(draft.members)
     tolerated = (count - 1) // 2
     if count == 2:
         report.warn(

@@ -9,7 +9,8 @@ from typing import Annotated, Literal
 from pydantic import AfterValidator, Field
 
 from etcdpilot.clusterfile import fields
-from etcdpilot.clusterfile.logins import Document, absolute_path, fill_ssh
+from etcdpilot.clusterfile.draft import ClusterDraft
+from etcdpilot.clusterfile.logins import absolute_path, fill_ssh
 from etcdpilot.clusterfile.pods import OBJECT_NAME, ObjectName, matching, namespace_name
 from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.clusterfile.sections import (
@@ -26,7 +27,7 @@ from etcdpilot.clusterfile.sections import (
     optional,
 )
 from etcdpilot.model.spec.client_secrets import WORKLOAD_KINDS, usual_secret_name
-from etcdpilot.model.spec.consumers import DEFAULTS, Program
+from etcdpilot.model.spec.consumers import DEFAULTS, ConsumerSpec, Program
 
 PATRONI = Program.PATRONI.value
 OF_SECRETS = ("secret", "namespace", "workloads")
@@ -124,34 +125,34 @@ def fill_consumers(
     folder: str,
     *,
     with_users: bool,
-) -> list[Document]:
-    """One document for each host of each program. `with_users`: the file has the section `auth`."""
-    found = []
+) -> list[ConsumerSpec]:
+    """Return one entry for each host of each program. `with_users`: the file has `auth`."""
+    entries = []
     for consumer in consumers:
         usual = DEFAULTS.get(Program(consumer.program))
         name = consumer.name or consumer.program
         ssh = fill_ssh(consumer.ssh or SshSection(), shared or SshSection(), folder)
-        found += [
-            {
-                "name": name,
-                "program": consumer.program,
-                "host": host,
-                "ssh": ssh,
-                "unit": consumer.unit or (usual.unit if usual else ""),
-                "file": consumer.file or (usual.file if usual else ""),
-                "template": absolute_path(folder, consumer.template) if consumer.template else "",
-                "certificates": consumer.certificates
+        entries += [
+            ConsumerSpec(
+                name=name,
+                program=Program(consumer.program),
+                host=host,
+                ssh=ssh,
+                unit=consumer.unit or (usual.unit if usual else ""),
+                file=consumer.file or (usual.file if usual else ""),
+                template=absolute_path(folder, consumer.template),
+                certificates=consumer.certificates
                 or (usual.certificates if usual else f"/etc/etcd-clients/{name}"),
-                "user": consumer.user or "",
-                "reload": consumer.reload or "",
-                **({"restart": consumer.restart} if consumer.restart else {}),
-                "check": consumer.check or "",
-                "etcd_user": (consumer.etcd_user or name) if with_users else "",
-                "pauses": consumer.program == PATRONI and consumer.pause is not False,
-            }
+                user=consumer.user or "",
+                reload=consumer.reload or "",
+                restart=consumer.restart or "",
+                check=consumer.check or "",
+                etcd_user=(consumer.etcd_user or name) if with_users else "",
+                pauses=consumer.program == PATRONI and consumer.pause is not False,
+            )
             for host in consumer.hosts or [""]
         ]
-    return found
+    return entries
 
 
 def why_no_secret(consumer: ConsumerSection, *, in_pods: bool) -> str:
@@ -168,17 +169,17 @@ def why_no_secret(consumer: ConsumerSection, *, in_pods: bool) -> str:
 
 
 def check_consumers(
-    consumers: Sequence[ConsumerSection], document: Document, report: Report, *, with_users: bool
+    consumers: Sequence[ConsumerSection], draft: ClusterDraft, report: Report, *, with_users: bool
 ) -> None:
     names: set[tuple[str, str]] = set()
-    pods = document.get("pods")
+    pods = draft.pods
     for place, consumer in enumerate(consumers):
         path = ("consumers", place)
         if consumer.etcd_user and not with_users:
             report.error((*path, "etcd-user"), "needs the section auth")
         if pods and not consumer.keys_among(OF_HOSTS):
-            usual = usual_secret_name(document["name"], consumer.name or consumer.program)
-            secret = (consumer.namespace or pods["namespace"], consumer.secret or usual)
+            usual = usual_secret_name(draft.name, consumer.name or consumer.program)
+            secret = (consumer.namespace or pods.namespace, consumer.secret or usual)
             if secret in names:
                 report.error(path, f"has the Secret of another consumer ({secret[1]}); set secret:")
             names.add(secret)

@@ -1,142 +1,181 @@
-"""Adds all defaults to the content of a cluster file.
-
-The result is a plain document with the field names of `model/spec/cluster.py`, which can be cached
-as JSON.
-"""
+"""Adds all defaults to the content of a cluster file."""
 
 from __future__ import annotations
 
-from dataclasses import asdict
-from typing import Any
+from dataclasses import replace
+from datetime import timedelta
 
 from etcdpilot.clusterfile import schema
 from etcdpilot.clusterfile.auth import fill_auth
 from etcdpilot.clusterfile.backup_stores import StoreAddressSection, StoreSection
 from etcdpilot.clusterfile.consumers import fill_consumers
+from etcdpilot.clusterfile.draft import ClusterDraft
 from etcdpilot.clusterfile.kubeadm import with_kubeadm_defaults
-from etcdpilot.clusterfile.logins import absolute_path as absolute_path
-from etcdpilot.clusterfile.logins import fill_ssh
+from etcdpilot.clusterfile.logins import absolute_path, fill_ssh
 from etcdpilot.clusterfile.pod_members import use_pods
 from etcdpilot.clusterfile.shared_state import StateSection
 from etcdpilot.clusterfile.signers import fill_signer
 from etcdpilot.clusterfile.upkeep import fill_upkeep
 from etcdpilot.libs.identifiers import plain_hex
+from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.addresses import bracketed, is_address
-from etcdpilot.model.spec.backups import StreamSpec
-from etcdpilot.model.spec.cluster import UNREAD_ADDRESS
-from etcdpilot.model.spec.given import requested_files
-
-Document = dict[str, Any]
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.backups import BackupKeys, BackupSpec, OnMembers, StoreSpec, StreamSpec
+from etcdpilot.model.spec.cluster import (
+    UNREAD_ADDRESS,
+    Adopted,
+    Archive,
+    Automatic,
+    Bootstrap,
+    CertificateFiles,
+    ClusterSpec,
+    Directory,
+    Discovery,
+    Dns,
+    HostKind,
+    MemberSpec,
+    Package,
+    Paths,
+    Profile,
+    Service,
+    ServiceStyle,
+    Source,
+    Static,
+    Subject,
+    TlsMode,
+    TlsSpec,
+    Wheel,
+)
+from etcdpilot.model.spec.given import GivenFiles, requested_files
+from etcdpilot.model.spec.issuers import (
+    Issuer,
+    given_issuer,
+    installed_issuer,
+    kubeadm_issuer,
+    own_issuer,
+)
+from etcdpilot.model.spec.shared_state import SharedStateSpec
 
 DISTINGUISHED = ("C", "ST", "L", "O", "OU")
 
 
-def fill(file: schema.ClusterFile, folder: str) -> Document:
-    """The complete document except for etcd's options, which `options.py` adds. `folder` is
-    absolute."""
+def fill(file: schema.ClusterFile, folder: str) -> ClusterDraft:
+    """Add the defaults, except etcd's options, which `options.py` adds. `folder` is absolute."""
     file = with_kubeadm_defaults(file)
     hosts = file.hosts or schema.HostsSection()
     etcd = file.etcd or schema.EtcdSection()
-    kind = hosts.kind or "ssh"
-    tls = fill_tls(file.tls or schema.TlsSection(), file.name, folder)
-    document: Document = {
-        "name": file.name,
-        "kind": kind,
-        "version": etcd.version,
-        "source": fill_source(etcd.source, folder),
-        "bootstrap": fill_bootstrap(file.bootstrap or schema.BootstrapSection(), folder),
-        "token": file.token or "",
-        "tls": tls,
-        "timers": etcd.timers or ("loopback" if kind == "local" else "default"),
-        "watch_seconds": etcd.watch_after_change,
-        "backup": fill_backup(file.backup, folder) if file.backup else None,
-        "upkeep": fill_upkeep(file.upkeep, folder) if file.upkeep else None,
-        "adopted": fill_adopted(file.adopted, file.tls, folder) if file.adopted else None,
-        "consumers": fill_consumers(
+    tls = file.tls or schema.TlsSection()
+    kind = HostKind(hosts.kind or "ssh")
+    draft = ClusterDraft(
+        name=file.name,
+        kind=kind,
+        version=Version.parse(etcd.version) if etcd.version else None,
+        source=fill_source(etcd.source, folder),
+        tls=fill_tls(tls, file.name, kind, folder),
+        timers=etcd.timers or ("loopback" if kind is HostKind.LOCAL else "default"),
+        members=[
+            fill_member(member, place, hosts, tls, folder)
+            for place, member in enumerate(file.members)
+        ],
+        consumers=fill_consumers(
             file.consumers or (), hosts.ssh, folder, with_users=file.auth is not None
         ),
-    }
-    if file.state is not None:
-        document["state"] = fill_state(file.state, folder)
+    )
     if file.auth is not None:
-        encrypted = tls["mode"] == "mutual"
-        document["auth"] = fill_auth(file.auth, document["consumers"], folder, encrypted=encrypted)
-    document["members"] = [
-        fill_member(member, place, hosts, tls, file.tls, folder)
-        for place, member in enumerate(file.members)
-    ]
-    if kind == "local":
-        use_this_machine(document)
-    if kind == "kubernetes":
-        use_pods(file, document, folder)
-    return document
+        draft.auth = fill_auth(file.auth, draft.consumers, folder, encrypted=draft.encrypted)
+    if kind is HostKind.LOCAL:
+        draft.members = [on_this_machine(member, draft.source) for member in draft.members]
+    if kind is HostKind.KUBERNETES:
+        use_pods(file, draft, folder)
+    return draft
+
+
+def cluster_spec(file: schema.ClusterFile, draft: ClusterDraft, folder: str) -> ClusterSpec:
+    """Complete a checked draft with the sections on which no others depend."""
+    return ClusterSpec(
+        name=draft.name,
+        kind=draft.kind,
+        version=draft.version,
+        source=draft.source,
+        tls=draft.tls,
+        timers=draft.timers,
+        members=tuple(draft.members),
+        consumers=tuple(draft.consumers),
+        auth=draft.auth,
+        pods=draft.pods,
+        unset_timers=draft.unset_timers,
+        bootstrap=fill_bootstrap(file.bootstrap or schema.BootstrapSection(), folder),
+        token=file.token or "",
+        watch_seconds=file.etcd.watch_after_change if file.etcd else None,
+        backup=fill_backup(file.backup, folder) if file.backup else None,
+        upkeep=fill_upkeep(file.upkeep, folder) if file.upkeep else None,
+        adopted=fill_adopted(file.adopted, file.tls, folder) if file.adopted else None,
+        state=fill_state(file.state, folder) if file.state else None,
+    )
 
 
 def fill_adopted(
     adopted: schema.AdoptedSection, tls: schema.TlsSection | None, folder: str
-) -> Document:
+) -> Adopted:
     here = adopted.ca_key_file
-    return {
-        "cluster_id": adopted.cluster_id,
-        "ca_key": absolute_path(folder, here) if here else adopted.ca_key or "",
-        "ca_key_here": here is not None,
-        "member_ids": [[name, plain_hex(x)] for name, x in (adopted.member_ids or {}).items()],
-        "user": adopted.user or "",
-        "client_certificates": tls is None or tls.client_certificates is not False,
-    }
+    return Adopted(
+        cluster_id=adopted.cluster_id,
+        ca_key=absolute_path(folder, here) if here else adopted.ca_key or "",
+        ca_key_here=here is not None,
+        member_ids=tuple((name, plain_hex(x)) for name, x in (adopted.member_ids or {}).items()),
+        user=adopted.user or "",
+        client_certificates=tls is None or tls.client_certificates is not False,
+    )
 
 
-def use_this_machine(document: Document) -> None:
-    """Local members run etcd from its present directory, as the user of etcdpilot."""
-    for member in document["members"]:
-        member["service"]["user"] = ""
-        if document["source"]["is"] == "directory":
-            member["paths"]["bin"] = document["source"]["path"]
+def on_this_machine(member: MemberSpec, source: Source) -> MemberSpec:
+    """Let a local member run etcd from its present directory, as the user of etcdpilot."""
+    if isinstance(source, Directory):
+        member = replace(member, paths=replace(member.paths, bin=source.path))
+    return replace(member, service=replace(member.service, user=""))
 
 
-def fill_backup(backup: schema.BackupSection, folder: str) -> Document:
+def fill_backup(backup: schema.BackupSection, folder: str) -> BackupSpec:
     """The settings for backups. Paths on this machine are relative to the folder of the cluster
     file."""
     second = backup.second
     own_backups = backup.on_members or schema.OnMembersSection()
     schedule = backup.schedule or "daily"
-    return {
-        "store": backup.store or "",
-        "options": store_options(backup, folder),
-        "copy": second and {"store": second.store, "options": store_options(second, folder)},
-        "encrypt_to": backup.encrypt_to or [],
-        "signed_by": backup.signed_by or [],
-        "local_key": backup.local_key is not False,
-        "schedule": schedule,
-        "scheduled": backup.schedule is not None,
-        "recovery_key": backup.recovery_key or "",
-        "keep": backup.keep.model_dump(exclude_none=True) if backup.keep else None,
-        "stream": backup.stream
-        and {"keep": (backup.stream.keep or StreamSpec().keep).total_seconds()},
-        "on_members": {
-            "directory": own_backups.directory or "",
-            "schedule": own_backups.schedule or schedule,
-            "keep": own_backups.keep or as_many(backup.keep, own_backups.schedule or schedule) or 7,
-            "scheduled": backup.on_members is not None,
-        },
-    }
+    counts = backup.keep.model_dump(exclude_none=True) if backup.keep else {}
+    return BackupSpec(
+        store=backup.store or "",
+        options=store_options(backup, folder),
+        copy=StoreSpec(second.store, store_options(second, folder)) if second else None,
+        keys=BackupKeys(
+            encrypt_to=tuple(backup.encrypt_to or ()),
+            signed_by=tuple(backup.signed_by or ()),
+            local_key=backup.local_key is not False,
+        ),
+        schedule=schedule,
+        scheduled=backup.schedule is not None,
+        recovery_key=backup.recovery_key or "",
+        keep=RetentionPolicy(**counts) if counts else None,
+        stream=StreamSpec(backup.stream.keep or StreamSpec().keep) if backup.stream else None,
+        on_members=OnMembers(
+            directory=own_backups.directory or "",
+            schedule=own_backups.schedule or schedule,
+            keep=own_backups.keep or as_many(backup.keep, own_backups.schedule or schedule) or 7,
+            scheduled=backup.on_members is not None,
+        ),
+    )
 
 
-def fill_state(state: StateSection, folder: str) -> Document:
-    return {
-        "store": state.store,
-        "options": store_options(state, folder),
-        "encrypt_to": state.encrypt_to,
-        "signed_by": state.signed_by or "",
-    }
+def fill_state(state: StateSection, folder: str) -> SharedStateSpec:
+    place = StoreSpec(state.store, store_options(state, folder))
+    return SharedStateSpec(place, tuple(state.encrypt_to), state.signed_by or "")
 
 
-def store_options(store: StoreAddressSection, folder: str) -> dict[str, str]:
+def store_options(store: StoreAddressSection, folder: str) -> tuple[tuple[str, str], ...]:
     files = {"credentials-file": store.credentials_file, "ca-file": store.ca_file}
     texts = {"endpoint": store.endpoint, "region": store.region, "account": store.account}
     texts["secret"] = store.secret if isinstance(store, StoreSection) else None
-    paths = {name: absolute_path(folder, path) for name, path in files.items() if path}
-    return {name: value for name, value in texts.items() if value} | paths
+    paths = {name: absolute_path(folder, path) for name, path in files.items()}
+    return tuple((name, value) for name, value in (texts | paths).items() if value)
 
 
 def as_many(keep: schema.KeepSection | None, schedule: str) -> int | None:
@@ -148,152 +187,146 @@ def as_many(keep: schema.KeepSection | None, schedule: str) -> int | None:
     )
 
 
-def fill_source(source: schema.SourceSection | None, folder: str) -> Document:
+def fill_source(source: schema.SourceSection | None, folder: str) -> Source:
     match source:
         case schema.SourceSection(archive=str(archive)):
             digests = sorted((source.sha256 or {}).items())
-            kept = [[which, digest] for which, digest in digests if digest != "published"]
+            kept = [(which, digest) for which, digest in digests if digest != "published"]
             url = archive if "://" in archive else absolute_path(folder, archive)
-            return {"is": "archive", "url": url, "sha256": kept}
+            return Archive(url, tuple(kept))
         case schema.SourceSection(directory=str(directory)):
-            return {"is": "directory", "path": absolute_path(folder, directory)}
+            return Directory(absolute_path(folder, directory))
         case schema.SourceSection(package=schema.PackageSection(names=names, suite=suite)):
-            return {"is": "package", "names": names, "suite": suite or ""}
+            return Package(tuple(names), suite or "")
         case schema.SourceSection(wheel=True):
-            return {"is": "wheel"}
+            return Wheel()
         case _:
-            return {"is": "found"}
+            return Automatic()
 
 
-def fill_bootstrap(bootstrap: schema.BootstrapSection, folder: str) -> Document:
-    if bootstrap.discovery:
-        found = bootstrap.discovery
-        return {
-            "is": "discovery",
-            "url": found.url or "",
-            "endpoints": found.endpoints or [],
-            "token": found.token or "",
-            **{
-                name: absolute_path(folder, path)
-                for name, path in (
-                    ("cacert", found.cacert),
-                    ("cert", found.cert),
-                    ("key", found.key),
-                )
-                if path
-            },
-        }
+def fill_bootstrap(bootstrap: schema.BootstrapSection, folder: str) -> Bootstrap:
+    if discovery := bootstrap.discovery:
+        return Discovery(
+            url=discovery.url or "",
+            endpoints=tuple(discovery.endpoints or ()),
+            token=discovery.token or "",
+            cacert=absolute_path(folder, discovery.cacert),
+            cert=absolute_path(folder, discovery.cert),
+            key=absolute_path(folder, discovery.key),
+        )
     if bootstrap.dns:
-        return {"is": "dns", "domain": bootstrap.dns.domain, "name": bootstrap.dns.name or ""}
-    return {"is": "static"}
+        return Dns(bootstrap.dns.domain, bootstrap.dns.name or "")
+    return Static()
 
 
-def fill_tls(tls: schema.TlsSection, cluster: str, folder: str) -> Document:
+def fill_tls(tls: schema.TlsSection, cluster: str, kind: HostKind, folder: str) -> TlsSpec:
     subject = tls.subject or schema.SubjectSection()
+    parts = tuple((part, value) for part in DISTINGUISHED if (value := getattr(subject, part)))
     lifetime = tls.lifetime or schema.LifetimeSection()
-    single = tls.authorities == "single" or (
-        tls.signer is not None and not tls.signer.peers and tls.authorities is None
-    )
-    files = fill_files(tls.files or schema.TlsFilesSection(), single)
     key = tls.key or "ecdsa-p256"
-    return {
-        "mode": tls.mode or "mutual",
-        "profile": tls.profile or "per-member",
-        "single_authority": single,
-        "authority_name": tls.authority_name or f"{cluster}-ca",
-        "key": key,
-        "authority_key": tls.authority_key or key,
-        "authority_lifetime": int(lifetime.ca.total_seconds()) if lifetime.ca else 10 * 365 * 86400,
-        "leaf_lifetime": int(lifetime.leaf.total_seconds()) if lifetime.leaf else 365 * 86400,
-        "subject": {
-            "common_name": subject.CN or "",
-            "parts": [[part, value] for part in DISTINGUISHED if (value := getattr(subject, part))],
-        },
-        "extra_names": tls.extra_names or [],
-        "loopback_names": (tls.loopback or "https") == "https",
-        "files": files,
-        "client_file": tls.client_file or "",
-        "client_name": tls.client_name or "",
-        "clients_may_be_peers": tls.clients_may_be_peers is True,
-        "given": fill_given(tls, files, folder),
-        "installed": tls.certificates == "installed",
-        "signer": fill_signer(tls.signer, folder, absolute_path),
-        "sealed": tls.authority_passphrase is True,
-    }
+    return TlsSpec(
+        mode=TlsMode(tls.mode or "mutual"),
+        profile=Profile(tls.profile or "per-member"),
+        single_authority=has_single_authority(tls),
+        authority_name=tls.authority_name or f"{cluster}-ca",
+        key=key,
+        authority_key=tls.authority_key or key,
+        authority_lifetime=lifetime.ca or timedelta(days=10 * 365),
+        leaf_lifetime=lifetime.leaf or timedelta(days=365),
+        subject=Subject(subject.CN or "", parts),
+        extra_names=tuple(tls.extra_names or ()),
+        loopback_names=(tls.loopback or "https") == "https",
+        files=fill_files(tls),
+        client_file=tls.client_file or "",
+        client_name=tls.client_name or "",
+        clients_may_be_peers=tls.clients_may_be_peers is True,
+        issuer=fill_issuer(tls, kind, folder),
+        sealed=tls.authority_passphrase is True,
+    )
 
 
-def fill_given(tls: schema.TlsSection, files: Document, folder: str) -> Document | None:
-    """The paths of given certificates, or None."""
+def has_single_authority(tls: schema.TlsSection) -> bool:
+    if tls.authorities is None:
+        return tls.signer is not None and not tls.signer.peers
+    return tls.authorities == "single"
+
+
+def fill_issuer(tls: schema.TlsSection, kind: HostKind, folder: str) -> Issuer:
+    if kind is HostKind.KUBEADM:
+        return kubeadm_issuer()
     if tls.certificates == "requested":
-        return asdict(requested_files(one_pair=files["server_cert"] == files["peer_cert"]))
-    if tls.given is None:
-        return None
-    given = tls.given
-    paths = {
-        "server_cert": given.server_cert,
-        "server_key": given.server_key,
-        "peer_cert": given.peer_cert or given.server_cert,
-        "peer_key": given.peer_key or given.server_key,
-        "client_ca": given.client_ca,
-        "peer_ca": given.peer_ca or given.client_ca,
-        "operator_cert": given.operator_cert,
-        "operator_key": given.operator_key,
-    }
-    return {role: absolute_path(folder, path) for role, path in paths.items()}
+        files = fill_files(tls)
+        return given_issuer(requested_files(one_pair=files.server_cert == files.peer_cert))
+    if tls.given:
+        return given_issuer(fill_given(tls.given, folder))
+    if tls.certificates == "installed":
+        return installed_issuer()
+    return own_issuer(fill_signer(tls.signer, folder))
 
 
-def fill_files(files: schema.TlsFilesSection, single: bool) -> Document:
-    return {
-        "server_cert": files.server_cert or "server.crt",
-        "server_key": files.server_key or "server.key",
-        "peer_cert": files.peer_cert or "peer.crt",
-        "peer_key": files.peer_key or "peer.key",
-        "client_ca": files.client_ca or ("ca.crt" if single else "client-ca.crt"),
-        "peer_ca": files.peer_ca or ("ca.crt" if single else "peer-ca.crt"),
-    }
+def fill_given(given: schema.GivenSection, folder: str) -> GivenFiles:
+    return GivenFiles(
+        server_cert=absolute_path(folder, given.server_cert),
+        server_key=absolute_path(folder, given.server_key),
+        peer_cert=absolute_path(folder, given.peer_cert or given.server_cert),
+        peer_key=absolute_path(folder, given.peer_key or given.server_key),
+        client_ca=absolute_path(folder, given.client_ca),
+        peer_ca=absolute_path(folder, given.peer_ca or given.client_ca),
+        operator_cert=absolute_path(folder, given.operator_cert),
+        operator_key=absolute_path(folder, given.operator_key),
+    )
+
+
+def fill_files(
+    tls: schema.TlsSection, own: schema.TlsFilesSection | None = None
+) -> CertificateFiles:
+    """Return the file names. A member's `own` ones override those of the cluster."""
+    names = {"client_ca": "ca.crt", "peer_ca": "ca.crt"} if has_single_authority(tls) else {}
+    for section in filter(None, (tls.files, own)):
+        names |= section.model_dump(exclude_none=True)
+    return CertificateFiles(**names)
 
 
 def fill_member(
     member: schema.MemberSection,
     place: int,
     hosts: schema.HostsSection,
-    tls: Document,
-    section: schema.TlsSection | None,
+    tls: schema.TlsSection,
     folder: str,
-) -> Document:
+) -> MemberSpec:
     local = hosts.kind == "local"
-    paths = fill_paths(member, hosts, section, folder if local else "")
-    return {
-        "name": member.name,
-        "host": member.host or member.address or "127.0.0.1",
-        "ssh": fill_ssh(
-            member.ssh or schema.SshSection(), hosts.ssh or schema.SshSection(), folder
-        ),
-        "paths": paths,
-        "service": fill_service(
+    paths = fill_paths(member, hosts, tls, folder if local else "")
+    listen_peer, advertise_peer, listen_client, advertise_client = usual_urls(
+        member, place, local, tls
+    )
+    return MemberSpec(
+        name=member.name,
+        host=member.host or member.address or "127.0.0.1",
+        ssh=fill_ssh(member.ssh or schema.SshSection(), hosts.ssh or schema.SshSection(), folder),
+        paths=paths,
+        service=fill_service(
             member.service or schema.ServiceSection(),
             hosts.service or schema.ServiceSection(),
             paths,
         ),
-        **fill_urls(member, place, local, tls, (section.loopback if section else None) or "https"),
-        "options": [],
-        "interface": member.interface or "",
-        "retire": member.retire or "",
-        "zone": member.zone or "",
-        "extra_names": member.extra_names or [],
-        "files": own_files(member.tls_files, tls["files"]) if member.tls_files else None,
-    }
+        listen_peer_urls=tuple(member.listen_peer_urls or listen_peer),
+        advertise_peer_urls=tuple(member.advertise_peer_urls or advertise_peer),
+        listen_client_urls=tuple(member.listen_client_urls or listen_client),
+        advertise_client_urls=tuple(member.advertise_client_urls or advertise_client),
+        options=(),
+        interface=member.interface or "",
+        retire=member.retire or "",
+        zone=member.zone or "",
+        extra_names=tuple(member.extra_names or ()),
+        files=fill_files(tls, member.tls_files) if member.tls_files else None,
+    )
 
 
-def own_files(own: schema.TlsFilesSection, shared: Document) -> Document:
-    return {role: getattr(own, role) or name for role, name in shared.items()}
-
-
-def fill_urls(
-    member: schema.MemberSection, place: int, local: bool, tls: Document, loopback: str
-) -> Document:
-    """The four lists of URLs."""
-    scheme = "https" if tls["mode"] == "mutual" else "http"
+def usual_urls(
+    member: schema.MemberSection, place: int, local: bool, tls: schema.TlsSection
+) -> tuple[list[str], ...]:
+    """Return the listen URLs and the advertised URLs for peers, then both for clients."""
+    scheme = "http" if tls.mode == "off" else "https"
     # Members of one machine need ports of their own: 2379 and 2380, 2381 and 2382, …
     step = 2 * place if local else 0
     client_port, peer_port = member.client_port or 2379 + step, member.peer_port or 2380 + step
@@ -307,18 +340,17 @@ def fill_urls(
     # Clients on the host itself use the loopback address, perhaps without TLS.
     if (
         not local
-        and loopback != "none"
+        and tls.loopback != "none"
         and bound not in ("0.0.0.0", "127.0.0.1", "localhost", "[::1]")
     ):
-        clients.append(f"{'http' if loopback == 'http' else scheme}://127.0.0.1:{client_port}")
+        clients.append(f"{'http' if tls.loopback == 'http' else scheme}://127.0.0.1:{client_port}")
     host = bracketed(address).lower()
-    return {
-        "listen_peer_urls": member.listen_peer_urls or [f"{scheme}://{bound}:{peer_port}"],
-        "advertise_peer_urls": member.advertise_peer_urls or [f"{scheme}://{host}:{peer_port}"],
-        "listen_client_urls": member.listen_client_urls or clients,
-        "advertise_client_urls": member.advertise_client_urls
-        or [f"{scheme}://{host}:{client_port}"],
-    }
+    return (
+        [f"{scheme}://{bound}:{peer_port}"],
+        [f"{scheme}://{host}:{peer_port}"],
+        clients,
+        [f"{scheme}://{host}:{client_port}"],
+    )
 
 
 def listen_address(address: str, read_later: bool) -> str:
@@ -332,11 +364,8 @@ def listen_address(address: str, read_later: bool) -> str:
 
 
 def fill_paths(
-    member: schema.MemberSection,
-    hosts: schema.HostsSection,
-    tls: schema.TlsSection | None,
-    home: str,
-) -> Document:
+    member: schema.MemberSection, hosts: schema.HostsSection, tls: schema.TlsSection, home: str
+) -> Paths:
     """`home`: the folder of a local cluster. Empty for members on hosts."""
     own, shared = member.paths or schema.PathsSection(), hosts.paths or schema.PathsSection()
     member_folder = f"{home}/members/{member.name}" if home else ""
@@ -345,32 +374,31 @@ def fill_paths(
     env_file = next(
         (service.env_file for service in services if service and service.env_file), None
     )
-    return {
-        "config": config,
-        "data": own.data
+    return Paths(
+        config=config,
+        data=own.data
         or shared.data
         or (f"{member_folder}/data" if member_folder else "/var/lib/etcd"),
-        "wal": own.wal or shared.wal or "",
-        "bin": own.bin or shared.bin or (f"{home}/bin" if home else "/usr/local/bin"),
-        "tls": (tls.directory if tls else None) or f"{config}/tls",
-        "env_file": env_file or f"{config}/etcd.env",
-    }
+        wal=own.wal or shared.wal or "",
+        bin=own.bin or shared.bin or (f"{home}/bin" if home else "/usr/local/bin"),
+        tls=tls.directory or f"{config}/tls",
+        env_file=env_file or f"{config}/etcd.env",
+    )
 
 
 def fill_service(
-    own: schema.ServiceSection, shared: schema.ServiceSection, paths: Document
-) -> Document:
+    own: schema.ServiceSection, shared: schema.ServiceSection, paths: Paths
+) -> Service:
     sandbox = own.sandbox if own.sandbox is not None else shared.sandbox
     style = own.style or shared.style or "env-file"
-    return {
-        "unit": own.unit or shared.unit or "etcd",
-        "style": style,
-        "user": own.user or shared.user or "etcd",
-        "sandbox": sandbox is not False,
-        "working_directory": own.working_directory or shared.working_directory or paths["data"],
-        "settings": [
-            list(pair) for pair in {**(shared.settings or {}), **(own.settings or {})}.items()
-        ],
+    settings = (shared.settings or {}) | (own.settings or {})
+    return Service(
+        unit=own.unit or shared.unit or "etcd",
+        style=ServiceStyle(style),
+        user=own.user or shared.user or "etcd",
+        sandbox=sandbox is not False,
+        working_directory=own.working_directory or shared.working_directory or paths.data,
+        settings=tuple(settings.items()),
         # With `style: flags`, etcdpilot does not write this file: it belongs to the user.
-        "users_env_file": (own.env_file or shared.env_file or "") if style == "flags" else "",
-    }
+        users_env_file=(own.env_file or shared.env_file or "") if style == "flags" else "",
+    )

@@ -3,12 +3,21 @@ and where backups go."""
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 from etcdpilot.clusterfile import schema
-from etcdpilot.clusterfile.defaults import Document, absolute_path, fill_backup
+from etcdpilot.clusterfile.defaults import fill_backup
+from etcdpilot.clusterfile.logins import absolute_path
 from etcdpilot.clusterfile.report import Report
 from etcdpilot.clusterfile.upkeep import check_upkeep, fill_upkeep
+from etcdpilot.model.spec.cluster import (
+    ClientAccess,
+    ClusterSpec,
+    HostKind,
+    RosterEntry,
+)
+from etcdpilot.model.spec.external import external_cluster
 
 KEYS = ("name", "hosts", "access", "backup", "upkeep")
 PLACEHOLDER = {"name": "external"}  # the schema requires a member
@@ -30,22 +39,23 @@ def with_placeholder(value: dict[str, Any]) -> dict[str, Any]:
     return {**value, "members": [PLACEHOLDER]}
 
 
-def fill_external(file: schema.ClusterFile, folder: str) -> Document:
-    access = file.access or schema.AccessSection.model_construct(endpoints=[])
-    files = ("cacert", "cert", "key", "password_file")
-    named = {name: getattr(access, name) for name in files}
-    return {
-        "name": file.name,
-        "kind": "external",
-        "version": None,
-        "access": {
-            "endpoints": list(dict.fromkeys(access.endpoints)),
-            "user": access.user or "",
-            **{name: absolute_path(folder, path) if path else "" for name, path in named.items()},
-        },
-        "backup": fill_backup(file.backup, folder) if file.backup else None,
-        "upkeep": fill_upkeep(file.upkeep, folder) if file.upkeep else None,
-    }
+def external_spec(file: schema.ClusterFile, folder: str) -> ClusterSpec:
+    """Complete a checked file. The members are not known yet, so each endpoint is listed as one."""
+    assert file.access is not None
+    access = ClientAccess(
+        endpoints=tuple(dict.fromkeys(file.access.endpoints)),
+        cacert=absolute_path(folder, file.access.cacert),
+        cert=absolute_path(folder, file.access.cert),
+        key=absolute_path(folder, file.access.key),
+        user=file.access.user or "",
+        password_file=absolute_path(folder, file.access.password_file),
+    )
+    members = tuple(RosterEntry(url, (), (url,)) for url in access.endpoints)
+    return replace(
+        external_cluster(file.name, access, members),
+        backup=fill_backup(file.backup, folder) if file.backup else None,
+        upkeep=fill_upkeep(file.upkeep, folder) if file.upkeep else None,
+    )
 
 
 def check_external(value: dict[str, Any], file: schema.ClusterFile, report: Report) -> None:
@@ -68,7 +78,7 @@ def check_external(value: dict[str, Any], file: schema.ClusterFile, report: Repo
         report.error(("access", given), "is not enough alone; write both cert and key")
     if access.password_file and not access.user:
         report.error(("access", "password-file"), "needs a user")
-    check_upkeep(file.upkeep, "external", report)
+    check_upkeep(file.upkeep, HostKind.EXTERNAL, report)
     if file.backup and file.backup.on_members:
         report.error(("backup", "on-members"), "needs hosts that etcdpilot manages; remove it")
 

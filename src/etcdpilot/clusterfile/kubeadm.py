@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from etcdpilot.clusterfile import schema
+from etcdpilot.clusterfile.draft import ClusterDraft
 from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.clusterfile.sections import Section
 from etcdpilot.model.advice import mention
@@ -46,7 +47,7 @@ def filled(section: Kind, **defaults: str) -> Kind:
     return section.model_copy(update=missing)
 
 
-def check_kubeadm(file: schema.ClusterFile, document: dict[str, Any], report: Report) -> None:
+def check_kubeadm(file: schema.ClusterFile, draft: ClusterDraft, report: Report) -> None:
     """Settings that would have no effect must not seem to have one."""
     if file.hosts is None or not is_kubeadm(file):
         return

@@ -1,8 +1,5 @@
-"""Loads a cluster file, or reports all its problems with their lines.
-
-`resolve` is slow (YAML, pydantic). Its result is cached, and `build.build` converts it to a
-ClusterSpec.
-"""
+"""Loads a cluster file, or reports all its problems with their lines. This is slow,
+so `cache.py` keeps the result."""
 
 from __future__ import annotations
 
@@ -11,15 +8,16 @@ from pathlib import Path as FilePath
 
 from pydantic import ValidationError
 
-from etcdpilot.clusterfile.build import Loaded, build, warnings_of
 from etcdpilot.clusterfile.checks import check
-from etcdpilot.clusterfile.defaults import Document, fill
+from etcdpilot.clusterfile.defaults import cluster_spec, fill
+from etcdpilot.clusterfile.draft import ClusterDraft
 from etcdpilot.clusterfile.external import (
     check_external,
-    fill_external,
+    external_spec,
     is_external,
     with_placeholder,
 )
+from etcdpilot.clusterfile.loaded import Loaded
 from etcdpilot.clusterfile.messages import explain_errors
 from etcdpilot.clusterfile.options import fill_options
 from etcdpilot.clusterfile.partial_parse import parse_readable_part
@@ -31,8 +29,11 @@ from etcdpilot.files.user_files import folder_of, read_text
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.etcd.releases import warnings_when_building
-from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.inputs import CLUSTER_FILE
+from etcdpilot.model.spec.cluster import (
+    ClusterSpec,
+    HostKind,
+)
 
 SCHEMA_HINT = (
     Command("schema")
@@ -53,35 +54,25 @@ def load_file(path: str | FilePath) -> Loaded:
     return load(text, FilePath(path).name, str(folder_of(FilePath(path))))
 
 
-def load(text: str, file_name: str = "cluster.yaml", folder: str = ".") -> Loaded:
+def load(
+    text: str, file_name: str = "cluster.yaml", folder: str = ".", *, skips_options: bool = False
+) -> Loaded:
     """Load a cluster file from its text. Raises SpecError with all its problems. Paths in the text
     are relative to `folder`."""
-    resolved = resolve(text, file_name, folder)
-    return Loaded(build(resolved), warnings_of(resolved))
-
-
-def resolve(
-    text: str, file_name: str = "cluster.yaml", folder: str = ".", *, skips_options: bool = False
-) -> Document:
-    """The content with all defaults, as a document that can be saved as JSON. Raises SpecError with
-    all problems."""
     tree = _tree(text, file_name)
     report = Report(skips_options=skips_options)
-    document = _checked(tree, str(FilePath(folder).absolute()), report)
+    spec = _checked(tree, str(FilePath(folder).absolute()), report)
     problems = [_problem(file_name, tree, path, what) for path, what in report.problems]
     problems += [
         Problem(file_name, *mark, path_text(path), what) for path, mark, what in tree.problems
     ]
-    if problems or document is None:
+    if problems or spec is None:
         problems.sort(key=lambda problem: (problem.line, problem.column))
         many = "one problem" if len(problems) == 1 else f"{len(problems)} problems"
         raise SpecError(f"{file_name} has {many}.", problems=tuple(problems))
     warnings = [_problem(file_name, tree, path, what) for path, what in report.warnings]
     warnings.sort(key=lambda warning: (warning.line, warning.column))
-    document["warnings"] = [
-        [each.file, each.line, each.column, each.path, each.what] for each in warnings
-    ]
-    return document
+    return Loaded(spec, tuple(warnings))
 
 
 def _tree(text: str, file_name: str) -> YamlTree:
@@ -101,8 +92,8 @@ def _tree(text: str, file_name: str) -> YamlTree:
     return tree
 
 
-def _checked(tree: YamlTree, folder: str, report: Report) -> Document | None:
-    """The complete document. None if too little of the file is readable to check the rest."""
+def _checked(tree: YamlTree, folder: str, report: Report) -> ClusterSpec | None:
+    """Return the cluster, or report its problems and return None."""
     damaged: frozenset[int] = frozenset()
     assert isinstance(tree.value, dict)
     external = is_external(tree.value)
@@ -120,14 +111,14 @@ def _checked(tree: YamlTree, folder: str, report: Report) -> Document | None:
     _check_empty_keys(tree, report)
     if external:
         check_external(tree.value, file, report)
-        return fill_external(file, folder)
+        return None if report.problems else external_spec(file, folder)
     if file.access is not None:
         report.error(("access",), "can only be used with `hosts: {kind: external}`")
-    document = fill(file, folder)
-    check(file, document, damaged, report)
-    fill_options(file, document, report)
-    _check_release(document, report)
-    return document
+    draft = fill(file, folder)
+    check(file, draft, damaged, report)
+    fill_options(file, draft, report)
+    _check_release(draft, report)
+    return None if report.problems else cluster_spec(file, draft, folder)
 
 
 def _check_empty_keys(tree: YamlTree, report: Report) -> None:
@@ -139,10 +130,10 @@ def _check_empty_keys(tree: YamlTree, report: Report) -> None:
             report.warn(("backup", key), f"is empty, so {effect}; write a public key, or remove it")
 
 
-def _check_release(document: Document, report: Report) -> None:
+def _check_release(draft: ClusterDraft, report: Report) -> None:
     # For local clusters, `up` shows these warnings when it creates them.
-    if document["version"] and document["kind"] != "local":
-        for warning in warnings_when_building(Version.parse(document["version"])):
+    if draft.version and draft.kind is not HostKind.LOCAL:
+        for warning in warnings_when_building(draft.version):
             report.warn(("etcd", "version"), warning)
 
 
@@ -150,4 +141,4 @@ def _problem(file_name: str, tree: YamlTree, path: Path, what: str) -> Problem:
     return Problem(file_name, *tree.mark(path), path_text(path), what)
 
 
-__all__ = ["Loaded", "build", "load", "load_file", "resolve"]
+__all__ = ["Loaded", "load", "load_file"]

@@ -3,22 +3,31 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from dataclasses import asdict
 
 from etcdpilot.clusterfile import schema
-from etcdpilot.clusterfile.defaults import Document
+from etcdpilot.clusterfile.draft import ClusterDraft
 from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.clusterfile.url_checks import check_urls, clash
 from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.spec.cluster import (
+    HostKind,
+    MemberSpec,
+)
 
-ValidMembers = list[tuple[int, Document]]
+ValidMembers = list[tuple[int, MemberSpec]]
 TEMPORARY_DIRECTORIES = ("/tmp/", "/var/tmp/", "/run/", "/dev/shm/")
 
 
 def check_member(
-    section: schema.MemberSection, document: Document, place: int, member: Document, report: Report
+    section: schema.MemberSection,
+    draft: ClusterDraft,
+    place: int,
+    member: MemberSpec,
+    report: Report,
 ) -> None:
-    path, local = ("members", place), document["kind"] == "local"
-    if document["kind"] not in ("local", "kubernetes") and not section.host:
+    path, local = ("members", place), draft.kind is HostKind.LOCAL
+    if draft.kind not in (HostKind.LOCAL, HostKind.KUBERNETES) and not section.host:
         report.error(
             (*path, "host"), "is missing; write the name or address that SSH reaches it at"
         )
@@ -31,14 +40,15 @@ def check_member(
             (*path, "interface"),
             "is only for hosts over SSH; for local members use address:, or remove it",
         )
-    check_urls(document, path, member, report)
+    check_urls(draft, path, member, report)
     check_paths(path, member, local, report)
 
 
-def check_paths(path: Path, member: Document, local: bool, report: Report) -> None:
+def check_paths(path: Path, member: MemberSpec, local: bool, report: Report) -> None:
     """The data directory is renamed as a whole when a member is replaced, so it must not contain
     anything else."""
-    paths, data = member["paths"], member["paths"]["data"]
+    paths = asdict(member.paths)
+    data = member.paths.data
     others = {
         "config": "paths.config",
         "bin": "paths.bin",
@@ -51,7 +61,7 @@ def check_paths(path: Path, member: Document, local: bool, report: Report) -> No
                 (*path, "paths", "data"),
                 f"{value} ({paths[key]}) lies inside the data directory {data}",
             )
-    if wal := paths["wal"]:
+    if wal := member.paths.wal:
         inside = [key for key in (*others, "data") if f"{paths[key]}/".startswith(f"{wal}/")]
         if local:
             report.error((*path, "paths", "wal"), "is only for hosts over SSH; remove it")
@@ -67,12 +77,12 @@ def check_paths(path: Path, member: Document, local: bool, report: Report) -> No
         )
 
 
-def check_members_differ(document: Document, valid_members: ValidMembers, report: Report) -> None:
+def check_members_differ(draft: ClusterDraft, valid_members: ValidMembers, report: Report) -> None:
     """Check for values that members must not share. `valid_members`: those without invalid values,
     with their positions."""
     check_unique(
         valid_members,
-        lambda m: [(("name",), m["name"])],
+        lambda m: [(("name",), m.name)],
         "is also the name of {0}; each member needs its own name",
         report,
     )
@@ -80,10 +90,10 @@ def check_members_differ(document: Document, valid_members: ValidMembers, report
         check_unique(
             valid_members, listed(key), "{1} is also used by {0}; each member needs its own", report
         )
-    if document["kind"] == "local":
+    if draft.kind is HostKind.LOCAL:
         check_unique(
             valid_members,
-            lambda m: [(("paths", "data"), m["paths"]["data"])],
+            lambda m: [(("paths", "data"), m.paths.data)],
             "{1} is also the data directory of {0}",
             report,
         )
@@ -94,12 +104,12 @@ def check_members_differ(document: Document, valid_members: ValidMembers, report
             "is also the host of {0}; each member needs its own",
             report,
         )
-    check_ports(document, valid_members, report)
+    check_ports(draft, valid_members, report)
 
 
 def check_unique(
     valid_members: ValidMembers,
-    values: Callable[[Document], Iterable[tuple[Path, str]]],
+    values: Callable[[MemberSpec], Iterable[tuple[Path, str]]],
     sentence: str,
     report: Report,
 ) -> None:
@@ -114,26 +124,26 @@ def check_unique(
                 )
 
 
-def listed(key: str) -> Callable[[Document], list[tuple[Path, str]]]:
+def listed(key: str) -> Callable[[MemberSpec], list[tuple[Path, str]]]:
     field = key.replace("-", "_")
-    return lambda member: [((key, place), url) for place, url in enumerate(member[field])]
+    return lambda member: [((key, place), url) for place, url in enumerate(getattr(member, field))]
 
 
-def machine(member: Document) -> str:
+def machine(member: MemberSpec) -> str:
     """What SSH connects to. Several hosts can have the same address, but different ports or jump
     hosts."""
-    return f"{member['host'].lower()} {member['ssh']['port']} {member['ssh']['jump']}"
+    return f"{member.host.lower()} {member.ssh.port} {member.ssh.jump}"
 
 
-def check_ports(document: Document, valid_members: ValidMembers, report: Report) -> None:
+def check_ports(draft: ClusterDraft, valid_members: ValidMembers, report: Report) -> None:
     """Listeners must not share an address and a port. On hosts, this concerns the listeners of one
     member; on this machine, those of all members."""
     taken: list[tuple[int, MemberUrl]] = []
     for place, member in valid_members:
-        if document["kind"] != "local":
+        if draft.kind is not HostKind.LOCAL:
             taken.clear()
         for key in ("listen-peer-urls", "listen-client-urls"):
-            for inner, text in enumerate(member[key.replace("-", "_")]):
+            for inner, text in enumerate(getattr(member, key.replace("-", "_"))):
                 url = MemberUrl.parse(text)
                 if other := next(
                     (f"members[{owner}]" for owner, one in taken if clash(one, url)), ""

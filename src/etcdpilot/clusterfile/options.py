@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 
 from etcdpilot.clusterfile import schema
-from etcdpilot.clusterfile.defaults import Document
+from etcdpilot.clusterfile.draft import ClusterDraft
 from etcdpilot.clusterfile.managed_options import why_option_is_owned
 from etcdpilot.clusterfile.pod_members import pod_options
 from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.model.etcd.etcd_options import option, why_unavailable
 from etcdpilot.model.etcd.etcd_values import check_together, check_value, why_not_meant
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.cluster import (
+    HostKind,
+)
 
 Options = dict[str, str]
 
@@ -23,32 +27,31 @@ LONGEST_ELECTION = 50_000  # etcd: `--election-timeout should be at most 50000ms
 KEY = re.compile(r"[a-z][a-z0-9-]{0,99}")
 
 
-def fill_options(file: schema.ClusterFile, document: Document, report: Report) -> None:
+def fill_options(file: schema.ClusterFile, draft: ClusterDraft, report: Report) -> None:
     """The options of each member: defaults, then those of the cluster, then its own."""
-    version = Version.parse(document["version"]) if document["version"] else None
+    version = draft.version
     shared = checked(
         (file.etcd.options if file.etcd else None) or {}, ("etcd", "options"), version, report
     )
-    unset = set(LOOPBACK_TIMERS) if document["timers"] == "loopback" else set()
-    for place, member in enumerate(document["members"]):
+    unset = set(LOOPBACK_TIMERS) if draft.timers == "loopback" else set()
+    for place, member in enumerate(draft.members):
         path = ("members", place, "options")
         own = checked(file.members[place].options or {}, path, version, report)
         given = shared | own
-        member["options"] = [
-            list(pair) for pair in (our_defaults(document, version, given) | given).items()
-        ]
+        options = our_defaults(draft, version, given) | given
+        draft.members[place] = replace(member, options=tuple(options.items()))
         unset -= set(given)
-    document["unset_timers"] = sorted(unset)
-    check_timers(file, document, report)
-    check_combinations(file, document, report)
+    draft.unset_timers = tuple(sorted(unset))
+    check_timers(file, draft, report)
+    check_combinations(file, draft, report)
 
 
-def our_defaults(document: Document, version: Version | None, given: Options) -> Options:
-    ours = dict(LOOPBACK_TIMERS) if document["timers"] == "loopback" else {}
+def our_defaults(draft: ClusterDraft, version: Version | None, given: Options) -> Options:
+    ours = dict(LOOPBACK_TIMERS) if draft.timers == "loopback" else {}
     if ours and int(given.get("election-timeout", 1000)) < 5 * int(ours["heartbeat-interval"]):
         ours["heartbeat-interval"] = SHORTEST_HEARTBEAT
-    if document["kind"] == "kubernetes":
-        ours |= pod_options(document, version, given)
+    if draft.kind is HostKind.KUBERNETES:
+        ours |= pod_options(draft, version, given)
     # Without pre-vote, a disconnected member of etcd 3.4 raises the term with every election that
     # it tries. When it is connected again, this interrupts the others (2.7 to 3.0 s without a
     # leader, measured). Since etcd 3.5, pre-vote is the default.
@@ -72,12 +75,12 @@ def checked(options: Options, path: Path, version: Version | None, report: Repor
     return good
 
 
-def check_timers(file: schema.ClusterFile, document: Document, report: Report) -> None:
+def check_timers(file: schema.ClusterFile, draft: ClusterDraft, report: Report) -> None:
     """etcd starts only if the election timeout is at least five heartbeats. Both must be the same
     on all members, which etcd does not check."""
     first: tuple[int, int] | None = None
-    for place, member in enumerate(document["members"]):
-        timers = {**ETCD_DEFAULT_TIMERS, **dict(member["options"])}
+    for place, member in enumerate(draft.members):
+        timers = {**ETCD_DEFAULT_TIMERS, **dict(member.options)}
         heartbeat, election = int(timers["heartbeat-interval"]), int(timers["election-timeout"])
         path = timer_path(file, place)
         if election < 5 * heartbeat:
@@ -96,12 +99,12 @@ def check_timers(file: schema.ClusterFile, document: Document, report: Report) -
             )
 
 
-def check_combinations(file: schema.ClusterFile, document: Document, report: Report) -> None:
+def check_combinations(file: schema.ClusterFile, draft: ClusterDraft, report: Report) -> None:
     """Check options that cannot be combined. Problems in `etcd.options` are reported once, not for
     each member."""
     reported = set[tuple[Path, str]]()
-    for place, member in enumerate(document["members"]):
-        for name, why in check_together(dict(member["options"])).items():
+    for place, member in enumerate(draft.members):
+        for name, why in check_together(dict(member.options)).items():
             own = file.members[place].options or {}
             path: Path = (
                 ("members", place, "options", name) if name in own else ("etcd", "options", name)

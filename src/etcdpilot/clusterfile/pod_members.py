@@ -4,23 +4,27 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from dataclasses import asdict
+from dataclasses import replace
 
 from etcdpilot.clusterfile import schema
 from etcdpilot.clusterfile.client_secrets import give_secrets
-from etcdpilot.clusterfile.logins import Document
+from etcdpilot.clusterfile.draft import ClusterDraft
 from etcdpilot.clusterfile.pods import DNS_LABEL, PodsSection, pods_spec
 from etcdpilot.clusterfile.report import Path, Report
-from etcdpilot.model.codec import encode
 from etcdpilot.model.etcd.etcd_options import translated
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.cluster import (
+    MemberSpec,
+)
 from etcdpilot.model.spec.given import SECRET_COPIES, secret_files
+from etcdpilot.model.spec.issuers import given_issuer
 from etcdpilot.model.spec.pods import (
     CLIENT_PORT,
     LONGEST_NAME,
     METRICS_PORT,
     PEER_PORT,
     VOLUME_PATH,
+    PodsSpec,
     amount,
     object_name,
 )
@@ -30,36 +34,49 @@ SKIP_NAMES = "peer-skip-client-san-verification"
 SMALLEST_VOLUME = 256 * 2**20  # each file of the WAL takes 64 MB, and etcd prepares the next
 
 
-def use_pods(file: schema.ClusterFile, document: Document, folder: str) -> None:
+def use_pods(file: schema.ClusterFile, draft: ClusterDraft, folder: str) -> None:
     """Give the members the names and the paths that they have in their pods."""
     section = file.hosts.kubernetes if file.hosts else None
     pods = pods_spec(section or PodsSection(namespace="default"), folder)
-    document["pods"] = encode(pods, tagged=False)
-    give_secrets(file.consumers or (), document, pods)
+    draft.pods = pods
+    give_secrets(file.consumers or (), draft, pods)
     if file.tls and (named := file.tls.secrets):
         copies = f"{folder}/.etcdpilot/{SECRET_COPIES}/{file.name}"
         names = (named.server, named.peer or named.server, named.operator)
-        document["tls"]["given"] = asdict(secret_files(copies, *names, file.members[0].name))
-    scheme = "https" if document["tls"]["mode"] == "mutual" else "http"
-    for member in document["members"]:
-        host = member["host"] = pods.member_host(file.name, member["name"])
-        member["paths"]["data"] = f"{VOLUME_PATH}/data"
-        member["service"] |= {"unit": object_name(file.name, member["name"]), "user": ""}
-        for side, port in (("client", CLIENT_PORT), ("peer", PEER_PORT)):
-            member[f"listen_{side}_urls"] = [f"{scheme}://0.0.0.0:{port}"]
-            member[f"advertise_{side}_urls"] = [f"{scheme}://{host}:{port}"]
-        if not document["tls"]["given"]:  # others decide on the names in theirs
-            member["extra_names"] = [*member["extra_names"], *pods.implied_names(file.name, host)]
+        files = secret_files(copies, *names, file.members[0].name)
+        draft.tls = replace(draft.tls, issuer=given_issuer(files))
+    draft.members = [in_pod(member, draft, pods) for member in draft.members]
 
 
-def pod_options(document: Document, version: Version | None, given: dict[str, str]) -> Document:
+def in_pod(member: MemberSpec, draft: ClusterDraft, pods: PodsSpec) -> MemberSpec:
+    scheme = "https" if draft.encrypted else "http"
+    host = pods.member_host(draft.name, member.name)
+    names = member.extra_names
+    if not draft.tls.issuer.provided_files:  # others decide on the names in theirs
+        names += tuple(pods.implied_names(draft.name, host))
+    return replace(
+        member,
+        host=host,
+        paths=replace(member.paths, data=f"{VOLUME_PATH}/data"),
+        service=replace(member.service, unit=object_name(draft.name, member.name), user=""),
+        listen_client_urls=(f"{scheme}://0.0.0.0:{CLIENT_PORT}",),
+        advertise_client_urls=(f"{scheme}://{host}:{CLIENT_PORT}",),
+        listen_peer_urls=(f"{scheme}://0.0.0.0:{PEER_PORT}",),
+        advertise_peer_urls=(f"{scheme}://{host}:{PEER_PORT}",),
+        extra_names=names,
+    )
+
+
+def pod_options(
+    draft: ClusterDraft, version: Version | None, given: dict[str, str]
+) -> dict[str, str]:
     """Our defaults. etcd would compare the address of a peer with the names in its certificate,
     but DNS learns the address of a new pod late. The CA of the peers decides who is one."""
     ours = {"listen-metrics-urls": f"http://0.0.0.0:{METRICS_PORT}"}
     if not any(name.startswith("auto-compaction") for name in given):
         ours["auto-compaction-retention"] = "1h"
     is_decided = any(name.endswith(SKIP_NAMES) for name in given)
-    if document["tls"]["mode"] == "mutual" and version and not is_decided:
+    if draft.encrypted and version and not is_decided:
         ours |= translated({SKIP_NAMES: "true"}, version)
     return ours
 
@@ -70,10 +87,10 @@ def stores_with_secrets(backup: schema.BackupSection | None) -> dict[tuple[str, 
     return {(*path, "secret"): x.store or "" for path, x in stores.items() if x and x.secret}
 
 
-def check_pods(file: schema.ClusterFile, document: Document, report: Report) -> None:
+def check_pods(file: schema.ClusterFile, draft: ClusterDraft, report: Report) -> None:
     stores = stores_with_secrets(file.backup)
     section = file.hosts.kubernetes if file.hosts else None
-    if document["kind"] != "kubernetes":
+    if draft.pods is None:
         if section is not None:
             report.error(("hosts", "kubernetes"), "needs `kind: kubernetes`; add it")
         for path in (*stores, *([("tls", "secrets")] if file.tls and file.tls.secrets else ())):
@@ -86,9 +103,9 @@ def check_pods(file: schema.ClusterFile, document: Document, report: Report) -> 
         report.error(("hosts", "kubernetes"), "is missing; write kubernetes: {namespace: NAME}")
     for path in keys_of_hosts(file):
         report.error(path, "has no meaning for pods, because `hosts.kind` is kubernetes; remove it")
-    for path, problem in (*name_problems(file), *amount_problems(document["pods"])):
+    for path, problem in (*name_problems(file), *amount_problems(draft.pods)):
         report.error(path, problem)
-    if document["version"] and Version.parse(document["version"]).line < (3, 4):
+    if draft.version and draft.version.line < (3, 4):
         report.error(("etcd", "version"), "is too old for pods; write 3.4 or newer")
     if "listen-metrics-urls" in ((file.etcd and file.etcd.options) or {}):
         path = ("etcd", "options", "listen-metrics-urls")
@@ -125,10 +142,10 @@ def name_problems(file: schema.ClusterFile) -> Iterator[tuple[Path, str]]:
             return
 
 
-def amount_problems(pods: Document) -> Iterator[tuple[Path, str]]:
-    path, limits = ("hosts", "kubernetes"), dict(pods["limits"])
-    if amount(pods["storage_size"]) < SMALLEST_VOLUME:
+def amount_problems(pods: PodsSpec) -> Iterator[tuple[Path, str]]:
+    path, limits = ("hosts", "kubernetes"), dict(pods.limits)
+    if amount(pods.storage_size) < SMALLEST_VOLUME:
         yield (*path, "storage", "size"), "is too small for the WAL of etcd; write 1Gi or more"
-    for name, request in pods["requests"]:
+    for name, request in pods.requests:
         if name in limits and amount(request) > amount(limits[name]):
             yield (*path, "resources", "requests", name), f"is above its limit, {limits[name]}"

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 from pydantic import AfterValidator, Field, WithJsonSchema
 
 from etcdpilot.clusterfile import fields
-from etcdpilot.clusterfile.logins import Document, absolute_path
+from etcdpilot.clusterfile.logins import absolute_path
 from etcdpilot.clusterfile.report import Report
 from etcdpilot.clusterfile.sections import Flag, Host, LocalPath, Section, optional
 from etcdpilot.model.spec.pods import (
@@ -213,7 +213,7 @@ def pods_spec(section: PodsSection, folder: str) -> PodsSpec:
     return PodsSpec(
         namespace=section.namespace,
         context=section.context or "",
-        kubeconfig=absolute_path(folder, section.kubeconfig) if section.kubeconfig else "",
+        kubeconfig=absolute_path(folder, section.kubeconfig),
         image=section.image or usual.image,
         tools_image=section.tools_image or USUAL_TOOLS,
         pull_policy=section.pull_policy or usual.pull_policy,
@@ -245,7 +245,7 @@ def toleration(section: TolerationSection) -> Toleration:
     return Toleration(key, operator, value, effect, seconds)
 
 
-def with_counted_members(value: Document, report: Report) -> Document:
+def with_counted_members(value: dict[str, Any], report: Report) -> dict[str, Any]:
     """The content of a cluster file, with the list that `members: 3` stands for."""
     hosts, count = value.get("hosts"), value.get("members")
     if (

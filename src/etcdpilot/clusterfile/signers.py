@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
-from typing import Annotated, Any
+from typing import Annotated
 
 from pydantic import AfterValidator, BeforeValidator, Field
 
 from etcdpilot.clusterfile import fields
+from etcdpilot.clusterfile.logins import absolute_path
 from etcdpilot.clusterfile.sections import Duration, LocalPath, Section, optional
+from etcdpilot.model.spec.given import Signer, SigningCommand
 
 SECONDS = 30.0
 PLACEHOLDERS = re.compile(r"\{(seconds|days|purpose)\}")
@@ -65,17 +66,15 @@ class SignerSection(PeerSignerSection):
     peers: PeerSignerSection | None = None
 
 
-def fill_signer(
-    section: PeerSignerSection | None, folder: str, absolute: Callable[[str, str], str]
-) -> dict[str, Any] | None:
+def fill_signer(section: PeerSignerSection | None, folder: str) -> Signer | None:
     if section is None:
         return None
     seconds = section.timeout.total_seconds() if section.timeout else SECONDS
-    command = {"words": section.command, "folder": folder, "seconds": seconds}
+    words = tuple(section.command or ())
     peers = section.peers if isinstance(section, SignerSection) else None
-    return {
-        "certificate": absolute(folder, section.cert),
-        "key": absolute(folder, section.key) if section.key else "",
-        "command": command if section.command else None,
-        "peers": fill_signer(peers, folder, absolute),
-    }
+    return Signer(
+        certificate=absolute_path(folder, section.cert),
+        key=absolute_path(folder, section.key),
+        command=SigningCommand(words, folder, seconds) if words else None,
+        peers=fill_signer(peers, folder),
+    )

@@ -7,10 +7,14 @@ from typing import Annotated, Literal
 from pydantic import AfterValidator
 
 from etcdpilot.clusterfile import fields
-from etcdpilot.clusterfile.logins import Document, absolute_path
+from etcdpilot.clusterfile.logins import absolute_path
 from etcdpilot.clusterfile.report import Report
 from etcdpilot.clusterfile.sections import Count, Duration, Host, LocalPath, Section, optional
-from etcdpilot.model.spec.upkeep_policy import TimeWindow, UpkeepPolicy
+from etcdpilot.model.spec.cluster import (
+    HostKind,
+)
+from etcdpilot.model.spec.notices import NotifySpec
+from etcdpilot.model.spec.upkeep_policy import Action, TimeWindow, UpkeepPolicy
 
 ActionWord = Literal["certificates", "defragment", "nospace", "learners", "replace"]
 
@@ -59,26 +63,22 @@ class UpkeepSection(Section):
     notify: NotifySection | None = None
 
 
-def check_upkeep(upkeep: UpkeepSection | None, kind: str, report: Report) -> None:
-    if upkeep and upkeep.spare and kind != "ssh":
+def check_upkeep(upkeep: UpkeepSection | None, kind: HostKind, report: Report) -> None:
+    if upkeep and upkeep.spare and kind is not HostKind.SSH:
         report.error(("upkeep", "spare"), "needs `hosts: {kind: ssh}`; remove it")
 
 
-def fill_upkeep(upkeep: UpkeepSection, folder: str) -> Document:
-    usual, notify = UpkeepPolicy(), upkeep.notify
-    actions = (
-        [each.value for each in usual.automatic] if upkeep.automatic is None else upkeep.automatic
+def fill_upkeep(upkeep: UpkeepSection, folder: str) -> UpkeepPolicy:
+    usual = UpkeepPolicy()
+    actions = usual.automatic if upkeep.automatic is None else map(Action, upkeep.automatic)
+    notify = None
+    if section := upkeep.notify:
+        notify = NotifySpec(section.command or "", absolute_path(folder, section.apprise))
+    return UpkeepPolicy(
+        automatic=frozenset(actions),
+        windows=tuple(upkeep.windows or ()),
+        changes_per_day=upkeep.changes_per_day or usual.changes_per_day,
+        spares=tuple(upkeep.spare or ()),
+        repair_after=upkeep.repair_after or usual.repair_after,
+        notify=notify,
     )
-    return {
-        "automatic": sorted(set(actions)),
-        "windows": upkeep.windows or [],
-        "changes_per_day": upkeep.changes_per_day or usual.changes_per_day,
-        "spares": upkeep.spare or [],
-        "repair_after": int((upkeep.repair_after or usual.repair_after).total_seconds()),
-        "notify": {
-            "command": notify.command or "",
-            "apprise": absolute_path(folder, notify.apprise) if notify.apprise else "",
-        }
-        if notify
-        else None,
-    }

@@ -4,16 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from etcdpilot.clusterfile.defaults import Document
+from etcdpilot.clusterfile.draft import ClusterDraft
 from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.model.addresses import MemberUrl, is_address
-from etcdpilot.model.spec.cluster import UNREAD_ADDRESS
+from etcdpilot.model.spec.cluster import (
+    UNREAD_ADDRESS,
+    HostKind,
+    MemberSpec,
+)
 
 EVERY_ADDRESS = ("0.0.0.0", "::")
 
 
-def check_urls(document: Document, path: Path, member: Document, report: Report) -> None:
-    encrypted = document["tls"]["mode"] == "mutual"
+def check_urls(draft: ClusterDraft, path: Path, member: MemberSpec, report: Report) -> None:
+    encrypted = draft.encrypted
     checks: tuple[tuple[str, Callable[[MemberUrl, bool], str]], ...] = (
         ("listen_client_urls", client_listener_problem),
         ("listen_peer_urls", peer_listener_problem),
@@ -21,19 +25,19 @@ def check_urls(document: Document, path: Path, member: Document, report: Report)
         ("advertise_peer_urls", advertised_url_problem),
     )
     for key, find_problem in checks:
-        for place, text in enumerate(member[key]):
+        for place, text in enumerate(getattr(member, key)):
             if why := find_problem(MemberUrl.parse(text), encrypted):
                 report.error((*path, key.replace("_", "-"), place), f"{text} {why}")
     if not encrypted and any(
-        not MemberUrl.parse(url).is_loopback for url in member["listen_client_urls"]
+        not MemberUrl.parse(url).is_loopback for url in member.listen_client_urls
     ):
         report.warn(
             ("tls", "mode"),
             "every client that can reach these members can read and write all data; use mutual to require certificates",
         )
-    loopback = {MemberUrl.parse(url).is_loopback for url in member["advertise_client_urls"]}
-    peers_are_local = all(MemberUrl.parse(url).is_loopback for url in member["advertise_peer_urls"])
-    if document["kind"] == "ssh" and True in loopback and not peers_are_local:
+    loopback = {MemberUrl.parse(url).is_loopback for url in member.advertise_client_urls}
+    peers_are_local = all(MemberUrl.parse(url).is_loopback for url in member.advertise_peer_urls)
+    if draft.kind is HostKind.SSH and True in loopback and not peers_are_local:
         problem = "is a loopback address, which only clients on the same host can use; write the address of the host"
         report.error((*path, "advertise-client-urls"), problem)
 

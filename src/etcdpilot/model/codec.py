@@ -15,6 +15,7 @@ from dataclasses import MISSING, fields, is_dataclass
 from datetime import datetime, timedelta
 from enum import Enum
 from functools import cache
+from importlib import import_module
 from typing import Any, Union, get_args, get_origin, get_type_hints
 
 from etcdpilot.model.advice import UNSELECTED, Part, Remedy, rendered
@@ -40,6 +41,25 @@ FORMER_NAMES = {
 }
 
 
+class LazyType:
+    """Stands for a type that an annotation names without importing it, so that `status` starts
+    quickly. It is imported when a document has such a value."""
+
+
+LAZY_TYPES = {
+    name: type(name, (LazyType,), {"__module__": f"etcdpilot.{module}"})
+    for name, module in (
+        ("AuthSpec", "model.spec.users"),
+        ("BackupSpec", "model.spec.backups"),
+        ("ConsumerSpec", "model.spec.consumers"),
+        ("PodsSpec", "model.spec.pods"),
+        ("RetentionPolicy", "libs.snapshot.values"),
+        ("SharedStateSpec", "model.spec.shared_state"),
+        ("UpkeepPolicy", "model.spec.upkeep_policy"),
+    )
+}
+
+
 def encode(value: object, shown_for: Selection | None = None, *, tagged: bool = True) -> Any:
     """TypeError for types that plans do not contain, such as bytes. `shown_for`: advice becomes
     text for that cluster, because the document is output and is not read again."""
@@ -53,6 +73,8 @@ def encode(value: object, shown_for: Selection | None = None, *, tagged: bool = 
         return value.total_seconds()
     if isinstance(value, tuple | list):
         return [encode(each, shown_for, tagged=tagged) for each in value]
+    if isinstance(value, frozenset):
+        return sorted(encode(each) for each in value)
     if isinstance(value, dict):
         return {name: encode(each, shown_for, tagged=tagged) for name, each in value.items()}
     if isinstance(value, Version) and not tagged:
@@ -71,20 +93,26 @@ def encode(value: object, shown_for: Selection | None = None, *, tagged: bool = 
 
 def decode(kind: Any, document: Any) -> Any:
     """The value of type `kind`; ValueError if the document does not match."""
+    if kind is type(None) or kind in PLAIN:
+        return of_plain(kind, document)
     origin = get_origin(kind)
     if origin in (Union, types.UnionType):
         return of_union(get_args(kind), document)
     if origin is tuple:
         return of_tuple(get_args(kind), document)
+    if origin is frozenset:
+        return frozenset(of_tuple((*get_args(kind), ...), document))
     if origin is dict:
         values = get_args(kind)[1]
         return {name: decode(values, each) for name, each in of_plain(dict, document).items()}
     if kind is Any:
         return document
+    return of_class(kind, document)
+
+
+def of_class(kind: Any, document: Any) -> Any:
     if kind is Version and isinstance(document, str):
         return Version.parse(document)
-    if kind is type(None) or kind in PLAIN:
-        return of_plain(kind, document)
     if kind is Remedy and isinstance(document, dict):
         return Remedy(decode(tuple[Part, ...], document.get("parts")))
     try:
@@ -156,6 +184,8 @@ def of_union(kinds: tuple[Any, ...], document: Any) -> Any:
 def of_dataclass(kind: Any, document: Any) -> Any:
     if not isinstance(document, dict) or type_name(document) not in (None, kind.__name__):
         raise ValueError(f"{document!r} is not a {kind.__name__}")
+    if issubclass(kind, LazyType):
+        kind = getattr(import_module(kind.__module__), kind.__name__)
     hints = hints_of(kind)
     if TAG not in document:
         document = {name: each for name, each in document.items() if name in hints}
@@ -171,5 +201,7 @@ def of_dataclass(kind: Any, document: Any) -> Any:
 
 @cache
 def hints_of(kind: type) -> dict[str, Any]:
-    hints = get_type_hints(kind)
+    imported = vars(import_module(kind.__module__))
+    lazy = {name: each for name, each in LAZY_TYPES.items() if name not in imported}
+    hints = get_type_hints(kind, localns=lazy)
     return {each.name: hints[each.name] for each in fields(kind)}

@@ -7,7 +7,6 @@ from etcdpilot.clusterfile.cache import CHECKING
 
 OF_STATUS = (
     "cli.status",
-    "clusterfile.build",
     "workflows.context.cluster_file",
     "workflows.context.cluster_context",
     "workflows.change.status",

@@ -14,8 +14,11 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 from pydantic import BaseModel
 
-from etcdpilot.clusterfile.load import load, resolve
+from etcdpilot.clusterfile import cache
+from etcdpilot.clusterfile.load import load
+from etcdpilot.clusterfile.loaded import Loaded
 from etcdpilot.clusterfile.schema import ClusterFile
+from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import SpecError
 from tests.extent import examples, some
 
@@ -437,7 +440,7 @@ def texts(value: Any) -> Iterator[str]:
             for key, inner in value.items():
                 yield key
                 if key == "grants":  # etcd writes "\0" for a range without an end
-                    inner = [without_derived_end(*grant) for grant in inner]
+                    inner = [without_derived_end(*grant.values()) for grant in inner]
                 if key == "parts":
                     inner = [[part, text.translate(OF_COMPANIES)] for part, text in inner]
                 yield from texts(inner)
@@ -448,8 +451,8 @@ def texts(value: Any) -> Iterator[str]:
             yield value
 
 
-def assert_harmless(document: Any) -> None:
-    for text in texts({key: value for key, value in document.items() if key != "warnings"}):
+def assert_harmless(loaded: Loaded) -> None:
+    for text in texts(encode(loaded.spec, tagged=False)):
         assert not set(text) & FORBIDDEN, text
         assert ".." not in text.split("/"), text
         assert "%" not in text or text.rstrip("%").isdigit(), text
@@ -490,7 +493,16 @@ def test_the_sample_file_uses_every_key() -> None:
 def test_the_sample_file_is_valid() -> None:
     for sample in samples():
         if "found" not in sample["etcd"].get("source", {}):
-            assert_harmless(resolve(text_of(sample)))
+            assert_harmless(load(text_of(sample)))
+
+
+def test_every_key_comes_back_from_the_cache(tmp_path, monkeypatch) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    for sample in samples():
+        text = text_of(sample)
+        loaded = load(text)
+        cache.keep(text, tmp_path, loaded)
+        assert cache.recall(text, tmp_path) == loaded
 
 
 def names_local_file(path: Path) -> bool:
@@ -526,10 +538,10 @@ def test_a_hostile_value_is_refused_in_every_field_by_name(
         is_of_company = path[-2:-1] == ("subject",) and path[-1] in ("O", "OU", "ST", "L")
         if is_of_company and hostile.translate(OF_COMPANIES) != hostile:
             with suppress(SpecError):
-                assert_harmless(resolve(text_of(with_value(path, hostile, sample))))
+                assert_harmless(load(text_of(with_value(path, hostile, sample))))
             continue
         if ".." in hostile and names_local_file(path):
-            assert_harmless(resolve(text_of(with_value(path, hostile, sample))))
+            assert_harmless(load(text_of(with_value(path, hostile, sample))))
             continue
         with pytest.raises(SpecError) as caught:
             load(text_of(with_value(path, hostile, sample)))
@@ -600,10 +612,10 @@ def test_any_value_in_any_field_is_refused_or_harmless(place: int, value: str, k
         holder = holder[part]
     text = text_of(with_value(path, holder + value if keep else value, sample))
     try:
-        document = resolve(text, "cluster.yaml", "/srv")
+        loaded = load(text, "cluster.yaml", "/srv")
     except SpecError:
         return
-    assert_harmless(document)
+    assert_harmless(loaded)
 
 
 @settings(max_examples=examples(200), deadline=None)
@@ -617,7 +629,7 @@ def test_a_value_of_the_wrong_type_is_reported_and_never_crashes(place: int, val
     ]
     sample, path = every[place % len(every)]
     try:
-        assert_harmless(resolve(text_of(with_value(path, value, sample))))
+        assert_harmless(load(text_of(with_value(path, value, sample))))
     except SpecError as error:
         assert error.problems or error.remedy
 
@@ -646,6 +658,6 @@ def test_a_damaged_file_is_refused_or_harmless() -> None:
         )
         text = good[:cut] + put + good[cut + chance.randrange(8) :]
         try:
-            assert_harmless(resolve(text))
+            assert_harmless(load(text))
         except SpecError:
             continue

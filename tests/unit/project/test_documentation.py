@@ -25,7 +25,7 @@ from docs.generate.reference import (
 )
 from docs.generate.texts import EXIT_CODES, VARIABLES
 from etcdpilot import SyncClient
-from etcdpilot.clusterfile.load import load, resolve
+from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.resource import file_text
 from etcdpilot.clusterfile.schema_document import json_schema
 from etcdpilot.etcd.other_names import CLIENT
@@ -168,7 +168,7 @@ def test_every_default_in_the_reference_is_the_real_default() -> None:
     for path, default in defaults:
         bare = whole_with(path.rpartition(".")[0], {})
         written = whole_with(path.rpartition(".")[0], {path.rpartition(".")[2]: default})
-        assert resolve(bare) == resolve(written), path
+        assert load(bare) == load(written), path
 
 
 def whole_with(path: str, keys: dict[str, object]) -> str:

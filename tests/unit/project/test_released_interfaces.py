@@ -246,8 +246,8 @@ def test_an_entry_of_other_code_with_the_same_version_is_not_used(tmp_path, entr
     code.write_text("PORT = 1\n")
     monkeypatch.setattr(cache, "PACKAGE", code.parent)
     monkeypatch.setattr(cache, "this_code", cache.this_code.__wrapped__)
-    cache.keep(TEXT, tmp_path, {"a": 1})
-    assert cache.recall(TEXT, tmp_path) == {"a": 1}
+    cache.keep(TEXT, tmp_path, load(TEXT))
+    assert cache.recall(TEXT, tmp_path) == load(TEXT)
     code.write_text("PORT = 12\n")
     assert cache.recall(TEXT, tmp_path) is None
 

@@ -20,21 +20,15 @@ def read_file(path: Path) -> tuple[ClusterSpec, tuple[Problem, ...]]:
 def interpret(text: str, path: Path) -> tuple[ClusterSpec, tuple[Problem, ...]]:
     """Parse the text of the cluster file at `path`. A text that is in the cache is not checked
     again."""
-    from etcdpilot.clusterfile.build import build, warnings_of
-
     folder = folder_of(path)
-    try:
-        resolved = cache.recall(text, folder) or {}
-        wanted, warnings = build(resolved), warnings_of(resolved)
-    except Exception:  # there is no entry, or it is damaged in any way
-        wanted = None
-    if wanted is None:
-        from etcdpilot.clusterfile.load import resolve
+    loaded = cache.recall(text, folder)
+    if loaded is None:
+        from etcdpilot.clusterfile.load import load
 
-        resolved = resolve(text, str(path), str(folder))
-        cache.keep(text, folder, resolved)
-        wanted, warnings = build(resolved), warnings_of(resolved)
-    return with_local_binaries(replace(wanted, file=FileText(str(path), text))), warnings
+        loaded = load(text, str(path), str(folder))
+        cache.keep(text, folder, loaded)
+    wanted = replace(loaded.spec, file=FileText(str(path), text))
+    return with_local_binaries(wanted), loaded.warnings
 
 
 def with_local_binaries(wanted: ClusterSpec) -> ClusterSpec:

@@ -1,0 +1,15 @@
+"""The result of loading a cluster file. The cache reads it without pydantic and YAML."""
+
+from __future__ import annotations
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.errors import Problem
+from etcdpilot.model.spec.cluster import ClusterSpec
+
+
+@dataclass(frozen=True, slots=True)
+class Loaded:
+    """The content of a cluster file, and warnings."""
+
+    spec: ClusterSpec
+    warnings: tuple[Problem, ...]
