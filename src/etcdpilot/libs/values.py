@@ -62,6 +62,13 @@ def define(kind: Any) -> Any:
     return made
 
 
+def field_names(kind: Any) -> tuple[str, ...]:
+    """Name the fields of any dataclass. For ours, this avoids the slow first call of `fields`."""
+    if "__defaults__" in vars(kind):
+        return tuple(kind.__match_args__)
+    return tuple(each.name for each in dataclasses.fields(kind))
+
+
 def comparing(values: Any) -> dict[str, Any]:
     """The methods that compare instances by their `values`."""
 

@@ -18,6 +18,7 @@ from functools import cache
 from importlib import import_module
 from typing import Any, Union, get_args, get_origin, get_type_hints
 
+from etcdpilot.libs.values import field_names
 from etcdpilot.model.advice import UNSELECTED, Part, Remedy, rendered
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.member_refs import MemberRef, read_member
@@ -189,10 +190,10 @@ def of_dataclass(kind: Any, document: Any) -> Any:
     hints = hints_of(kind)
     if TAG not in document:
         document = {name: each for name, each in document.items() if name in hints}
-    required = {
-        each.name for each in fields(kind) if each.default is each.default_factory is MISSING
-    }
-    if odd := (required - set(document)) | (set(document) - {TAG, *hints}):
+    missing = hints.keys() - document.keys()
+    if missing:
+        missing &= {x.name for x in fields(kind) if x.default is x.default_factory is MISSING}
+    if odd := missing | (set(document) - {TAG, *hints}):
         raise ValueError(f"{kind.__name__} has missing or unknown fields: {', '.join(sorted(odd))}")
     return kind(
         **{name: decode(hints[name], each) for name, each in document.items() if name != TAG}
@@ -204,4 +205,4 @@ def hints_of(kind: type) -> dict[str, Any]:
     imported = vars(import_module(kind.__module__))
     lazy = {name: each for name, each in LAZY_TYPES.items() if name not in imported}
     hints = get_type_hints(kind, localns=lazy)
-    return {each.name: hints[each.name] for each in fields(kind)}
+    return {name: hints[name] for name in field_names(kind)}

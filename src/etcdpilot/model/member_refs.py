@@ -18,6 +18,9 @@ class MemberRole(Enum):
     LEFT = "former {name} on {host}"  # a host that was out of reach when the member left
 
 
+RETIRED_SUFFIX = MemberRole.RETIRED.value.format(name="")
+
+
 class MemberRef(str):
     """A member's name, and a role. It equals its text, so that it is a key next to plain names,
     which have the role CURRENT."""
@@ -54,5 +57,5 @@ def plain_name(member: str) -> str:
 
 def read_member(text: str) -> str:
     """For stored data and saved plans, which have only the text. They contain no other role."""
-    name = text.removesuffix(retired(""))
+    name = text.removesuffix(RETIRED_SUFFIX)
     return text if name == text else retired(name)

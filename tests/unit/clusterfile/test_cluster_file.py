@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 import yaml
+from etcdpilot.clusterfile.build import build, warnings_of
 
 from etcdpilot.clusterfile import yamltree
-from etcdpilot.clusterfile.build import build, warnings_of
 from etcdpilot.clusterfile.load import Loaded, load, load_file, resolve
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import (
