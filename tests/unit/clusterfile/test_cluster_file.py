@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import subprocess
 import sys
 from datetime import timedelta
@@ -10,10 +9,9 @@ from pathlib import Path
 
 import pytest
 import yaml
-from etcdpilot.clusterfile.build import build, warnings_of
 
-from etcdpilot.clusterfile import yamltree
-from etcdpilot.clusterfile.load import Loaded, load, load_file, resolve
+from etcdpilot.clusterfile import cache, yamltree
+from etcdpilot.clusterfile.load import load, load_file
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import (
     Archive,
@@ -684,31 +682,24 @@ class TestWarnings:
 
 
 class TestTheFilledInDocument:
-    def test_the_resolved_file_survives_conversion_to_json(self) -> None:
-        text = (
-            SMALL
-            + "tls: {mode: off}\nbackup: {store: s3://bucket/etcd, schedule: 6h, keep: {daily: 7}}\n"
-        )
-        kept = json.loads(json.dumps(resolve(text, "cluster.yaml", "/srv")))
-        assert Loaded(build(kept), warnings_of(kept)) == load(text, "cluster.yaml", "/srv")
-
-    def test_reading_a_resolved_file_does_not_import_pydantic_or_yaml(self) -> None:
+    def test_a_cached_file_needs_neither_pydantic_nor_unused_sections(self, tmp_path, monkeypatch):
         """Importing pydantic alone takes longer than a whole `etcdpilot status` may."""
-        modules = "'pydantic', 'yaml', 'ruamel', 'cryptography', 'grpc'"
-        imports = "import sys, etcdpilot.clusterfile.build, etcdpilot.clusterfile.write"
-        probe = f"{imports}; print([m for m in ({modules}) if m in sys.modules])"
-        ran = subprocess.run(
-            [sys.executable, "-c", probe], capture_output=True, text=True, check=True
+        monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+        cache.keep(SMALL, tmp_path, load(SMALL))
+        probe = (
+            "import sys, pathlib; from etcdpilot.clusterfile import cache, write; "
+            "assert cache.recall(sys.argv[1], pathlib.Path(sys.argv[2])); print(*sys.modules)"
         )
-        assert ran.stdout.strip() == "[]"
+        modules = subprocess.check_output([sys.executable, "-c", probe, SMALL, tmp_path], text=True)
+        slow = {"pydantic", "yaml", "ruamel", "cryptography", "grpc", "etcdpilot.model.spec.users"}
+        assert not slow & set(modules.split())
 
     def test_the_backup_section_gets_its_defaults_and_absolute_paths(self) -> None:
         text = (
             SMALL
             + "backup: {store: s3://b/etcd, endpoint: https://h:1, credentials-file: s3.ini, schedule: 6h}\n"
         )
-        kept = json.loads(json.dumps(resolve(text, "cluster.yaml", "/srv")))
-        said = build(kept).backup
+        said = load(text, "cluster.yaml", "/srv").spec.backup
         assert said is not None and said.keep is None and said.schedule == "6h"
         assert dict(said.options) == {"endpoint": "https://h:1", "credentials-file": "/srv/s3.ini"}
         assert (said.on_members.directory, said.on_members.schedule, said.on_members.keep) == (
@@ -716,4 +707,4 @@ class TestTheFilledInDocument:
             "6h",
             7,
         )
-        assert build(resolve(SMALL, "cluster.yaml", "/srv")).backup is None
+        assert load(SMALL).spec.backup is None
