@@ -4,7 +4,6 @@ gets it from here: see `readable`. The input is never changed."""
 from __future__ import annotations
 
 import asyncio
-import fcntl
 import re
 import tempfile
 import threading
@@ -15,6 +14,7 @@ from pathlib import Path
 
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.files.atomic_writes import NO_ROOM
+from etcdpilot.files.file_locks import try_lock
 from etcdpilot.files.scratch import scratch_folder
 from etcdpilot.libs.archives.formats import (
     HEAD,
@@ -244,16 +244,12 @@ def within(directory: Path, text: str) -> str:
 def require_unused(database: Path, name: str) -> None:
     """etcd locks its database. While it writes, pages change under the reader."""
     with database.open("rb") as file:
-        try:
-            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
-        except BlockingIOError:
+        if not try_lock(file.fileno(), shared=True, if_supported=True):
             raise unusable(
                 name,
                 "is the data of an etcd that is running: take a snapshot, or stop it first",
                 has_remedy=True,
-            ) from None
-        except OSError:
-            return  # a file system without locks
+            )
 
 
 def damaged_directory(name: str, why: str) -> NoSnapshot:

@@ -6,7 +6,6 @@ Instead of a systemd unit, a script starts each member, and its output goes to `
 from __future__ import annotations
 
 import asyncio
-import fcntl
 import hashlib
 import os
 import platform
@@ -22,6 +21,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.files.atomic_writes import NO_ROOM, no_room, write_private, writing
+from etcdpilot.files.file_locks import try_lock
 from etcdpilot.files.permissions import make_directory
 from etcdpilot.files.sudo import caller_in
 from etcdpilot.hosts.data import look_at_data
@@ -342,9 +342,7 @@ def lock_file(path: Path, owner: str) -> tuple[int | None, LockState]:
     lines = os.pread(handle, MARGINAL_BYTES, 0).decode(errors="replace").splitlines()
     silent = max(0, int(time.time() - os.fstat(handle).st_mtime))
     holder = Holder.parse(str(silent), *(*lines, "", "")[:2])
-    try:
-        fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
+    if not try_lock(handle):
         os.close(handle)
         if holder.owner == owner:  # two members share this folder
             return None, Ours()

@@ -7,7 +7,6 @@ a change is in progress or was interrupted.
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 import re
@@ -19,6 +18,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
+from etcdpilot.files.file_locks import open_handle, try_lock, wait_for_lock
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import EtcdpilotError, Refused
@@ -61,7 +61,7 @@ class RunRecord:
         name = f"{now:%Y%m%dT%H%M%SZ}-{now.microsecond:05x}{secrets.token_hex(2)[1:]}"
         self._path = folder / f"{name}.jsonl"
         file = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_APPEND, 0o600)
-        fcntl.flock(file, fcntl.LOCK_EX)
+        wait_for_lock(file)
         self._file = file
         self._write("run", command=self.command, by=user())
 
@@ -144,14 +144,8 @@ def read_run(root: Path, name: str) -> RecordedRun | None:
 
 
 def is_locked(path: Path) -> bool:
-    file = os.open(path, os.O_RDONLY)
-    try:
-        fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return True
-    finally:
-        os.close(file)
-    return False
+    with open_handle(path, os.O_RDONLY) as handle:
+        return not try_lock(handle, shared=True)
 
 
 def run_of(name: str, lines: list[dict[str, Any]], *, running: bool, stop: bool) -> RecordedRun:

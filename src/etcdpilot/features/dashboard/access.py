@@ -7,9 +7,7 @@ server was restarted.
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
-import os
 import re
 import secrets
 import socket
@@ -21,6 +19,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from etcdpilot.files.atomic_writes import write_private
+from etcdpilot.files.file_locks import open_handle, try_lock
 from etcdpilot.files.permissions import make_private_directory, require_trusted
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
@@ -93,17 +92,12 @@ class Logins:
     @contextmanager
     def serving(self) -> Iterator[None]:
         """Mark the server as running while the block runs; Refused if another one is."""
-        file = os.open(self.folder / "server", os.O_RDWR | os.O_CREAT, 0o600)
-        try:
+        with open_handle(self.folder / "server") as file:
             self._lock(file)
             yield
-        finally:
-            os.close(file)
 
     def _lock(self, file: int) -> None:
-        try:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
+        if not try_lock(file):
             raise Refused(
                 f"A dashboard already runs on port {self.port}.",
                 remedy=Remedy(
@@ -112,7 +106,7 @@ class Logins:
                     "To start a second one, choose another --port.",
                 ),
                 code="REF-016",
-            ) from None
+            )
 
     def is_served(self) -> bool:
         try:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import fcntl
 import json
 import os
 from collections.abc import Callable, Iterator
@@ -15,6 +14,7 @@ from typing import TextIO
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.plain_snapshot import BackupInput, head_of, require_sqlite, unpacked
 from etcdpilot.files.atomic_writes import NO_ROOM, no_room
+from etcdpilot.files.file_locks import try_lock
 from etcdpilot.libs.archives.formats import is_age
 from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.libs.salvage.places import DataPlaces, find_places, unread_wal_notes
@@ -135,9 +135,7 @@ def not_in_use(places: DataPlaces) -> Iterator[None]:
         yield
         return
     with places.database.open("rb") as file:
-        try:
-            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
-        except BlockingIOError:
+        if not try_lock(file.fileno(), shared=True, if_supported=True):
             raise Refused(
                 f"An etcd is running with {places.database}.",
                 remedy=Remedy(
@@ -145,9 +143,7 @@ def not_in_use(places: DataPlaces) -> Iterator[None]:
                     Command("backup save FILE --endpoints URL"),
                 ),
                 code="REF-044",
-            ) from None
-        except OSError:
-            pass  # a file system without locks
+            )
         yield
 
 
