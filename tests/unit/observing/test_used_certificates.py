@@ -10,11 +10,13 @@ from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.libs import pem
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.reports.certificate_rows import CertificateReport
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec, Purpose
 from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in, named_files
 from etcdpilot.observing.certificates.certificates_here import read
-from etcdpilot.observing.certificates.used_certificates import used_rows
+from etcdpilot.observing.certificates.used_certificates import collect_used
+from etcdpilot.observing.certificates.verdicts import (
+    judge_certificates,
+)
 from etcdpilot.pki.authority import issue, make_authority
 
 BEGIN = datetime(2026, 1, 1, tzinfo=UTC)
@@ -30,7 +32,7 @@ def report(after_days, **files):
         for name, data in files.items()
     ]
     now = BEGIN + timedelta(days=after_days)
-    return CertificateReport.of("prod", now, used_rows("here", used, now))
+    return judge_certificates("prod", list(collect_used("here", used)), now)
 
 
 @pytest.mark.parametrize("year", [1999, 2049, 2050, 9999])

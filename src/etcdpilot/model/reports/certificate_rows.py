@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import replace
 from datetime import datetime
 from typing import TYPE_CHECKING
@@ -66,15 +65,6 @@ class CertificateReport:
     rows: tuple[CertificateRow, ...]
     rotation: Rotation | None = None
     unseen: tuple[UnseenCertificate, ...] = ()
-
-    @classmethod
-    def of(
-        cls, cluster: str, now: datetime, seen: Iterable[CertificateRow | UnseenCertificate]
-    ) -> CertificateReport:
-        found = tuple(seen)
-        rows = tuple(each for each in found if isinstance(each, CertificateRow))
-        unseen = (each for each in found if not isinstance(each, CertificateRow))
-        return cls(cluster, now, rows, unseen=tuple(dict.fromkeys(unseen)))
 
     @property
     def findings(self) -> tuple[Finding, ...]:

@@ -11,7 +11,7 @@ from datetime import datetime
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Absent, Known, Unknown
@@ -31,21 +31,31 @@ from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.state.used_certificates import UsedCertificate
 from etcdpilot.observing.certificates.certificates_here import THIS_MACHINE, of_consumers_here
 from etcdpilot.observing.certificates.consumer_certificates import (
-    found_consumer_rows,
     of_consumers_beside,
     of_listed_consumer,
 )
 from etcdpilot.observing.certificates.host_certificates import (
     CertificateInput,
+    Shown,
     chain_of,
-    host_rows,
+    collect_host,
 )
 from etcdpilot.observing.certificates.member_hosts import Hosts, look_at_hosts
-from etcdpilot.observing.certificates.used_certificates import Seen, used_rows, with_remedy
+from etcdpilot.observing.certificates.used_certificates import (
+    collect_used,
+    is_of_another_cluster,
+)
+from etcdpilot.observing.certificates.verdicts import (
+    Collected,
+    CollectedCertificate,
+    judge_certificates,
+)
 from etcdpilot.observing.members.member_status import ask
 from etcdpilot.observing.members.membership import membership
 from etcdpilot.observing.probes.handshake import HandshakeTarget, shake_hands
 from etcdpilot.observing.probes.served_certificates import PORTS
+from etcdpilot.pki.certificate_parser import key_matches, read_certificate
+from etcdpilot.pki.checks import CertificateContext
 from etcdpilot.pki.remedies import APPLY, RENEW, RESCUE, issue_again
 from etcdpilot.rendering.certificate_files import certificate_files, client_authority
 from etcdpilot.state.clients import issued_clients
@@ -53,7 +63,6 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import CLIENT_CA
 
 CONTROLLER = "controller"
-Shown = dict[tuple[str, str], CertificateFacts]  # by member and purpose
 BESIDE = "also trusted during the rotation"
 
 
@@ -66,7 +75,7 @@ async def look_at_certificates(
     now: datetime,
     looking: Awaitable[Hosts] | None = None,
 ) -> CertificateReport:
-    """`looking`: a look at the hosts that is under way."""
+    """Collect all certificates and judge them. `looking` is a look at the hosts under way."""
     trusted = anchors(state, recorded)
     files = {member.name: certificate_files(wanted, member) for member in wanted.members}
     consumers = wanted.consumers if wanted.encrypted and recorded.formed else ()
@@ -75,52 +84,47 @@ async def look_at_certificates(
         look_at_listeners(wanted, connection, trusted),
         asyncio.gather(*map(of_listed_consumer, consumers)),
     )
-    fingerprints = {place: facts.fingerprint for place, facts in shown.items()}
-    inputs = CertificateInput(wanted, state, recorded, now, fingerprints)
-    seen: list[Seen] = [*controller_rows(inputs)]
+    inputs = CertificateInput(wanted, state, recorded, now, shown)
+    collected: list[Collected] = [*collect_controller(inputs)]
     for name, host in looked:
         if isinstance(host, Known):
-            seen += host_rows(wanted.member(name), host.value, inputs)
+            collected += collect_host(wanted.member(name), host.value, inputs)
         else:
-            seen.append((name, host.why))
+            collected.append((name, host.why))
         if isinstance(host, Unknown) or isinstance(host.value.original, Unknown):
-            seen += shown_rows(name, shown, inputs)
+            collected += collect_shown(name, inputs)
     for consumer, file in zip(consumers, of_consumers, strict=True):
-        seen += listed_consumer_rows(consumer, file, inputs)
+        collected += collect_listed_consumer(consumer, file, inputs)
     if wanted.encrypted and not wanted.tls.issuer.renews_on_hosts:  # theirs are among the files
-        seen += await unlisted_consumer_rows(looked, hosts, trusted, inputs)
-    report = CertificateReport.of(wanted.name, now, seen)
+        collected += await collect_unlisted_consumers(looked, hosts, trusted, inputs)
+    report = judge_certificates(wanted.name, collected, now)
     rows = await with_working_remedies(report.rows, looked, connection, inputs)
     return replace(report, rows=with_ages(rows), rotation=recorded.rotation)
 
 
-def shown_rows(member: str, shown: Shown, inputs: CertificateInput) -> Iterator[CertificateRow]:
-    """For a member whose files cannot be read."""
-    from etcdpilot.pki.checks import CertificateContext, lifetime
-
+def collect_shown(member: str, inputs: CertificateInput) -> Iterator[CollectedCertificate]:
+    """Collect what the ports show, for a member whose files cannot be read."""
     for purpose, port in PORTS.items():
-        if facts := shown.get((member, purpose.value)):
-            use = CertificateContext(f"{member} {port}", inputs.issuer)
-            row = CertificateRow(member, port, purpose.value, "the listener", facts, shown=True)
-            findings = tuple(lifetime(facts, use, inputs.now))
-            yield replace(row, findings=findings, title=f"The certificate of its {port}")
+        if facts := inputs.shown.get((member, purpose.value)):
+            use = CertificateContext(f"{member} {port}", inputs.issuer, purpose)
+            leaf = CollectedCertificate(member, port, purpose.value, "the listener", facts, use)
+            title = f"The certificate of its {port}"
+            yield replace(leaf, shown=True, title=title, rules=(LIFETIME,))
 
 
-def listed_consumer_rows(
+def collect_listed_consumer(
     consumer: ConsumerSpec, file: UsedCertificate | Unknown, inputs: CertificateInput
-) -> list[Seen]:
+) -> list[Collected]:
     if isinstance(file, Unknown):
         return [(consumer.title, file.why)]
-    rows = list(used_rows(consumer.title, (file,), inputs.now))
-    if not inputs.wanted.issues_certificates:
-        return rows
-    return [with_remedy(row, issue_again(inputs.issuer, command=APPLY)) for row in rows]
+    remedy = issue_again(inputs.issuer, command=APPLY) if inputs.wanted.issues_certificates else ""
+    return list(collect_used(consumer.title, (file,), remedy=remedy))
 
 
-async def unlisted_consumer_rows(
+async def collect_unlisted_consumers(
     looked: Hosts, hosts: ClusterHosts, trusted: bytes, inputs: CertificateInput
-) -> list[Seen]:
-    """Of programs that are found on the hosts of members, or on this machine."""
+) -> list[Collected]:
+    """Collect those of programs that are found on the hosts of members, or on this machine."""
     wanted = inputs.wanted
 
     def listed_on(*places: str) -> list[str]:
@@ -135,15 +139,14 @@ async def unlisted_consumer_rows(
     found = await asyncio.gather(*(beside(wanted.member(name), reached[name]) for name in reached))
     places = dict(zip(reached, found, strict=True))
     places[THIS_MACHINE] = list(of_consumers_here(listed_on("")))
-    rows = [
-        row
-        for place, files in places.items()
-        for row in found_consumer_rows(place, files, trusted, inputs.now)
-    ]
-    if not wanted.issues_certificates:
-        return rows
-    remedy = "List its client under `consumers` in the cluster file, and renew it: " + APPLY
-    return [with_remedy(row, remedy) for row in rows]
+    remedy: Advice = ""
+    if wanted.issues_certificates:
+        remedy = "List its client under `consumers` in the cluster file, and renew it: " + APPLY
+    collected: list[Collected] = []
+    for place, files in places.items():
+        ours = [file for file in files if not is_of_another_cluster(file, trusted)]
+        collected += collect_used(place, ours, remedy=remedy)
+    return collected
 
 
 async def with_working_remedies(
@@ -197,41 +200,30 @@ def anchors(state: StateFolder, recorded: RecordedState) -> bytes:
     return "".join((*texts, given)).encode()
 
 
-def controller_rows(inputs: CertificateInput) -> Iterator[CertificateRow]:
+def collect_controller(inputs: CertificateInput) -> Iterator[CollectedCertificate]:
     rotation, signing, other = inputs.recorded.rotation, "", ""
     if rotation is not None:
         signing, other = ("new", "old") if rotation.phase.signs_new else ("old", "new")
     for kept in inputs.recorded.authorities:
-        yield replace(authority_row(kept, "signs certificates", inputs), age=signing)
+        yield collect_authority(kept, "signs certificates", signing, inputs)
     for kept in inputs.recorded.beside:
-        row = authority_row(kept, BESIDE, inputs)
-        yield replace(row, age=other)
+        yield collect_authority(kept, BESIDE, other, inputs)
     if inputs.recorded.operator is not None and not inputs.wanted.tls.issuer.renews_on_hosts:
-        yield operator_row(inputs.recorded.operator, inputs)
+        yield collect_operator(inputs.recorded.operator, inputs)
     for client in issued_clients(inputs.state):
-        yield client_row(client, inputs)
+        yield collect_client(client, inputs)
 
 
-def authority_row(kept: AuthorityKept, used_by: str, inputs: CertificateInput) -> CertificateRow:
-    from etcdpilot.pki.checks import check_authority
-
+def collect_authority(
+    kept: AuthorityKept, used_by: str, age: str, inputs: CertificateInput
+) -> CollectedCertificate:
     path = f"authorities/{kept.name}.crt"
-    findings = check_authority(kept.facts, f"{CONTROLLER} {kept.name}", inputs.issuer, inputs.now)
-    return CertificateRow(
-        CONTROLLER,
-        path,
-        kept.name,
-        used_by,
-        kept.facts,
-        key_matches=True,
-        trusted=True,
-        findings=findings,
-    )
+    use = CertificateContext(f"{CONTROLLER} {kept.name}", inputs.issuer)
+    authority = CollectedCertificate(CONTROLLER, path, kept.name, used_by, kept.facts, use)
+    return replace(authority, key_matches=True, trusted=True, age=age)
 
 
-def operator_row(facts: CertificateFacts, inputs: CertificateInput) -> CertificateRow:
-    from etcdpilot.pki.checks import CertificateContext, check_certificate
-
+def collect_operator(facts: CertificateFacts, inputs: CertificateInput) -> CollectedCertificate:
     pair = inputs.state.operator()
     given = None if inputs.wanted.tls.issuer.issues_here else inputs.state.read(CLIENT_CA)
     trusted = given or inputs.trusted(client_authority(inputs.wanted))
@@ -239,16 +231,11 @@ def operator_row(facts: CertificateFacts, inputs: CertificateInput) -> Certifica
     use = CertificateContext(
         f"{CONTROLLER} client.crt", inputs.issuer, Purpose.CLIENT, chain=way_up
     )
-    findings = check_certificate(facts, use, inputs.now)
-    row = CertificateRow(CONTROLLER, "client.crt", "operator", "etcdpilot itself", facts)
-    return replace(
-        row, key_matches=operator_key_matches(inputs), trusted=bool(way_up), findings=findings
-    )
+    own = CollectedCertificate(CONTROLLER, "client.crt", "operator", "etcdpilot itself", facts, use)
+    return replace(own, key_matches=operator_key_matches(inputs))
 
 
 def operator_key_matches(inputs: CertificateInput) -> bool:
-    from etcdpilot.pki.certificate_parser import key_matches
-
     pair = inputs.state.operator()
     try:
         return pair is not None and key_matches(pair.key.encode(), pair.certificate.encode())
@@ -256,8 +243,8 @@ def operator_key_matches(inputs: CertificateInput) -> bool:
         return False
 
 
-def client_row(client: IssuedClient, inputs: CertificateInput) -> CertificateRow:
-    """A certificate that etcdpilot issued, and that was copied to a client."""
+def collect_client(client: IssuedClient, inputs: CertificateInput) -> CollectedCertificate:
+    """Collect the record of a certificate that etcdpilot issued for a client."""
     signers = {
         kept.facts.subject_key_id: kept
         for kept in inputs.recorded.trusted(client_authority(inputs.wanted))
@@ -265,9 +252,9 @@ def client_row(client: IssuedClient, inputs: CertificateInput) -> CertificateRow
     signer = signers.get(client.authority_key_id)
     findings = tuple(client_findings(client, signer, inputs))
     path = f"{client.directory}/{client.name}.crt"
-    row = CertificateRow("issued", path, f"client {client.common_name}", "a client", None)
+    issued = CollectedCertificate("issued", path, f"client {client.common_name}", "a client", None)
     ends = datetime.fromisoformat(client.not_after)
-    return replace(row, ends=ends, trusted=bool(signer), findings=findings)
+    return replace(issued, ends=ends, trusted=bool(signer), defects=findings)
 
 
 def client_findings(
@@ -312,8 +299,6 @@ async def look_at_listeners(
 ) -> Shown:
     """What each listener shows to a client without a certificate. Listeners that
     cannot be reached are left out."""
-    from etcdpilot.pki.certificate_parser import read_certificate
-
     if not wanted.encrypted or not trusted:
         return {}
     targets: dict[tuple[str, str], HandshakeTarget] = {}

@@ -3,22 +3,19 @@ those that are found on the hosts of members or on this machine."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from datetime import datetime
+from collections.abc import Iterable, Sequence
 
 from etcdpilot.drivers.interface import Driver
 from etcdpilot.hosts.consumer_host import open_consumer
 from etcdpilot.model.errors import HostFailed, Refused
-from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.spec.consumers import ConsumerSpec
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in
-from etcdpilot.observing.certificates.used_certificates import Seen, facts_in, used_rows
 from etcdpilot.observing.installed.consumers import consumers_in
-from etcdpilot.pki.certificate_parser import chain
 from etcdpilot.rendering.consumer_files import default_paths, named_paths
 
 # Read together with the settings, which saves a round trip if these name it.
@@ -71,17 +68,3 @@ def of_client(path: str, program: str, files: Iterable[FileObservation]) -> Used
         else certificates_in(text.encode(errors="surrogateescape"))
     )
     return UsedCertificate(path, Purpose.CLIENT, program, content, is_vital=False)
-
-
-def found_consumer_rows(
-    place: str, files: Iterable[UsedCertificate], trusted: bytes, now: datetime
-) -> Iterator[Seen]:
-    """Without those that another CA has signed: their programs use another cluster."""
-    ours = [file for file in files if not is_of_another_cluster(file, trusted)]
-    return used_rows(place, ours, now)
-
-
-def is_of_another_cluster(file: UsedCertificate, trusted: bytes) -> bool:
-    if not isinstance(file.content, Known) or isinstance(facts_in(file), Unknown):
-        return False
-    return not (trusted and chain(file.content.value, trusted))

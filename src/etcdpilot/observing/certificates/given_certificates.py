@@ -222,22 +222,26 @@ def look_at_key(path: str, text: bytes | None) -> tuple[str | None, tuple[Findin
 
 
 def authority_findings(given: GivenFiles, texts: Texts, now: datetime) -> Iterator[Finding]:
+    for path in dict.fromkeys((given.of("client_ca"), given.of("peer_ca"))):
+        yield from look_at_authorities(path, texts[path], now).findings
+
+
+def look_at_authorities(path: str, text: bytes | None, now: datetime) -> SignerObservation:
+    """Return the first CA of a file, and what is wrong with any of them."""
     from etcdpilot.pki.certificate_parser import read_certificates
     from etcdpilot.pki.checks import check_authority
     from etcdpilot.pki.remedies import IssuedBy
 
-    for path in dict.fromkeys((given.of("client_ca"), given.of("peer_ca"))):
-        text = texts[path]
-        if text is None:
-            yield unreadable(path, None)
-            continue
-        try:
-            authorities = read_certificates(text)
-        except SpecError as error:
-            yield unreadable(path, error.why or error.what)
-            continue
-        for authority in authorities:
-            yield from check_authority(authority, path, IssuedBy.USER, now)
+    if text is None:
+        return SignerObservation(None, (unreadable(path, None),))
+    try:
+        authorities = read_certificates(text)
+    except SpecError as error:
+        return SignerObservation(None, (unreadable(path, error.why or error.what),))
+    findings: list[Finding] = []
+    for authority in authorities:
+        findings += check_authority(authority, path, IssuedBy.USER, now)
+    return SignerObservation(authorities[0], tuple(findings))
 
 
 def unreadable(path: str, why: str | None) -> Finding:
@@ -297,27 +301,12 @@ def look_at_signers(
 
 
 def look_at_signer(signer: Signer, now: datetime) -> SignerObservation:
-    """Its certificate, and what is wrong with it or its key. An encrypted key is checked when it
-    signs."""
-    from etcdpilot.pki.certificate_parser import read_certificates
-    from etcdpilot.pki.checks import check_authority
-    from etcdpilot.pki.remedies import IssuedBy
-
-    text = read(Path(signer.certificate))
-    if text is None:
-        return SignerObservation(None, (unreadable(signer.certificate, None),))
-    try:
-        certificates = read_certificates(text)
-    except SpecError as error:
-        return SignerObservation(None, (unreadable(signer.certificate, error.why or error.what),))
-    own = certificates[0]
-    found = [
-        finding
-        for each in certificates
-        for finding in check_authority(each, signer.certificate, IssuedBy.USER, now)
-    ]
-    of_key = key_findings(signer, own, read(Path(signer.key))) if signer.key else ()
-    return SignerObservation(own, (*of_key, *found))
+    """Check its certificate and its key. An encrypted key is checked when it signs."""
+    observed = look_at_authorities(signer.certificate, read(Path(signer.certificate)), now)
+    if observed.facts is None or not signer.key:
+        return observed
+    of_key = key_findings(signer, observed.facts, read(Path(signer.key)))
+    return replace(observed, findings=(*of_key, *observed.findings))
 
 
 def key_findings(signer: Signer, own: CertificateFacts, text: bytes | None) -> tuple[Finding, ...]:

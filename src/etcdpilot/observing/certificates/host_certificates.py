@@ -1,4 +1,4 @@
-"""Checks certificates in files of the hosts. Keys are not read, only their digests."""
+"""Collects the certificates in files of the hosts. Keys are not read, only their digests."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Absent, Known, Unknown
-from etcdpilot.model.reports.certificate_rows import LIFETIME, CertificateRow
+from etcdpilot.model.reports.certificate_rows import LIFETIME
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
@@ -29,7 +29,15 @@ from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.used_certificates import UsedCertificate
 from etcdpilot.observing.certificates.given_certificates import digests_of, read
-from etcdpilot.observing.certificates.used_certificates import Seen, used_rows, with_remedy
+from etcdpilot.observing.certificates.used_certificates import (
+    collect_used,
+)
+from etcdpilot.observing.certificates.verdicts import (
+    Collected,
+    CollectedCertificate,
+)
+from etcdpilot.pki.certificate_parser import chain, read_certificates
+from etcdpilot.pki.checks import CertificateContext
 from etcdpilot.pki.remedies import APPLY, RESCUE, IssuedBy, issue_again
 from etcdpilot.rendering.certificate_files import (
     certificate_files,
@@ -38,7 +46,9 @@ from etcdpilot.rendering.certificate_files import (
 )
 from etcdpilot.state.directory import StateFolder
 
-NOT_SHOWN, SAME_SUBJECT = "TLS-011", "TLS-014"
+SAME_SUBJECT = "TLS-014"
+PURPOSES = {"server_cert": Purpose.SERVER, "peer_cert": Purpose.PEER}
+Shown = dict[tuple[str, str], CertificateFacts]  # what listeners show, by member and purpose
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +57,7 @@ class CertificateInput:
     state: StateFolder
     recorded: RecordedState
     now: datetime
-    shown: dict[tuple[str, str], str]  # member and purpose: fingerprint of what its listener shows
+    shown: Shown
 
     @property
     def issuer(self) -> IssuedBy:
@@ -60,6 +70,13 @@ class CertificateInput:
     def trusted(self, name: str) -> bytes:
         return "".join(each.certificate for each in self.recorded.trusted(name)).encode()
 
+    def is_shown(self, certificate: CollectedCertificate) -> bool | None:
+        """Tell whether its listener shows it, or return None if that is not known."""
+        shown = self.shown.get((certificate.place, certificate.purpose))
+        if shown is None or certificate.facts is None:
+            return None
+        return shown.fingerprint == certificate.facts.fingerprint
+
 
 def is_key(file: FileSpec) -> bool:
     return isinstance(file.content, LeafKey) or (
@@ -67,32 +84,31 @@ def is_key(file: FileSpec) -> bool:
     )
 
 
-def host_rows(
+def collect_host(
     member: MemberSpec, host: HostObservation, inputs: CertificateInput
-) -> Iterator[Seen]:
-    """An adopted member gets the files of etcdpilot together with its marker."""
+) -> Iterator[Collected]:
+    """Collect what a member uses. An adopted one gets the files of etcdpilot with its marker."""
     wanted = inputs.wanted
     if isinstance(host.original, Known):
-        yield from original_rows(member, host.original.value, inputs)
+        yield from collect_originals(member, host.original.value, inputs)
     elif isinstance(host.original, Unknown):
         yield member.name, host.original.why
     gets_them_later = wanted.adopted is not None and isinstance(host.marker, Absent)
     if not (gets_them_later and wanted.tls.issuer.installs_files):
-        yield from file_rows(member, {file.path: file for file in host.files}, inputs)
+        yield from collect_files(member, host, inputs)
 
 
-def original_rows(
+def collect_originals(
     member: MemberSpec, files: tuple[UsedCertificate, ...], inputs: CertificateInput
-) -> Iterator[Seen]:
-    """etcdpilot never writes these files: other programs may use them, too."""
+) -> Iterator[Collected]:
+    """Collect the files with which it was adopted. They stay, because others may use them too."""
     issuer = IssuedBy.OTHER if member.is_static_pod else inputs.issuer
     rules = (LIFETIME, SAME_SUBJECT)
-    for row in used_rows(member.name, files, inputs.now, issuer=issuer, rules=rules):
-        if isinstance(row, CertificateRow) and row.facts:
-            shown = inputs.shown.get((member.name, row.purpose))
-            is_shown = True if shown == row.facts.fingerprint else None
-            row = replace(row, shown=is_shown, findings=tuple(map(for_etcdpilot, row.findings)))
-        yield with_remedy(row, replacing_originals(member, files, inputs))
+    remedy = replacing_originals(member, files, inputs)
+    for each in collect_used(member.name, files, issuer=issuer, rules=rules, remedy=remedy):
+        if isinstance(each, CollectedCertificate):
+            each = replace(each, shown=inputs.is_shown(each) or None, amend=for_etcdpilot)
+        yield each
 
 
 def for_etcdpilot(finding: Finding) -> Finding:
@@ -121,91 +137,76 @@ def replacing_originals(
     )
 
 
-def file_rows(
-    member: MemberSpec, observed: dict[str, FileObservation], inputs: CertificateInput
-) -> Iterator[CertificateRow]:
+def collect_files(
+    member: MemberSpec, host: HostObservation, inputs: CertificateInput
+) -> Iterator[CollectedCertificate]:
     for file in certificate_files(inputs.wanted, member):
-        there = observed.get(file.path)
         match file.content:
             case LeafCertificate(spec):
-                yield leaf_row(member, file.path, spec.purpose, there, observed, inputs)
+                yield collect_file(member, host, file.path, spec.purpose, inputs)
             case AuthorityBundle(authorities):
-                yield from bundle_rows(member.name, file.path, authorities, there, inputs)
+                there = host.file(file.path)
+                yield from collect_bundle(member.name, file.path, authorities, there, inputs)
             case ProvidedFile(_, role, _) | InstalledFile(role) if not is_key(file):
-                yield given_row(member, file.path, role, there, observed, inputs)
+                purpose = PURPOSES.get(role, Purpose.CLIENT)
+                yield collect_file(member, host, file.path, purpose, inputs, role)
             case _:
                 continue
 
 
-def leaf_row(
+def collect_file(
     member: MemberSpec,
+    host: HostObservation,
     path: str,
     purpose: Purpose,
-    there: FileObservation | None,
-    observed: dict[str, FileObservation],
     inputs: CertificateInput,
-) -> CertificateRow:
-    facts = facts_of(there)
-    row = CertificateRow(member.name, path, purpose.value, user_of(member, purpose), facts)
+    given_role: str = "",
+) -> CollectedCertificate:
+    """Collect the first certificate of a file. It has a `given_role` unless etcdpilot issued it."""
+    there = host.file(path)
+    facts = next(iter(all_facts(there)), None)
+    label = given_role.partition("_")[0] or purpose.value
+    used_by = "given" if given_role else user_of(member, purpose)
+    use = CertificateContext(f"{member.name} {path}", inputs.issuer)
+    certificate = CollectedCertificate(member.name, path, label, used_by, facts, use)
     if there is None or facts is None:
-        return replace(row, findings=(missing(member.name, path, there is not None),))
-    key = observed.get(key_path(member, path, inputs.wanted))
-    matches = key_match(facts, key, inputs.recorded)
-    anchor = (
-        peer_authority(inputs.wanted)
-        if purpose is Purpose.PEER
-        else client_authority(inputs.wanted)
-    )
-    way_up = chain_of(there.text, inputs.trusted(anchor))
-    shown = inputs.shown.get((member.name, purpose.value))
-    row = replace(
-        row,
-        key_matches=matches,
-        trusted=bool(way_up),
-        shown=None if shown is None else shown == facts.fingerprint,
-    )
-    return replace(
-        row, findings=(*judged(row, member, way_up, key, purpose, inputs), *not_shown(row))
-    )
+        return replace(certificate, defects=(missing(member.name, path, there is not None),))
+    if given_role and facts.is_ca:
+        return certificate
 
-
-def judged(
-    row: CertificateRow,
-    member: MemberSpec,
-    way_up: tuple[CertificateFacts, ...],
-    key: FileObservation | None,
-    purpose: Purpose,
-    inputs: CertificateInput,
-) -> tuple[Finding, ...]:
-    from etcdpilot.pki.checks import CertificateContext, check_certificate
-
-    assert row.facts is not None
-    urls = member.advertise_peer_urls if purpose is Purpose.PEER else member.advertise_client_urls
-    public_key = None
-    if row.key_matches is not None:
-        public_key = row.facts.public_key if row.key_matches else "another"
-    use = CertificateContext(
-        where=f"{row.place} {row.path}",
-        issuer=inputs.issuer,
+    is_peer = purpose is Purpose.PEER
+    key = host.file(key_path(member, path, given_role, inputs.wanted))
+    if given_role:
+        paths = inputs.wanted.certificate_paths(member)
+        bundle = host.file(paths.peer_ca if is_peer else paths.client_ca)
+        trusted = bundle.text.encode() if bundle else b""
+        matches = given_key_matches(member, given_role, key, there, inputs)
+    else:
+        authority = peer_authority(inputs.wanted) if is_peer else client_authority(inputs.wanted)
+        trusted = inputs.trusted(authority)
+        matches = key_match(facts, key, inputs.recorded)
+    urls = member.advertise_peer_urls if is_peer else member.advertise_client_urls
+    use = replace(
+        use,
         purpose=purpose,
         addresses=() if purpose is Purpose.CLIENT else tuple(dict.fromkeys(map(host_part, urls))),
-        chain=way_up,
-        key=public_key,
+        chain=chain_of(there.text, trusted),
+        key="another" if matches is False else None,
         key_mode=key.mode if key else None,
     )
-    return check_certificate(row.facts, use, inputs.now)
+    shown = None if purpose is Purpose.CLIENT else inputs.is_shown(certificate)
+    return replace(certificate, use=use, key_matches=matches, shown=shown)
 
 
-def not_shown(row: CertificateRow) -> Iterator[Finding]:
-    if row.shown is False:
-        yield Finding(
-            NOT_SHOWN,
-            Severity.WARNING,
-            f"{row.place} {row.path}",
-            "is not the certificate that the member shows",
-            "etcd reads the file for every handshake, so it was started with another file.",
-            "Restart the member: " + Command("restart"),
-        )
+def key_path(member: MemberSpec, path: str, given_role: str, wanted: ClusterSpec) -> str:
+    key_role = given_role.replace("_cert", "_key")
+    for file in certificate_files(wanted, member):
+        content = file.content
+        if isinstance(content, LeafKey) and content.certificate_path == path:
+            return file.path
+        if isinstance(content, ProvidedFile | InstalledFile) and content.role == key_role:
+            return file.path
+    return ""
 
 
 def missing(place: str, path: str, damaged: bool) -> Finding:
@@ -215,16 +216,14 @@ def missing(place: str, path: str, damaged: bool) -> Finding:
     )
 
 
-def bundle_rows(
+def collect_bundle(
     place: str,
     path: str,
     authorities: tuple[str, ...],
     there: FileObservation | None,
     inputs: CertificateInput,
-) -> Iterator[CertificateRow]:
-    """The authorities that the member trusts, and those that are missing in its file."""
-    from etcdpilot.pki.checks import check_authority
-
+) -> Iterator[CollectedCertificate]:
+    """Collect the CAs that the member trusts, and those that are missing in its file."""
     used_by = "trusted by this member"
     inside = all_facts(there)
     wanted = {
@@ -233,14 +232,12 @@ def bundle_rows(
         for kept in inputs.recorded.trusted(name)
     }
     for facts in inside:
-        known = facts.fingerprint in wanted
-        findings = (
-            check_authority(facts, f"{place} {path}", inputs.issuer, inputs.now)
-            if known
-            else (unknown_authority(place, path, facts),)
-        )
-        purpose = wanted[facts.fingerprint].name if known else "authority"
-        yield CertificateRow(place, path, purpose, used_by, facts, trusted=known, findings=findings)
+        if kept := wanted.get(facts.fingerprint):
+            use = CertificateContext(f"{place} {path}", inputs.issuer)
+            yield CollectedCertificate(place, path, kept.name, used_by, facts, use, trusted=True)
+        else:
+            foreign = CollectedCertificate(place, path, "authority", used_by, facts, trusted=False)
+            yield replace(foreign, defects=(unknown_authority(place, path, facts),))
     for fingerprint, kept in wanted.items():
         if fingerprint not in {facts.fingerprint for facts in inside}:
             finding = Finding(
@@ -251,7 +248,7 @@ def bundle_rows(
                 "After its next restart, the member rejects certificates of this CA.",
                 "Write it: " + Command("apply"),
             )
-            yield CertificateRow(place, path, kept.name, used_by, None, findings=(finding,))
+            yield CollectedCertificate(place, path, kept.name, used_by, None, defects=(finding,))
 
 
 def unknown_authority(place: str, path: str, facts: CertificateFacts) -> Finding:
@@ -263,55 +260,6 @@ def unknown_authority(place: str, path: str, facts: CertificateFacts) -> Finding
         "The member accepts every certificate that this CA signs.",
         "Remove this CA from the file: " + Command("apply"),
     )
-
-
-def given_row(
-    member: MemberSpec,
-    path: str,
-    role: str,
-    there: FileObservation | None,
-    observed: dict[str, FileObservation],
-    inputs: CertificateInput,
-) -> CertificateRow:
-    """A certificate that etcdpilot did not issue, checked with the authorities in the same
-    folder."""
-    from etcdpilot.pki.checks import check_authority
-
-    facts, purpose = facts_of(there), role.partition("_")[0]
-    row = CertificateRow(member.name, path, purpose, "given", facts)
-    if facts is None or there is None:
-        return replace(row, findings=(missing(member.name, path, there is not None),))
-    if facts.is_ca:
-        where = f"{member.name} {path}"
-        return replace(row, findings=check_authority(facts, where, inputs.issuer, inputs.now))
-    used_for, files = purpose_of_role(role), inputs.wanted.certificate_paths(member)
-    anchors = observed.get(files.peer_ca if used_for is Purpose.PEER else files.client_ca)
-    way_up = chain_of(there.text, anchors.text.encode() if anchors else b"")
-    key = observed.get(given_key_path(member, role, inputs.wanted))
-    shown = inputs.shown.get((member.name, used_for.value))
-    row = replace(
-        row,
-        key_matches=given_key_matches(member, role, key, there, inputs),
-        trusted=bool(way_up),
-        shown=None if shown is None else shown == facts.fingerprint,
-    )
-    return replace(
-        row, findings=(*judged(row, member, way_up, key, used_for, inputs), *not_shown(row))
-    )
-
-
-def purpose_of_role(role: str) -> Purpose:
-    return {"server_cert": Purpose.SERVER, "peer_cert": Purpose.PEER}.get(role, Purpose.CLIENT)
-
-
-def given_key_path(member: MemberSpec, role: str, wanted: ClusterSpec) -> str:
-    for file in certificate_files(wanted, member):
-        content = file.content
-        if isinstance(content, ProvidedFile | InstalledFile) and content.role == role.replace(
-            "_cert", "_key"
-        ):
-            return file.path
-    return ""
 
 
 def given_key_matches(
@@ -338,13 +286,6 @@ def given_key_matches(
     return observed.is_installed(files[1], key)
 
 
-def key_path(member: MemberSpec, path: str, wanted: ClusterSpec) -> str:
-    for file in certificate_files(wanted, member):
-        if isinstance(file.content, LeafKey) and file.content.certificate_path == path:
-            return file.path
-    return ""
-
-
 def key_match(
     facts: CertificateFacts, key: FileObservation | None, recorded: RecordedState
 ) -> bool | None:
@@ -366,13 +307,7 @@ def user_of(member: MemberSpec, purpose: Purpose) -> str:
             return "clients on this host"
 
 
-def facts_of(there: FileObservation | None) -> CertificateFacts | None:
-    return next(iter(all_facts(there)), None)
-
-
 def all_facts(there: FileObservation | None) -> tuple[CertificateFacts, ...]:
-    from etcdpilot.pki.certificate_parser import read_certificates
-
     if there is None:
         return ()
     try:
@@ -382,8 +317,6 @@ def all_facts(there: FileObservation | None) -> tuple[CertificateFacts, ...]:
 
 
 def chain_of(text: str, trusted: bytes) -> tuple[CertificateFacts, ...]:
-    from etcdpilot.pki.certificate_parser import chain
-
     try:
         return chain(text.encode(), trusted)
     except SpecError:

@@ -1,62 +1,67 @@
-"""Checks when the certificates in files of others expire."""
+"""Collects the certificates in files of others."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from datetime import datetime
 
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.reports.certificate_rows import LIFETIME, CertificateRow, UnseenCertificate
-from etcdpilot.model.spec.certificates import CertificateFacts
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.certificate_rows import LIFETIME
+from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.model.state.used_certificates import UsedCertificate
-from etcdpilot.pki.certificate_parser import read_certificates
-from etcdpilot.pki.checks import CertificateContext, check_authority, check_certificate
+from etcdpilot.observing.certificates.verdicts import (
+    Collected,
+    CollectedCertificate,
+)
+from etcdpilot.pki.certificate_parser import chain, read_certificates
+from etcdpilot.pki.checks import CertificateContext
 from etcdpilot.pki.remedies import IssuedBy
 
-Seen = CertificateRow | UnseenCertificate
 
-
-def used_rows(
+def collect_used(
     place: str,
     files: Sequence[UsedCertificate],
-    now: datetime,
     *,
     issuer: IssuedBy = IssuedBy.OTHER,
     rules: tuple[str, ...] = (LIFETIME,),
     shown: Sequence[CertificateFacts] = (),
-) -> Iterator[Seen]:
-    """A row for each leaf, and for each CA above them or above those that members have `shown`.
+    remedy: Advice = "",
+) -> Iterator[Collected]:
+    """Collect each leaf, and each CA above them or above those that members have `shown`.
 
-    Only `rules` are applied to leaves: whether they fit their use is up to their owner.
+    Only `rules` apply to leaves: whether they fit their use is up to their owner. `remedy` is for
+    leaves too, because a CA needs more.
     """
+
+    def collect(
+        file: UsedCertificate, facts: CertificateFacts, purpose: Purpose | None
+    ) -> CollectedCertificate:
+        use = CertificateContext(f"{place} {file.path}", issuer, purpose)
+        label = purpose.value if purpose else "authority"
+        return CollectedCertificate(
+            place, file.path, label, file.used_by, facts, use, is_vital=file.is_vital
+        )
+
     chains, bundles = [], []
     for file in files:
-        found = facts_in(file)
-        if isinstance(found, Unknown):
-            yield place, f"{file.path}: {found.why}"
+        inside = facts_in(file)
+        if isinstance(inside, Unknown):
+            yield place, f"{file.path}: {inside.why}"
         elif file.purpose is None:
-            bundles.append((file, found))
+            bundles.append((file, inside))
         else:
-            chains.append((file, found))
-            use = CertificateContext(f"{place} {file.path}", issuer, file.purpose)
-            findings = tuple(
-                replace(finding, stops=finding.stops and file.is_vital)
-                for finding in check_certificate(found[0], use, now)
-                if finding.rule in rules
-            )
-            purpose = file.purpose.value
-            is_shown = any(each.fingerprint == found[0].fingerprint for each in shown) or None
-            yield CertificateRow(
-                place, file.path, purpose, file.used_by, found[0], shown=is_shown, findings=findings
-            )
-    signed = (*shown, *(each for _, chain in chains for each in chain))
-    authorities = [(file, each) for file, chain in chains for each in chain[1:]]
+            chains.append((file, inside))
+            leaf = collect(file, inside[0], file.purpose)
+            is_shown = any(each.fingerprint == inside[0].fingerprint for each in shown) or None
+            yield replace(leaf, shown=is_shown, rules=rules, remedy=remedy)
+    signed = (*shown, *(each for _, way_up in chains for each in way_up))
+    authorities = [(file, each) for file, way_up in chains for each in way_up[1:]]
     authorities += [(file, each) for file, bundle in bundles for each in signers(bundle, signed)]
     for file, facts in {each[1].fingerprint: each for each in reversed(authorities)}.values():
-        yield authority_row(place, file, facts, issuer, now)
+        title = " ".join(filter(None, ("The CA certificate", facts.common_name, "in", file.path)))
+        yield replace(collect(file, facts, None), title=title)
 
 
 def facts_in(file: UsedCertificate) -> tuple[CertificateFacts, ...] | Unknown:
@@ -87,21 +92,8 @@ def signers(
     return signing or by_age[-1:]
 
 
-def authority_row(
-    place: str, file: UsedCertificate, facts: CertificateFacts, issuer: IssuedBy, now: datetime
-) -> CertificateRow:
-    findings = tuple(
-        replace(finding, stops=finding.stops and file.is_vital)
-        for finding in check_authority(facts, f"{place} {file.path}", issuer, now)
-    )
-    title = " ".join(filter(None, ("The CA certificate", facts.common_name, "in", file.path)))
-    return CertificateRow(
-        place, file.path, "authority", file.used_by, facts, findings=findings, title=title
-    )
-
-
-def with_remedy(seen: Seen, remedy: Advice) -> Seen:
-    """For what is wrong with a leaf. A CA needs more."""
-    if not isinstance(seen, CertificateRow) or seen.purpose == "authority":
-        return seen
-    return replace(seen, findings=tuple(replace(each, remedy=remedy) for each in seen.findings))
+def is_of_another_cluster(file: UsedCertificate, trusted: bytes) -> bool:
+    """Tell whether another CA has signed it, so that its program uses another cluster."""
+    if not isinstance(file.content, Known) or isinstance(facts_in(file), Unknown):
+        return False
+    return not (trusted and chain(file.content.value, trusted))

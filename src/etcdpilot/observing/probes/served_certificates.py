@@ -1,12 +1,10 @@
-"""Checks the certificates that the ports of members show."""
+"""Fetches the certificates that the ports of members show."""
 
 from __future__ import annotations
 
 import asyncio
 import ssl
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
-from datetime import datetime
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.dialer import certified_name, opening_seconds
@@ -14,14 +12,10 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.etcd.tls_context import client_context
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.certificate_rows import LIFETIME, CertificateRow, UnseenCertificate
 from etcdpilot.model.reports.evidence import MemberEvidence
-from etcdpilot.model.spec import kubeadm
-from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
+from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.observing.probes.handshake import HandshakeTarget, served_chain
 
@@ -102,43 +96,3 @@ async def chain_at(endpoint: Endpoint, context: ssl.SSLContext | None, within: f
     except TimeoutError:
         return SILENT
     return Known(chain) if chain else Unknown("cannot be reached with TLS")
-
-
-def served_row(
-    port: MemberPort, chain: Chain, trusted: bytes, now: datetime
-) -> CertificateRow | UnseenCertificate:
-    from etcdpilot.pki.certificate_parser import chain as path_up
-    from etcdpilot.pki.certificate_parser import read_certificate
-    from etcdpilot.pki.checks import CertificateContext, check_certificate
-    from etcdpilot.pki.remedies import IssuedBy
-
-    url, name = str(port.endpoint), f"its {PORTS[port.purpose]}"
-    if isinstance(chain, Unknown):
-        return port.member, f"{name} {chain.why} ({url})"
-    text = "".join(map(ssl.DER_cert_to_PEM_cert, chain.value)).encode()
-    try:
-        leaf = read_certificate(text)
-        way_up = path_up(text, trusted) if trusted and port.purpose is Purpose.SERVER else None
-    except SpecError:
-        return port.member, f"{name} shows a damaged certificate ({url})"
-    where = f"{port.member} {url}"
-    use = CertificateContext(where, IssuedBy.OTHER, port.purpose, port.hosts, chain=way_up)
-    findings = tuple(
-        as_served(finding, leaf)
-        for finding in check_certificate(leaf, use, now)
-        if finding.rule == LIFETIME or not port.is_guessed
-    )
-    row = CertificateRow(port.member, url, port.purpose.value, "the listener", leaf, shown=True)
-    is_trusted = None if way_up is None else bool(way_up)
-    return replace(row, trusted=is_trusted, findings=findings, title=port.title)
-
-
-def as_served(finding: Finding, leaf: CertificateFacts) -> Finding:
-    if finding.rule != LIFETIME:
-        return finding
-    if finding.stops:  # the next restart of the member costs its vote
-        finding = replace(finding, severity=Severity.CRITICAL)
-    if leaf.issuer != (("CN", kubeadm.AUTHORITY_NAME),):
-        return finding
-    of_kubeadm = kubeadm.renewal("If kubeadm has issued it, run this as root on its node:")
-    return replace(finding, remedy=Remedy(finding.remedy, of_kubeadm))

@@ -1,0 +1,120 @@
+"""Makes the report on the certificates of an external cluster from what was read, without I/O."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from datetime import datetime
+from functools import partial
+
+from etcdpilot.model.advice import Advice, Remedy
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.reports.certificate_rows import LIFETIME, CertificateReport, CertificateRow
+from etcdpilot.model.spec import kubeadm
+from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
+from etcdpilot.model.spec.managers import Kubeadm
+from etcdpilot.model.state.installed import THIS_MACHINE
+from etcdpilot.observing.certificates.certificates_here import (
+    CertificatesHere,
+)
+from etcdpilot.observing.certificates.used_certificates import collect_used, is_of_another_cluster
+from etcdpilot.observing.certificates.verdicts import (
+    Collected,
+    CollectedCertificate,
+    judge_certificates,
+)
+from etcdpilot.observing.probes.served_certificates import (
+    PORTS,
+    Chain,
+    MemberPort,
+)
+from etcdpilot.pki.certificate_parser import chain as path_up
+from etcdpilot.pki.certificate_parser import read_certificate
+from etcdpilot.pki.checks import CertificateContext
+from etcdpilot.pki.remedies import IssuedBy
+
+# Members check these themselves, but say only that they refuse a certificate.
+OF_CLIENTS = ("TLS-001", "TLS-016")
+
+
+def external_report(
+    name: str,
+    machines: Sequence[CertificatesHere],
+    chains: Mapping[MemberPort, Chain],
+    trusted: bytes,
+    now: datetime,
+) -> CertificateReport:
+    """Report files before ports, because they say best what to renew."""
+    renewal = next((here.renewal for here in machines if here.renewal), "")
+    served = [collect_served(port, chain, trusted, renewal) for port, chain in chains.items()]
+    shown = [each.facts for each in served if isinstance(each, CollectedCertificate) and each.facts]
+    files = [each for here in machines for each in collect_machine(here, shown, trusted)]
+    report = judge_certificates(name, (*files, *served), now)
+    for here in machines:
+        if here.kubeadm_directory:
+            report = with_kubeadm_remedy(report, here)
+    return report
+
+
+def collect_machine(
+    here: CertificatesHere, shown: Sequence[CertificateFacts], trusted: bytes
+) -> Iterator[Collected]:
+    files = {(file.path, file.purpose): file for file in reversed(here.files)}
+    once = [file for file in here.files if files[file.path, file.purpose] is file]
+    yield from collect_used(here.place, once, rules=OF_CLIENTS, shown=shown, remedy=here.renewal)
+    ours = [file for file in here.of_consumers if not is_of_another_cluster(file, trusted)]
+    yield from collect_used(here.place, ours, remedy=here.renewal)
+
+
+def collect_served(port: MemberPort, chain: Chain, trusted: bytes, remedy: Advice) -> Collected:
+    url, name = str(port.endpoint), f"its {PORTS[port.purpose]}"
+    if isinstance(chain, Unknown):
+        return port.member, f"{name} {chain.why} ({url})"
+    text = "".join(map(ssl.DER_cert_to_PEM_cert, chain.value)).encode()
+    try:
+        leaf = read_certificate(text)
+        way_up = path_up(text, trusted) if trusted and port.purpose is Purpose.SERVER else None
+    except SpecError:
+        return port.member, f"{name} shows a damaged certificate ({url})"
+    where = f"{port.member} {url}"
+    use = CertificateContext(where, IssuedBy.OTHER, port.purpose, port.hosts, chain=way_up)
+    served = CollectedCertificate(port.member, url, port.purpose.value, "the listener", leaf, use)
+    rules = (LIFETIME,) if port.is_guessed else None
+    amend = partial(as_served, leaf=leaf)
+    return replace(served, shown=True, title=port.title, rules=rules, amend=amend, remedy=remedy)
+
+
+def as_served(finding: Finding, leaf: CertificateFacts) -> Finding:
+    if finding.rule != LIFETIME:
+        return finding
+    if finding.stops:  # the next restart of the member costs its vote
+        finding = replace(finding, severity=Severity.CRITICAL)
+    if leaf.issuer != (("CN", kubeadm.AUTHORITY_NAME),):
+        return finding
+    of_kubeadm = kubeadm.renewal("If kubeadm has issued it, run this as root on its node:")
+    return replace(finding, remedy=Remedy(finding.remedy, of_kubeadm))
+
+
+def with_kubeadm_remedy(report: CertificateReport, here: CertificatesHere) -> CertificateReport:
+    """Advise the same renewal for all of kubeadm's leaves on this machine that are due."""
+    names = {f"{here.kubeadm_directory}/{name}": name for name in kubeadm.NAMES}
+    of_kubeadm = [row for row in report.rows if row.place == here.place and row.path in names]
+    due = {row.path for row in of_kubeadm if row.findings}
+    there = "" if here.place == THIS_MACHINE else f" on {here.place}"
+    remedy = kubeadm.renewal(
+        f"Run this as root{there}, then check the other control plane nodes. No restart is needed:",
+        here.kubeadm_directory,
+        [name for path, name in names.items() if path in due],
+    )
+    if any(names[row.path] == kubeadm.PEER and row.has_expired(report.now) for row in of_kubeadm):
+        remedy = Remedy(remedy, "Or for all nodes at once.", Kubeadm().rescue)
+
+    def advised(row: CertificateRow) -> CertificateRow:
+        if row not in of_kubeadm or row.purpose == "authority":
+            return row
+        return replace(row, findings=tuple(replace(each, remedy=remedy) for each in row.findings))
+
+    return replace(report, rows=tuple(map(advised, report.rows)))

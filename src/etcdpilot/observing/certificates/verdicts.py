@@ -1,0 +1,104 @@
+"""Judges the certificates that the other modules have collected. Every row of a report is made
+here, without I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
+from datetime import datetime
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice, Command
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.reports.certificate_rows import (
+    CertificateReport,
+    CertificateRow,
+    UnseenCertificate,
+)
+from etcdpilot.model.spec.certificates import CertificateFacts
+from etcdpilot.pki.checks import CertificateContext, check_authority, check_certificate
+
+
+@dataclass(frozen=True, slots=True)
+class CollectedCertificate:
+    """A certificate, and how to judge it. `CertificateRow` explains the fields that it shares."""
+
+    place: str
+    path: str
+    purpose: str
+    used_by: str
+    facts: CertificateFacts | None
+    use: CertificateContext | None = None  # without a purpose for a CA; None: no rule applies
+    ends: datetime | None = None
+    key_matches: bool | None = None
+    trusted: bool | None = None  # only needed if `use` has no chain
+    shown: bool | None = None
+    age: str = ""
+    title: str = ""
+    defects: tuple[Finding, ...] = ()  # that no rule can see, such as a missing file
+    rules: tuple[str, ...] | None = None  # None: all apply
+    is_vital: bool = True  # members or etcdpilot cannot connect without it
+    amend: Callable[[Finding], Finding] | None = None  # says what a finding means in this place
+    remedy: Advice = ""  # in place of those of the rules
+
+
+Collected = CollectedCertificate | UnseenCertificate
+
+
+def judge_certificates(
+    cluster: str, collected: Sequence[Collected], now: datetime
+) -> CertificateReport:
+    """Make a row for each certificate, and name once each place that could not be seen."""
+    rows = tuple(judge(each, now) for each in collected if isinstance(each, CollectedCertificate))
+    unseen = dict.fromkeys(each for each in collected if isinstance(each, tuple))
+    return CertificateReport(cluster, now, rows, unseen=tuple(unseen))
+
+
+def judge(certificate: CollectedCertificate, now: datetime) -> CertificateRow:
+    chain = certificate.use.chain if certificate.use else None
+    findings = adapt_findings(apply_rules(certificate, now), certificate)
+    return CertificateRow(
+        place=certificate.place,
+        path=certificate.path,
+        purpose=certificate.purpose,
+        used_by=certificate.used_by,
+        facts=certificate.facts,
+        ends=certificate.ends,
+        key_matches=certificate.key_matches,
+        trusted=certificate.trusted if chain is None else bool(chain),
+        shown=certificate.shown,
+        findings=(*certificate.defects, *findings),
+        age=certificate.age,
+        title=certificate.title,
+    )
+
+
+def apply_rules(certificate: CollectedCertificate, now: datetime) -> Iterator[Finding]:
+    use = certificate.use
+    if certificate.facts is None or use is None:
+        return
+    if use.purpose is None:
+        yield from check_authority(certificate.facts, use.where, use.issuer, now)
+    else:
+        yield from check_certificate(certificate.facts, use, now)
+    if certificate.shown is False:
+        yield Finding(
+            "TLS-011",
+            Severity.WARNING,
+            use.where,
+            "is not the certificate that the member shows",
+            "etcd reads the file for every handshake, so it was started with another file.",
+            "Restart the member: " + Command("restart"),
+        )
+
+
+def adapt_findings(
+    findings: Iterable[Finding], certificate: CollectedCertificate
+) -> Iterator[Finding]:
+    for finding in findings:
+        if certificate.rules is not None and finding.rule not in certificate.rules:
+            continue
+        if certificate.amend:
+            finding = certificate.amend(finding)
+        stops = finding.stops and certificate.is_vital
+        yield replace(finding, stops=stops, remedy=certificate.remedy or finding.remedy)
