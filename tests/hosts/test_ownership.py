@@ -75,8 +75,8 @@ def test_a_running_etcd_that_was_built_by_hand_is_named_and_left_alone(site: Sit
         f"etcd 3.5.30 is running on {second.address} as etcd.service, data in /var/lib/etcd" in said
     ), said
     assert f"etcd is installed on {third.address} as keys.service, data in /srv/keys" in said, said
-    # A refusal of the data alone would advise to rename it under the running etcd.
-    assert "[I24]" in said and "[I7]" not in said, said
+    # A second refusal could advise to rename the data under the running etcd.
+    assert "[I24]" in said and said.count("✗") == 1, said
     assert [pid(first), pid(second)] == before
     for host in (first, second):
         host.run("systemctl restart etcd")
