@@ -15,6 +15,7 @@ from etcdpilot.console import (
     documents,
     errors,
     external_members,
+    maintenance,
     plans,
     status,
     text,
@@ -57,6 +58,11 @@ def cluster_document(shown, **_):
     return documents.status_document(shown)["cluster"]
 
 
+def task_document(result):
+    troubles = [maintenance.trouble_document(each) for each in result.troubles]
+    return {"task": result.task.value, "needs_person": troubles}
+
+
 def result_document(_call, document, _text):
     return document
 
@@ -84,6 +90,7 @@ PRINTERS = (
     (backups, "saved_text", "results", backups.saved_document),
     (status, "summary", "results", cluster_document),
     (Invocation, "print_result", "results", result_document),
+    (maintenance, "result_text", "results", task_document),
     (up, "as_called", "advice", command_document),
 )
 

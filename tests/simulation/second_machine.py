@@ -7,7 +7,6 @@ import shutil
 from dataclasses import dataclass
 
 from tests.simulation import folder
-from tests.simulation.advice import advised
 from tests.simulation.user import Failure
 
 # What is old on the second machine. In pods, the state is always shared.
@@ -72,8 +71,15 @@ def generations_of(user):
     return [file.content for each in files for path, file in each if path.endswith(".generation")]
 
 
+def refusals_as_outdated(result):
+    """List those of the command, or of the tasks of `upkeep run`. Its `doctor` refuses nothing."""
+    tasks = (each for each in result.documents.results if each.get("task") not in (None, "doctor"))
+    troubles = (trouble for each in tasks for trouble in each["needs_person"])
+    return [each for each in (result.error, *troubles) if each.get("code") == OUTDATED]
+
+
 def is_outdated(result):
-    return result.error.get("code") == OUTDATED
+    return bool(refusals_as_outdated(result))
 
 
 def act_there(user, old, act, *, catches_up=False):
@@ -89,7 +95,7 @@ def act_there(user, old, act, *, catches_up=False):
     act()
     if old != FILE or text != first.text:
         require_nothing_undone(second.facts, first.facts, facts_of(user.world))
-    refused = [each for each in user.results[seen:] if is_outdated(each)]
+    refused = [refusal for each in user.results[seen:] for refusal in refusals_as_outdated(each)]
     if refused and catches_up and first.state and catch_up(user, first, old, refused[-1]):
         user.second = first
     elif generations_of(user) != generations:
@@ -117,7 +123,7 @@ def catch_up(user, first, old, refusal):
     if not is_newest:
         return False
     user.say("pulls the cluster file")
-    needs_state = any(words[0] == "state" for words in advised(refusal))
+    needs_state = any(each["argv"][1] == "state" for each in refusal["commands"])
     if needs_state and (done := user.type(f"state import {export}")).code:
         raise Failure(f"The advised import fails: {done.text.splitlines()[0]}")
     if is_outdated(user.type("plan")):

@@ -141,4 +141,10 @@ def record_document(
 
 def trouble_document(trouble: Trouble) -> dict[str, Any]:
     advice = remedy_fields(trouble.remedy, selection())
-    return {"key": trouble.key, "what": trouble.what, "why": shown(trouble.why), **advice}
+    return {
+        "key": trouble.key,
+        "code": trouble.code or None,
+        "what": trouble.what,
+        "why": shown(trouble.why),
+        **advice,
+    }

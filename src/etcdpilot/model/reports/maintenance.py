@@ -7,6 +7,7 @@ from enum import Enum
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
+from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.findings import Finding
 
 
@@ -38,11 +39,17 @@ class Trouble:
     what: str
     why: Advice = ""
     remedy: Advice = ""
+    code: str = ""  # of a refusal or a finding
+
+    @classmethod
+    def of_error(cls, key: str, error: EtcdpilotError) -> Trouble:
+        code = error.code if isinstance(error, Refused) else ""
+        return cls(key, error.what, error.why, error.advice, code)
 
     @classmethod
     def of(cls, finding: Finding) -> Trouble:
         key, what = f"{finding.rule} {finding.where}", f"{finding.where}: {finding.what}"
-        return cls(key, what, finding.why, finding.remedy)
+        return cls(key, what, finding.why, finding.remedy, finding.rule)
 
 
 @dataclass(frozen=True, slots=True)

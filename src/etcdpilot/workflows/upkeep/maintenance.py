@@ -85,7 +85,7 @@ def with_verdict(result: TaskResult, cluster: MaintainedCluster) -> TaskResult:
 
 
 def failed(task: Task, error: EtcdpilotError) -> TaskResult:
-    trouble = Trouble(task.value, error.what, error.why, error.advice)
+    trouble = Trouble.of_error(task.value, error)
     return TaskResult(task, Outcome.FAILED, error.what, (trouble,))
 
 

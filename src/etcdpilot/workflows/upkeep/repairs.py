@@ -48,7 +48,7 @@ async def repair_problems(cluster: MaintainedCluster) -> TaskResult:
         except (Busy, Postponed) as error:
             waiting.append(error.what)
         except EtcdpilotError as error:
-            troubles.append(Trouble(change.key, error.what, error.why, error.advice))
+            troubles.append(Trouble.of_error(change.key, error))
     text = "; ".join([*done, *waiting, *(each.what for each in troubles)]) or "nothing to repair"
     if troubles:
         return TaskResult(Task.REPAIR, Outcome.FAILED, text, tuple(troubles))
