@@ -25,7 +25,6 @@ from etcdpilot.observing.members.member_status import ask
 from etcdpilot.observing.members.membership import first_inquiry, membership
 from etcdpilot.observing.probes.listeners import certificate_end
 
-Statuses = tuple[tuple[str, Known[MemberStatus] | Unknown], ...]
 Ends = Mapping[str, Known[datetime] | Unknown]
 
 
