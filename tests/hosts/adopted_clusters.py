@@ -12,9 +12,7 @@ from lab.load import LoadProcess
 from lab.probes import until
 from tests.etcd_versions import all_versions
 from tests.extent import WRITES_PER_SECOND
-from tests.hosts.foreign_layouts import (
-    Layout,
-)
+from tests.hosts.foreign_layouts import Layout
 from tests.hosts.site import Site
 
 ETCD = {each.version: each for each in all_versions()}

@@ -15,15 +15,7 @@ from tests.extent import LONG, only_long
 from tests.hosts.adopted_clusters import ETCD, NEW
 from tests.hosts.certificate_dates import redate
 from tests.hosts.distributions import UNITS, build_k0s, build_rancher
-from tests.hosts.foreign_layouts import (
-    ETCDADM,
-    KUBEADM,
-    MANIFEST,
-    SERVICES,
-    build,
-    clear,
-    state_of,
-)
+from tests.hosts.foreign_layouts import ETCDADM, KUBEADM, MANIFEST, SERVICES, build, clear, state_of
 from tests.hosts.host_option import (
     lines_of,
     problems,

@@ -13,12 +13,7 @@ from etcdpilot.pki.authority import make_authority
 from lab import Lab
 from lab.host import Host
 from lab.probes import until
-from tests.hosts.foreign_layouts import (
-    Layout,
-    build,
-    certify,
-    state_of,
-)
+from tests.hosts.foreign_layouts import Layout, build, certify, state_of
 from tests.hosts.site import ETCD, Site, bring_programs
 
 KEYS = 20

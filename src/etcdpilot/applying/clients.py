@@ -21,11 +21,7 @@ from etcdpilot.applying.client_files import (
 )
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.spec.certificates import (
-    CertificateFacts,
-    CertificateSpec,
-    KeyKind,
-)
+from etcdpilot.model.spec.certificates import CertificateFacts, CertificateSpec, KeyKind
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.recorded_state import IssuedClient
 from etcdpilot.pki.client_options import ClientOptions

@@ -9,15 +9,7 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Iterable, Iterator
 
-from etcdpilot.backups.export_lines import (
-    End,
-    Head,
-    LeaseLine,
-    Line,
-    Pair,
-    V2Directory,
-    write_line,
-)
+from etcdpilot.backups.export_lines import End, Head, LeaseLine, Line, Pair, V2Directory, write_line
 from etcdpilot.model.etcd.v2_api import V2Content, V2Logins, V2Node
 
 

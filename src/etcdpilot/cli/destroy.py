@@ -13,14 +13,7 @@ from etcdpilot.console.advice import say
 from etcdpilot.console.cluster_selection import LOCAL_FOLDER, NoClusterFile, select_cluster
 from etcdpilot.console.dialog import Terminal, confirm_name
 from etcdpilot.console.groups import RenamedOption
-from etcdpilot.console.invocation import (
-    DIFF,
-    EVENTS,
-    FILE,
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError

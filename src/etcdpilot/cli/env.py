@@ -10,12 +10,7 @@ import click
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.endpoints import ExternalCluster, external_environment
-from etcdpilot.console.invocation import (
-    ENDPOINTS_ONLY,
-    FILE,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import ENDPOINTS_ONLY, FILE, Invocation, shared
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.users import ROOT

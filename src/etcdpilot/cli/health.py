@@ -10,13 +10,7 @@ from etcdpilot.console import documents
 from etcdpilot.console import status as looks
 from etcdpilot.console.advice import say
 from etcdpilot.console.cluster_queries import look_at_health, run_check
-from etcdpilot.console.invocation import (
-    ENDPOINTS,
-    FILE,
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 
 
 @click.command(hidden=True)  # `doctor --deep` does this too

@@ -15,14 +15,7 @@ from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.dialog import Terminal
 from etcdpilot.console.groups import RenamedOption
-from etcdpilot.console.invocation import (
-    DIFF,
-    EVENTS,
-    FILE,
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.moments import (
     IGNORE_HASH,
     at_option,

@@ -15,13 +15,7 @@ from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import find_where, with_lineage, with_store
 from etcdpilot.console.dialog import confirm
 from etcdpilot.console.groups import RenamedOption, Verbs
-from etcdpilot.console.invocation import (
-    FILE,
-    OUTPUT,
-    YES,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import FILE, OUTPUT, YES, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import SpecError

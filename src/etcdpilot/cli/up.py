@@ -14,21 +14,10 @@ from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
 from etcdpilot.console import documents, plans, status
 from etcdpilot.console.advice import as_called
 from etcdpilot.console.changes import format_for
-from etcdpilot.console.cluster_selection import (
-    LOCAL_FOLDER,
-    read,
-    select_cluster,
-    select_file,
-)
+from etcdpilot.console.cluster_selection import LOCAL_FOLDER, read, select_cluster, select_file
 from etcdpilot.console.dialog import Terminal, ignoring_closed_output
 from etcdpilot.console.groups import RenamedOption
-from etcdpilot.console.invocation import (
-    FILE,
-    OUTPUT,
-    Format,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import FILE, OUTPUT, Format, Invocation, shared
 from etcdpilot.files.user_files import folder_of
 from etcdpilot.hosts.local import refuse_sudo
 from etcdpilot.model.addresses import MemberUrl

@@ -19,11 +19,7 @@ from etcdpilot.clusterfile.pod_members import check_pods
 from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.clusterfile.upkeep import check_upkeep
 from etcdpilot.model.etcd.releases import NEWEST
-from etcdpilot.model.spec.cluster import (
-    CERTIFICATE_ROLES,
-    HostKind,
-    Profile,
-)
+from etcdpilot.model.spec.cluster import CERTIFICATE_ROLES, HostKind, Profile
 
 
 def check(

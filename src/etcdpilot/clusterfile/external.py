@@ -11,12 +11,7 @@ from etcdpilot.clusterfile.defaults import fill_backup
 from etcdpilot.clusterfile.logins import absolute_path
 from etcdpilot.clusterfile.report import Report
 from etcdpilot.clusterfile.upkeep import check_upkeep, fill_upkeep
-from etcdpilot.model.spec.cluster import (
-    ClientAccess,
-    ClusterSpec,
-    HostKind,
-    RosterEntry,
-)
+from etcdpilot.model.spec.cluster import ClientAccess, ClusterSpec, HostKind, RosterEntry
 from etcdpilot.model.spec.external import external_cluster
 
 KEYS = ("name", "hosts", "access", "backup", "upkeep")

@@ -30,10 +30,7 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.etcd.releases import warnings_when_building
 from etcdpilot.model.inputs import CLUSTER_FILE
-from etcdpilot.model.spec.cluster import (
-    ClusterSpec,
-    HostKind,
-)
+from etcdpilot.model.spec.cluster import ClusterSpec, HostKind
 
 SCHEMA_HINT = (
     Command("schema")

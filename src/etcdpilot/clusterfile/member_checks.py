@@ -10,10 +10,7 @@ from etcdpilot.clusterfile.draft import ClusterDraft
 from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.clusterfile.url_checks import check_urls, clash
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.spec.cluster import (
-    HostKind,
-    MemberSpec,
-)
+from etcdpilot.model.spec.cluster import HostKind, MemberSpec
 
 ValidMembers = list[tuple[int, MemberSpec]]
 TEMPORARY_DIRECTORIES = ("/tmp/", "/var/tmp/", "/run/", "/dev/shm/")

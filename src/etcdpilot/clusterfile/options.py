@@ -13,9 +13,7 @@ from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.model.etcd.etcd_options import option, why_unavailable
 from etcdpilot.model.etcd.etcd_values import check_together, check_value, why_not_meant
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.cluster import (
-    HostKind,
-)
+from etcdpilot.model.spec.cluster import HostKind
 
 Options = dict[str, str]
 

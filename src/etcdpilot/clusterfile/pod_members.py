@@ -13,9 +13,7 @@ from etcdpilot.clusterfile.pods import DNS_LABEL, PodsSection, pods_spec
 from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.model.etcd.etcd_options import translated
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.cluster import (
-    MemberSpec,
-)
+from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.given import SECRET_COPIES, secret_files
 from etcdpilot.model.spec.issuers import given_issuer
 from etcdpilot.model.spec.pods import (

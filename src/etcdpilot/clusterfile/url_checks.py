@@ -7,11 +7,7 @@ from collections.abc import Callable
 from etcdpilot.clusterfile.draft import ClusterDraft
 from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.model.addresses import MemberUrl, is_address
-from etcdpilot.model.spec.cluster import (
-    UNREAD_ADDRESS,
-    HostKind,
-    MemberSpec,
-)
+from etcdpilot.model.spec.cluster import UNREAD_ADDRESS, HostKind, MemberSpec
 
 EVERY_ADDRESS = ("0.0.0.0", "::")
 

@@ -91,12 +91,7 @@ DISPLAY = ProgressDisplay()  # there is one terminal
 
 def new_bars() -> Bars:
     from rich.console import Console
-    from rich.progress import (
-        BarColumn,
-        Progress,
-        TextColumn,
-        TimeRemainingColumn,
-    )
+    from rich.progress import BarColumn, Progress, TextColumn, TimeRemainingColumn
 
     return Progress(
         TextColumn("{task.description}", markup=False),

@@ -13,11 +13,7 @@ from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.etcd.learners import without_learners
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.evidence import (
-    ClusterEvidence,
-    MemberEvidence,
-    MemberMetrics,
-)
+from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence, MemberMetrics
 from etcdpilot.model.spec.upgrade_first import UpgradeFirst, workable
 from etcdpilot.model.state.member_state import Signs, Standing, standings
 from etcdpilot.model.state.membership import Quorum

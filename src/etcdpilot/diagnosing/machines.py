@@ -5,11 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import refusal_finding
-from etcdpilot.diagnosing.thresholds import (
-    CLOCK_ERROR,
-    DISK_RESERVE,
-    SLOW_ROUND_TRIP,
-)
+from etcdpilot.diagnosing.thresholds import CLOCK_ERROR, DISK_RESERVE, SLOW_ROUND_TRIP
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.plans.plans import Refusal

@@ -27,9 +27,7 @@ from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberE
 from etcdpilot.model.reports.handshakes import NOT_FOR_US, HandshakeOutcome
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import Port, Standing, described
-from etcdpilot.model.unreachable import (
-    NoAnswer,
-)
+from etcdpilot.model.unreachable import NoAnswer
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.plans.plans import Refusal

@@ -4,13 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from etcdpilot.diagnosing.cluster_state import (
-    CLUSTER,
-    members_of,
-    metrics_of,
-    quorum_of,
-    standing,
-)
+from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, metrics_of, quorum_of, standing
 from etcdpilot.diagnosing.options import options_of
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy

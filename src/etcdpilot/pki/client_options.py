@@ -7,9 +7,7 @@ from datetime import timedelta
 from pathlib import Path
 
 from etcdpilot.files.atomic_writes import Owner
-from etcdpilot.model.spec.certificates import (
-    DistinguishedName,
-)
+from etcdpilot.model.spec.certificates import DistinguishedName
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,11 +14,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.certificate_files import certificate_files, files_owner, with_certificates
 from etcdpilot.rendering.marker import marker_text
-from etcdpilot.rendering.options import (
-    InitialCluster,
-    initial_cluster,
-    member_options,
-)
+from etcdpilot.rendering.options import InitialCluster, initial_cluster, member_options
 from etcdpilot.rendering.process_options import options_in_force
 
 

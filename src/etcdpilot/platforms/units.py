@@ -8,10 +8,7 @@ from etcdpilot.libs.systemd_files import file_variables
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import MemberSpec
-from etcdpilot.model.spec.files import (
-    FileSpec,
-    Text,
-)
+from etcdpilot.model.spec.files import FileSpec, Text
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.rendering.env_file import HEADER
 from etcdpilot.rendering.options import Options, variable

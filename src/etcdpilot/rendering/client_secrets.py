@@ -8,14 +8,7 @@ from __future__ import annotations
 import json
 from urllib.parse import urlsplit
 
-from etcdpilot.model.spec.client_secrets import (
-    CA,
-    CERTIFICATE,
-    ENDPOINTS,
-    KEY,
-    PASSWORD,
-    USERNAME,
-)
+from etcdpilot.model.spec.client_secrets import CA, CERTIFICATE, ENDPOINTS, KEY, PASSWORD, USERNAME
 from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec, Program
 from etcdpilot.rendering.consumers import ConsumerAccess, milvus_tls
 

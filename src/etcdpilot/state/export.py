@@ -26,12 +26,7 @@ from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.paused import note_paused, paused_programs
 from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.record_types import Family, file_record
-from etcdpilot.state.records import (
-    CONTROLLER,
-    EXPORTED,
-    FORMER,
-    IDENTITY,
-)
+from etcdpilot.state.records import CONTROLLER, EXPORTED, FORMER, IDENTITY
 from etcdpilot.state.restores import token_hash
 
 if TYPE_CHECKING:

@@ -16,13 +16,7 @@ import pytest
 from etcdpilot.etcd.errors import Compacted, OutOfSpace
 from tests.etcd_versions import Etcd
 from tests.extent import LONG
-from tests.local.backup.saved_clusters import (
-    NEWEST,
-    RUN,
-    require_healthy,
-    saved,
-    up,
-)
+from tests.local.backup.saved_clusters import NEWEST, RUN, require_healthy, saved, up
 from tests.local.changing import EVERY_MOMENT, KILLED
 from tests.local.restoring import KEYS, Restoring, fill, in_the_long_form
 

@@ -14,11 +14,7 @@ from typing import Any
 import pytest
 
 from etcdpilot.backups import directory
-from etcdpilot.backups.catalogue import (
-    fetched,
-    list_backups,
-    manifest_bytes,
-)
+from etcdpilot.backups.catalogue import fetched, list_backups, manifest_bytes
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.interface import AlreadyThere, StoreFailed, read_all
 from etcdpilot.backups.keyring import Sealing

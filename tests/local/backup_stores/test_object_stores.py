@@ -10,10 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.backups.catalogue import (
-    fetched,
-    keep_backup,
-)
+from etcdpilot.backups.catalogue import fetched, keep_backup
 from etcdpilot.backups.interface import NotThere, StoreFailed, read_all
 from tests.local.backup_stores.saving import BIG, manifest_of, needs_s3
 from tests.local.raw_etcd import free_ports

@@ -33,14 +33,7 @@ from tests.local.managed_faults import (
     other_option,
 )
 from tests.local.raw_etcd import Binaries, RawCluster, found_binaries, usual_binaries
-from tests.local.real_faults import (
-    FAULTS,
-    RealFault,
-    broken,
-    client_of,
-    healthy_findings,
-    settled,
-)
+from tests.local.real_faults import FAULTS, RealFault, broken, client_of, healthy_findings, settled
 from tests.states import writing
 
 pytestmark = pytest.mark.local

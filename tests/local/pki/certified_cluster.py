@@ -10,13 +10,7 @@ from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.pki.certificate_parser import read_certificate
 from etcdpilot.state.directory import StateFolder
 from lab.probes import until
-from tests.accepted_certificates import (
-    CLIENT,
-    PEER,
-    all_outcomes,
-    ended,
-    retired,
-)
+from tests.accepted_certificates import CLIENT, PEER, all_outcomes, ended, retired
 from tests.local.changing import KILLED, Cluster
 
 ACCEPTED = {HandshakeOutcome.ACCEPTED}

@@ -16,13 +16,7 @@ import pytest
 
 from etcdpilot.pki.certificate_parser import read_certificate
 from etcdpilot.state.directory import StateFolder
-from tests.accepted_certificates import (
-    CLIENT,
-    PEER,
-    ended,
-    old_authorities,
-    repeated_at_most,
-)
+from tests.accepted_certificates import CLIENT, PEER, ended, old_authorities, repeated_at_most
 from tests.etcd_versions import all_versions
 from tests.extent import LONG
 from tests.local.changing import EVERY_MOMENT, KILLED

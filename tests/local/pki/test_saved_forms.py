@@ -7,14 +7,7 @@ import os
 import pytest
 import yaml
 
-from tests.local.pki.corporate_cluster import (
-    GIVEN,
-    LOOPBACK,
-    NAMES,
-    begun,
-    cluster,
-    newest,
-)
+from tests.local.pki.corporate_cluster import GIVEN, LOOPBACK, NAMES, begun, cluster, newest
 from tests.saved_forms import BROKEN, WORKING
 
 __all__ = ["cluster", "newest"]

@@ -9,11 +9,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-from etcdpilot.model.spec.certificates import (
-    CLIENT_AUTHORITY,
-    AuthoritySpec,
-    CertificateSpec,
-)
+from etcdpilot.model.spec.certificates import CLIENT_AUTHORITY, AuthoritySpec, CertificateSpec
 from etcdpilot.observing.probes.handshake import ClientPair, HandshakeTarget
 from etcdpilot.pki.authority import Authority, issue, make_authority
 from tests.certificate_specs import server_spec

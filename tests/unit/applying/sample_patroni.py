@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-from etcdpilot.model.spec.consumers import (
-    ConsumerSpec,
-    Program,
-)
+from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.logins import HostKeys, Ssh
 
 PATRONI = ConsumerSpec(

@@ -18,10 +18,7 @@ from etcdpilot.applying import failover
 from etcdpilot.hosts import shell_words
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.spec.consumers import (
-    RESTART_NEEDED,
-    ConsumerObservation,
-)
+from etcdpilot.model.spec.consumers import RESTART_NEEDED, ConsumerObservation
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover

@@ -17,12 +17,7 @@ from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.state.found import AdoptedCluster, FoundMember
 from etcdpilot.observing.installed.adoptable_members import question_of
 from etcdpilot.observing.starts.stored_members import logged_members
-from etcdpilot.planning.commands.adoption import (
-    MemberReading,
-    MissingHost,
-    first_members,
-    identify,
-)
+from etcdpilot.planning.commands.adoption import MemberReading, MissingHost, first_members, identify
 from etcdpilot.planning.commands.after_adoption import conditions_of, next_steps
 
 FIRST = ",".join(f"n{each}=http://10.0.0.{each}:2380" for each in (1, 2, 3))

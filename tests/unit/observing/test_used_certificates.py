@@ -14,9 +14,7 @@ from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec, Pu
 from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in, named_files
 from etcdpilot.observing.certificates.certificates_here import read
 from etcdpilot.observing.certificates.used_certificates import collect_used
-from etcdpilot.observing.certificates.verdicts import (
-    judge_certificates,
-)
+from etcdpilot.observing.certificates.verdicts import judge_certificates
 from etcdpilot.pki.authority import issue, make_authority
 
 BEGIN = datetime(2026, 1, 1, tzinfo=UTC)

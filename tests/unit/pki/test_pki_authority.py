@@ -21,12 +21,7 @@ from etcdpilot.model.spec.certificates import (
     Purpose,
 )
 from etcdpilot.pki import certificate_parser
-from etcdpilot.pki.authority import (
-    Authority,
-    issue,
-    load_authority,
-    make_authority,
-)
+from etcdpilot.pki.authority import Authority, issue, load_authority, make_authority
 from etcdpilot.pki.certificate_parser import (
     chain,
     facts,

@@ -16,9 +16,7 @@ from etcdpilot.model.plans.plans import FileChange, Plan, PlannedStep, Refusal
 from etcdpilot.model.spec.cluster import HostKind
 from etcdpilot.model.spec.files import FileObservation, FileSpec, LeafKey, Text
 from etcdpilot.model.state.membership import Membership, MemberState
-from etcdpilot.model.state.observation import (
-    DataObservation,
-)
+from etcdpilot.model.state.observation import DataObservation
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.steps import RestartMember, Step, WriteFiles
 from etcdpilot.planning.checks.ownership import unseen_warnings

@@ -39,12 +39,7 @@ from etcdpilot.model.reports.survivors import (
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.old_logs import LogEnd
-from etcdpilot.model.state.restore_record import (
-    Programs,
-    RestoreSource,
-    can_bump,
-    restore_flags,
-)
+from etcdpilot.model.state.restore_record import Programs, RestoreSource, can_bump, restore_flags
 from etcdpilot.model.state.returned import ReturnedMember
 from etcdpilot.model.steps.restore_steps import PrepareData, ProveRestored, SwitchToRestoredCluster
 from etcdpilot.model.steps.steps import InstallBinaries, MoveDataAside, StartMembers

@@ -14,13 +14,7 @@ from typing import BinaryIO
 from etcdpilot.backups.plain_snapshot import BackupInput, private_folder, reading
 from etcdpilot.backups.stream.chains import BrokenChain, Chains
 from etcdpilot.backups.stream.moments import Located
-from etcdpilot.backups.stream.segments import (
-    COUNT,
-    ChainBase,
-    Segment,
-    records_in,
-    split_body,
-)
+from etcdpilot.backups.stream.segments import COUNT, ChainBase, Segment, records_in, split_body
 from etcdpilot.backups.verification import judge, snapshot_named
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.continuation import ASSUMED_TTL, NOT_KNOWN, write_extended

@@ -16,12 +16,7 @@ from etcdpilot.console.backup_stores import (
     with_store,
     without_signature,
 )
-from etcdpilot.console.invocation import (
-    FILE,
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 
 
 @click.command(name="list")

@@ -10,12 +10,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import shown
-from etcdpilot.console.invocation import (
-    FILE,
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.files.pem_files import read_pem
 from etcdpilot.files.permissions import require_trusted

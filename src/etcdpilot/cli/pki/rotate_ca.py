@@ -10,14 +10,7 @@ import click
 from etcdpilot.console.advice import say
 from etcdpilot.console.certificates import CLIENTS_READY
 from etcdpilot.console.dialog import Terminal, confirm_steps
-from etcdpilot.console.invocation import (
-    DIFF,
-    EVENTS,
-    FILE,
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.state.rotation import PHASES, RotationPhase

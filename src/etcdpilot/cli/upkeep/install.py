@@ -10,12 +10,7 @@ import click
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.as_root import continue_as_root
-from etcdpilot.console.invocation import (
-    FILE,
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.timers import print_installed, print_removed
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed

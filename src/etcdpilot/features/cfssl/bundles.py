@@ -8,11 +8,7 @@ from typing import Any
 from cryptography import x509
 
 from etcdpilot.features.cfssl.certinfo import certificates_in, go_time, signature_name
-from etcdpilot.features.cfssl.errors import (
-    KEY_MISMATCH,
-    UNKNOWN_AUTHORITY,
-    CfsslError,
-)
+from etcdpilot.features.cfssl.errors import KEY_MISMATCH, UNKNOWN_AUTHORITY, CfsslError
 from etcdpilot.features.cfssl.issuance import load_private_key
 from etcdpilot.model.spec.certificates import DistinguishedName
 from etcdpilot.pki.certificate_parser import climb, facts, pem

@@ -16,11 +16,7 @@ import click
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import decrypt_with
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
-from etcdpilot.console.invocation import (
-    ENDPOINTS_ONLY,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import ENDPOINTS_ONLY, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import MissingExtra, SpecError
 from etcdpilot.model.selection import Selection

@@ -13,13 +13,7 @@ import click
 
 from etcdpilot.console.cluster_selection import Callback
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
-from etcdpilot.console.invocation import (
-    ENDPOINTS,
-    FILE,
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.etcd.permissions import KEY_PERMISSIONS
 from etcdpilot.libs.values import dataclass

@@ -13,11 +13,7 @@ import click
 
 from etcdpilot.console.advice import shown
 from etcdpilot.console.groups import RenamedOption
-from etcdpilot.console.invocation import (
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, more_about
 from etcdpilot.model.advice import UNSELECTED, remedy_fields
 from etcdpilot.model.errors import SpecError

@@ -12,13 +12,7 @@ import click
 from etcdpilot.console.cluster_selection import Callback
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, from_anywhere, opened
 from etcdpilot.console.groups import RenamedOption, Verbs
-from etcdpilot.console.invocation import (
-    ENDPOINTS_ONLY,
-    FILE,
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import ENDPOINTS_ONLY, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 

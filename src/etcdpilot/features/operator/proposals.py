@@ -31,11 +31,7 @@ from etcdpilot.model.spec.resources import APPROVE, REQUEST
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import unfinished
 from etcdpilot.state.upkeep import drop_proposal
-from etcdpilot.workflows.backup.restore import (
-    QuorumRecovery,
-    SnapshotRestore,
-    recover_quorum,
-)
+from etcdpilot.workflows.backup.restore import QuorumRecovery, SnapshotRestore, recover_quorum
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.context.resources import ETCD_CLUSTER, is_paused

@@ -18,13 +18,7 @@ import click
 
 from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, opened
-from etcdpilot.console.invocation import (
-    ENDPOINTS,
-    FILE,
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import printable
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.state.records import SIZES

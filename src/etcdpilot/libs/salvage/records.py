@@ -13,12 +13,7 @@ from etcdpilot.libs.salvage.gaps import Gap
 from etcdpilot.libs.salvage.history import END, Position, RawRow, RecordHistory
 from etcdpilot.libs.salvage.pages import BadPage, DamagedFile, PlacedLeaf
 from etcdpilot.libs.snapshot.bbolt import LEAF, Bucket, Corrupt
-from etcdpilot.libs.snapshot.records import (
-    LIVE_SIZE,
-    REVISION,
-    TOMBSTONE_SIZE,
-    revision_of,
-)
+from etcdpilot.libs.snapshot.records import LIVE_SIZE, REVISION, TOMBSTONE_SIZE, revision_of
 
 SECTOR = 512
 ZEROS = bytes(SECTOR)

@@ -13,13 +13,7 @@ from etcdpilot.libs.replay.auth import AUTH, ROLES, USERS, Buckets
 from etcdpilot.libs.replay.machine import ALARMS, LEASES, lease_key
 from etcdpilot.libs.replay.members import MEMBERS, REMOVED
 from etcdpilot.libs.salvage.pages import BadPage, DamagedFile, PlacedLeaf
-from etcdpilot.libs.snapshot.bbolt import (
-    BRANCH,
-    BUCKET_FLAG,
-    Bucket,
-    Corrupt,
-    bucket_of,
-)
+from etcdpilot.libs.snapshot.bbolt import BRANCH, BUCKET_FLAG, Bucket, Corrupt, bucket_of
 from etcdpilot.libs.snapshot.mvcc import FINISHED, KEYS, META, SCHEDULED
 from etcdpilot.libs.snapshot.records import revision_of
 

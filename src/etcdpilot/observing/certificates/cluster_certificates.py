@@ -41,10 +41,7 @@ from etcdpilot.observing.certificates.host_certificates import (
     collect_host,
 )
 from etcdpilot.observing.certificates.member_hosts import Hosts, look_at_hosts
-from etcdpilot.observing.certificates.used_certificates import (
-    collect_used,
-    is_of_another_cluster,
-)
+from etcdpilot.observing.certificates.used_certificates import collect_used, is_of_another_cluster
 from etcdpilot.observing.certificates.verdicts import (
     Collected,
     CollectedCertificate,

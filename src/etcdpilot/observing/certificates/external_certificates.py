@@ -13,9 +13,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.certificate_rows import CertificateReport
 from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.state.installed import InstalledMember
-from etcdpilot.observing.certificates.certificates_here import (
-    certificates_here,
-)
+from etcdpilot.observing.certificates.certificates_here import certificates_here
 from etcdpilot.observing.probes.served_certificates import (
     CHAIN_SECONDS,
     SILENT,

@@ -17,20 +17,14 @@ from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import THIS_MACHINE
-from etcdpilot.observing.certificates.certificates_here import (
-    CertificatesHere,
-)
+from etcdpilot.observing.certificates.certificates_here import CertificatesHere
 from etcdpilot.observing.certificates.used_certificates import collect_used, is_of_another_cluster
 from etcdpilot.observing.certificates.verdicts import (
     Collected,
     CollectedCertificate,
     judge_certificates,
 )
-from etcdpilot.observing.probes.served_certificates import (
-    PORTS,
-    Chain,
-    MemberPort,
-)
+from etcdpilot.observing.probes.served_certificates import PORTS, Chain, MemberPort
 from etcdpilot.pki.certificate_parser import chain as path_up
 from etcdpilot.pki.certificate_parser import read_certificate
 from etcdpilot.pki.checks import CertificateContext

@@ -29,13 +29,8 @@ from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.used_certificates import UsedCertificate
 from etcdpilot.observing.certificates.given_certificates import digests_of, read
-from etcdpilot.observing.certificates.used_certificates import (
-    collect_used,
-)
-from etcdpilot.observing.certificates.verdicts import (
-    Collected,
-    CollectedCertificate,
-)
+from etcdpilot.observing.certificates.used_certificates import collect_used
+from etcdpilot.observing.certificates.verdicts import Collected, CollectedCertificate
 from etcdpilot.pki.certificate_parser import chain, read_certificates
 from etcdpilot.pki.checks import CertificateContext
 from etcdpilot.pki.remedies import APPLY, RESCUE, IssuedBy, issue_again

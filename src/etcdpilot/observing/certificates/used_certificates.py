@@ -11,10 +11,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.certificate_rows import LIFETIME
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.model.state.used_certificates import UsedCertificate
-from etcdpilot.observing.certificates.verdicts import (
-    Collected,
-    CollectedCertificate,
-)
+from etcdpilot.observing.certificates.verdicts import Collected, CollectedCertificate
 from etcdpilot.pki.certificate_parser import chain, read_certificates
 from etcdpilot.pki.checks import CertificateContext
 from etcdpilot.pki.remedies import IssuedBy

@@ -52,10 +52,7 @@ from etcdpilot.observing.members.member_status import (
     status_at,
     time_to_answer,
 )
-from etcdpilot.observing.members.signs import (
-    with_own_signs,
-    with_status,
-)
+from etcdpilot.observing.members.signs import with_own_signs, with_status
 from etcdpilot.observing.members.silent_members import (
     entrances_among,
     with_connections,

@@ -14,9 +14,7 @@ from etcdpilot.model.reports.evidence import MemberEvidence
 from etcdpilot.model.state.member_state import Port, Signs
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.entrances import metrics_behind, recognise
-from etcdpilot.observing.members.signs import (
-    with_sighting,
-)
+from etcdpilot.observing.members.signs import with_sighting
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClusterConnection

@@ -13,9 +13,7 @@ from collections.abc import Iterable
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover, UpdateConsumer
 from etcdpilot.model.steps.step_facts import Trait
-from etcdpilot.model.steps.steps import (
-    Step,
-)
+from etcdpilot.model.steps.steps import Step
 from etcdpilot.rendering.failover_note import is_noted_as_paused
 
 INTERRUPTING = Trait.PAUSES_MEMBER | Trait.MAY_COST_QUORUM | Trait.INTERRUPTS_CLIENTS

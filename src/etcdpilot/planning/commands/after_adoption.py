@@ -17,11 +17,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.found import AdoptedCluster
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.state.used_certificates import UsedCertificate
-from etcdpilot.planning.commands.adoption import (
-    AdoptedMember,
-    FoundIdentity,
-    MemberReading,
-)
+from etcdpilot.planning.commands.adoption import AdoptedMember, FoundIdentity, MemberReading
 
 
 class Condition(Enum):

@@ -29,10 +29,7 @@ from etcdpilot.planning.checks.lifetimes import (
     rotation_warnings,
     untrusted_refusals,
 )
-from etcdpilot.planning.checks.ownership import (
-    unreachable_refusals,
-    unseen_warnings,
-)
+from etcdpilot.planning.checks.ownership import unreachable_refusals, unseen_warnings
 from etcdpilot.planning.checks.sources import source_refusals, source_warnings
 from etcdpilot.planning.checks.versions import version_refusals
 from etcdpilot.planning.commands.up import (

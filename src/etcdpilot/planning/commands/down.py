@@ -3,15 +3,10 @@
 from __future__ import annotations
 
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
-from etcdpilot.model.steps.steps import (
-    StopAndDisable,
-    StopMembers,
-)
+from etcdpilot.model.steps.steps import StopAndDisable, StopMembers
 from etcdpilot.planning.checks.adopted import not_taken_over
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
-from etcdpilot.planning.checks.ownership import (
-    runs_for_another,
-)
+from etcdpilot.planning.checks.ownership import runs_for_another
 from etcdpilot.planning.converge.destroy import is_started, not_reached
 from etcdpilot.platforms.registry import platform_of
 

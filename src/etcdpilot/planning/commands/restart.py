@@ -13,12 +13,8 @@ from etcdpilot.planning.checks.data import data_refusals
 from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.checks.last_runs import missing_release_refusals, running_releases
-from etcdpilot.planning.checks.ownership import (
-    unreachable_refusals,
-)
-from etcdpilot.planning.commands.up import (
-    starting_steps,
-)
+from etcdpilot.planning.checks.ownership import unreachable_refusals
+from etcdpilot.planning.commands.up import starting_steps
 from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.converge.services import restarts_alone
 

@@ -21,25 +21,14 @@ from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, LeafCertificat
 from etcdpilot.model.state.recorded_state import IssuedClient, RecordedState
 from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation, IssueOperatorCertificate
-from etcdpilot.model.steps.consumer_steps import (
-    RenewClients,
-    UpdateConsumer,
-)
+from etcdpilot.model.steps.consumer_steps import RenewClients, UpdateConsumer
 from etcdpilot.model.steps.step_facts import Trait
-from etcdpilot.model.steps.steps import (
-    SaveSnapshot,
-    Step,
-    WriteFiles,
-)
+from etcdpilot.model.steps.steps import SaveSnapshot, Step, WriteFiles
 from etcdpilot.planning.checks.adopted import is_as_found, not_taken_over
 from etcdpilot.planning.checks.certificates import authority_names, authority_steps
 from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import NOTHING_TO_DO, plan_of
-from etcdpilot.planning.checks.lifetimes import (
-    ABOUT_TO_EXPIRE,
-    renewals_first,
-    untrusted_refusals,
-)
+from etcdpilot.planning.checks.lifetimes import ABOUT_TO_EXPIRE, renewals_first, untrusted_refusals
 from etcdpilot.planning.checks.ownership import unreachable_refusals
 from etcdpilot.planning.checks.signers import no_other_signer
 from etcdpilot.planning.commands.apply import plan as apply_plan
@@ -53,10 +42,7 @@ from etcdpilot.planning.converge.consumers import (
 from etcdpilot.planning.converge.existing_cluster import last_successor
 from etcdpilot.planning.converge.last_certificates import has_last_certificates, last_renewal_plan
 from etcdpilot.planning.converge.services import rolling_steps
-from etcdpilot.rendering.certificate_files import (
-    client_authority,
-    with_certificates,
-)
+from etcdpilot.rendering.certificate_files import client_authority, with_certificates
 
 ASKED = "it was requested"
 LEAF = (LeafCertificate, LeafKey)

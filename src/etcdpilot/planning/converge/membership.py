@@ -19,10 +19,7 @@ from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.data import lost_data, once_others_run
 from etcdpilot.planning.checks.ownership import foreign_cluster_refusals
 from etcdpilot.planning.checks.proof import START_FIRST
-from etcdpilot.planning.converge.members import (
-    out_of_reach,
-    replaces_on_same_host,
-)
+from etcdpilot.planning.converge.members import out_of_reach, replaces_on_same_host
 from etcdpilot.planning.converge.services import leaving_but_needed
 from etcdpilot.platforms.registry import platform_of
 

@@ -11,11 +11,7 @@ from etcdpilot.clusterfile.edit import remove_schedule, set_backup, set_schedule
 from etcdpilot.files.user_files import read_text
 from etcdpilot.libs.yaml_text import read_document
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import (
-    ClusterFailed,
-    HostFailed,
-    SpecError,
-)
+from etcdpilot.model.errors import ClusterFailed, HostFailed, SpecError
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.backups import DAILY, interval_of, plain_schedule
 from etcdpilot.observing.recorded_state import remember_identity

@@ -9,13 +9,8 @@ from __future__ import annotations
 from functools import partial
 
 from etcdpilot.model.errors import Problem
-from etcdpilot.model.spec.bootstrap import (
-    with_settled,
-)
-from etcdpilot.model.spec.cluster import (
-    Discovery,
-    Static,
-)
+from etcdpilot.model.spec.bootstrap import with_settled
+from etcdpilot.model.spec.cluster import Discovery, Static
 from etcdpilot.state.records import BOOTSTRAP
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 

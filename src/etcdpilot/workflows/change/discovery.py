@@ -14,16 +14,8 @@ from etcdpilot.libs.identifiers import as_hex, member_id
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.bootstrap import (
-    ResolvedBootstrap,
-    of_file,
-    runs_discovery_itself,
-)
-from etcdpilot.model.spec.cluster import (
-    ClusterSpec,
-    Discovery,
-    MemberSpec,
-)
+from etcdpilot.model.spec.bootstrap import ResolvedBootstrap, of_file, runs_discovery_itself
+from etcdpilot.model.spec.cluster import ClusterSpec, Discovery, MemberSpec
 
 Keep = Callable[[ResolvedBootstrap], None]
 

@@ -14,11 +14,7 @@ from etcdpilot.model.errors import StalePlanError
 from etcdpilot.model.inputs import CLUSTER_FILE
 from etcdpilot.rendering import first_release
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows.change.interface import (
-    Change,
-    CurrentFile,
-    Origin,
-)
+from etcdpilot.workflows.change.interface import Change, CurrentFile, Origin
 from etcdpilot.workflows.change.outdated_copies import outdated_first
 from etcdpilot.workflows.context import cluster_context, cluster_file
 

@@ -22,28 +22,12 @@ from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.lock import locked
 from etcdpilot.state.runs import recorded
 from etcdpilot.workflows.change.cluster_lock import hosts_locked
-from etcdpilot.workflows.change.edited_file import (
-    EditedFile,
-    read_and_edit,
-)
-from etcdpilot.workflows.change.final_checks import (
-    require_complete,
-)
-from etcdpilot.workflows.change.interface import (
-    Change,
-    ChangeOutcome,
-    Dialog,
-    Goal,
-)
+from etcdpilot.workflows.change.edited_file import EditedFile, read_and_edit
+from etcdpilot.workflows.change.final_checks import require_complete
+from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Dialog, Goal
 from etcdpilot.workflows.change.outdated_copies import if_current, outdated_first
-from etcdpilot.workflows.change.plan_loop import (
-    Stage,
-    plan_if_allowed,
-)
-from etcdpilot.workflows.change.stages import (
-    run_external_stage,
-    run_stage,
-)
+from etcdpilot.workflows.change.plan_loop import Stage, plan_if_allowed
+from etcdpilot.workflows.change.stages import run_external_stage, run_stage
 from etcdpilot.workflows.context import cluster_context
 from etcdpilot.workflows.context.cluster_context import LockedContext
 

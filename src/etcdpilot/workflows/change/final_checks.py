@@ -12,14 +12,8 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.upgrade_first import UpgradeFirst, workable
 from etcdpilot.planning.commands.apply import unfinished
 from etcdpilot.planning.commands.verdict import verdict
-from etcdpilot.workflows.change.interface import (
-    ChangeOutcome,
-    Goal,
-)
-from etcdpilot.workflows.change.plan_loop import (
-    Stage,
-    require_no_refusals,
-)
+from etcdpilot.workflows.change.interface import ChangeOutcome, Goal
+from etcdpilot.workflows.change.plan_loop import Stage, require_no_refusals
 from etcdpilot.workflows.change.status import status_of_cluster
 
 if TYPE_CHECKING:

@@ -28,12 +28,7 @@ from etcdpilot.rendering.marker import generation_path
 from etcdpilot.state.generations import digests_of_parts, note_had
 from etcdpilot.state.lock import user
 from etcdpilot.state.records import FORMER, GENERATION, LINEAGE_SUFFIX, PASSWORDS
-from etcdpilot.workflows.change.outdated_copies import (
-    cluster_ids_of,
-    digest_of,
-    is_tracked,
-    latest,
-)
+from etcdpilot.workflows.change.outdated_copies import cluster_ids_of, digest_of, is_tracked, latest
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import FileText

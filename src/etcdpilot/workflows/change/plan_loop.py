@@ -20,12 +20,7 @@ from etcdpilot.rendering import first_release
 from etcdpilot.state.runs import RunRecord
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change.generations import StageGenerations
-from etcdpilot.workflows.change.interface import (
-    Agreement,
-    Change,
-    Dialog,
-    Goal,
-)
+from etcdpilot.workflows.change.interface import Agreement, Change, Dialog, Goal
 from etcdpilot.workflows.change.open_operations import (
     close_described,
     open_described,

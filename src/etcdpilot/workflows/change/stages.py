@@ -15,29 +15,13 @@ from etcdpilot.state.records import ROLLOUT
 from etcdpilot.state.users import keep_root_password
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change.cluster_lock import keep_findings
-from etcdpilot.workflows.change.edited_file import (
-    EditedFile,
-    forget_replaced,
-    replace_text,
-)
-from etcdpilot.workflows.change.final_checks import (
-    final_status,
-)
+from etcdpilot.workflows.change.edited_file import EditedFile, forget_replaced, replace_text
+from etcdpilot.workflows.change.final_checks import final_status
 from etcdpilot.workflows.change.generations import StageGenerations
-from etcdpilot.workflows.change.interface import (
-    ChangeOutcome,
-    Goal,
-    Origin,
-)
-from etcdpilot.workflows.change.open_operations import (
-    abandon_destruction,
-)
+from etcdpilot.workflows.change.interface import ChangeOutcome, Goal, Origin
+from etcdpilot.workflows.change.open_operations import abandon_destruction
 from etcdpilot.workflows.change.outdated_copies import require_current
-from etcdpilot.workflows.change.plan_loop import (
-    Stage,
-    follow_plan,
-    follow_plans,
-)
+from etcdpilot.workflows.change.plan_loop import Stage, follow_plan, follow_plans
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 from etcdpilot.workflows.context.machines import note_machines
 

@@ -17,13 +17,7 @@ from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import EventType, RangeResult, TxnResult
 from etcdpilot.workflows.keys.differences import KeyDifference
-from etcdpilot.workflows.keys.writes import (
-    CALL_SECONDS,
-    MOST_BYTES,
-    PAUSE_SECONDS,
-    TOO_BIG,
-    TRIES,
-)
+from etcdpilot.workflows.keys.writes import CALL_SECONDS, MOST_BYTES, PAUSE_SECONDS, TOO_BIG, TRIES
 
 # etcd allows 128 operations, and a nested transaction gets what the outer one leaves.
 MOST_KEYS = 100

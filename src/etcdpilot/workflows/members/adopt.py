@@ -46,12 +46,7 @@ from etcdpilot.observing.installed.adoptable_members import (
     with_authority,
 )
 from etcdpilot.observing.members.member_status import DECIDING_SECONDS, ask
-from etcdpilot.planning.commands.adoption import (
-    FoundIdentity,
-    MemberReading,
-    MissingHost,
-    identify,
-)
+from etcdpilot.planning.commands.adoption import FoundIdentity, MemberReading, MissingHost, identify
 from etcdpilot.planning.commands.after_adoption import (
     MemberCondition,
     conditions_of,

@@ -15,11 +15,7 @@ from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.backups import DAILY, plain_schedule
 from etcdpilot.rendering.schedule import Job, cron_line
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.schedules import (
-    stream_service,
-    timer_name,
-    upkeep_timer,
-)
+from etcdpilot.state.schedules import stream_service, timer_name, upkeep_timer
 from etcdpilot.workflows.backup.backup_schedule import require_schedule
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.timers import systemd_timer

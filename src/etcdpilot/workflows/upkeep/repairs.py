@@ -10,11 +10,7 @@ from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Troub
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange, ChangeHistory
 from etcdpilot.observing.members.evidence import others_reach
 from etcdpilot.observing.recorded_state import remember_identity
-from etcdpilot.planning.commands.repairs import (
-    changes_to_make,
-    find_problems,
-    free_spares,
-)
+from etcdpilot.planning.commands.repairs import changes_to_make, find_problems, free_spares
 from etcdpilot.state.upkeep import HISTORY, drop_proposal, read_proposals
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.context.cluster_context import with_retired
