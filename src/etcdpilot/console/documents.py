@@ -21,8 +21,9 @@ if TYPE_CHECKING:  # most commands that import this module need neither plans no
     from etcdpilot.model.findings import Finding
     from etcdpilot.model.plans.events import Event
     from etcdpilot.model.plans.plans import Plan, Refusal
+    from etcdpilot.model.reports.backups import Backups
     from etcdpilot.model.reports.health import Health
-    from etcdpilot.model.reports.status import Backups, MemberRow, Status
+    from etcdpilot.model.reports.status import MemberRow, Status
     from etcdpilot.model.state.entrances import Entrance
     from etcdpilot.model.state.membership import Quorum
     from etcdpilot.model.steps.steps import Step

@@ -15,7 +15,7 @@ import shlex
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.selection import GROUPS, NOT_FINISHED_BY_APPLY, Selection
@@ -275,6 +275,11 @@ class Remedy:
 
     def __hash__(self) -> int:
         return hash(str(self))
+
+    if not TYPE_CHECKING:  # Released for other programs. In our code, mypy refuses it.
+
+        def __contains__(self, text: str) -> bool:
+            return text in str(self)
 
     def __str__(self) -> str:
         return rendered(self, UNSELECTED)

@@ -20,8 +20,8 @@ from etcdpilot.model.advice import Command, Remedy, remedy_fields, rendered
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.reports.backups import Backups, MissingSchedule
 from etcdpilot.model.reports.maintenance import Trouble
-from etcdpilot.model.reports.status import Backups, MissingSchedule
 from etcdpilot.model.selection import Selection
 from etcdpilot.testing.local_cluster import with_advice_as_text
 from tests.simulation.world.database import file_of

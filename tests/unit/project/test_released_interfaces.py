@@ -12,6 +12,7 @@ import pytest
 from etcdpilot.clusterfile import cache
 from etcdpilot.clusterfile.load import load
 from etcdpilot.console.documents import step_document
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.codec import decode
 from etcdpilot.model.spec.files import FileObservation, FileSpec, Text
 from etcdpilot.model.steps.certificate_steps import CreateAuthorities
@@ -259,3 +260,8 @@ def test_a_damaged_record_of_a_published_digest_is_ignored(entry, content):
     assert archives.remembered_digest(address) == "ab" * 32
     archives.record_path(address).write_bytes(content)
     assert archives.remembered_digest(address) == ""
+
+
+def test_programs_can_still_search_in_advice():
+    advice = Remedy("Start the member.")
+    assert "member" in advice and "host" not in advice

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.reports.backups import Backups, MissingSchedule
+from etcdpilot.model.reports.backups import Backups
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.unreachable import NoAnswer
 
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from etcdpilot.model.state.observation import EtcdObservation
     from etcdpilot.model.state.returned import ReturnedMember
 
-__all__ = ["ROLES", "Backups", "MemberRow", "MissingSchedule", "Status"]
 
 ROLES = {"voting": "follower", "learning": "learner"}
 
