@@ -15,12 +15,14 @@ from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.edit import set_option, set_version
+from etcdpilot.clusterfile.load import load
 from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.features.dashboard.actions import DashboardAction, change_for
 from etcdpilot.model.advice import Command
-from etcdpilot.model.errors import SpecError
+from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
 from etcdpilot.planning.commands import open_operations
+from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.state.rotation import note_rotation
 from etcdpilot.workflows.commands.table import (
     TABLE,
@@ -31,6 +33,7 @@ from etcdpilot.workflows.commands.table import (
 from etcdpilot.workflows.pki.ca_rotation import CaRotation
 from tests.extent import QUICK
 from tests.states import writing
+from tests.unit.planning import kubeadm_inputs
 from tests.unit.workflows.sample_changes import file
 
 __all__ = ["file"]
@@ -196,6 +199,24 @@ def test_the_dashboard_makes_the_change_of_the_command_that_it_shows(do, cluster
     action = DashboardAction(do, "etcd-1")
     line = " ".join(action.command.words)
     assert contents(from_dashboard(action, cluster)) == from_command_line(line, cluster)
+
+
+def test_the_dashboard_leaves_the_removal_of_a_kubeadm_node_to_the_command_line(cluster):
+    nodes = dataclasses.replace(cluster, wanted=load(kubeadm_inputs.FILE).spec)
+    with pytest.raises(Refused) as caught:
+        from_dashboard(DashboardAction("remove", "n2"), nodes)
+    assert caught.value.advice.commands == (Command("member remove n2"),)
+
+
+def test_the_dashboard_removes_a_member_only_by_the_name_that_its_approval_confirms(cluster):
+    identity = Identity("dev", "token", "c1", (("etcd-1", "a1"),), formed=True)
+    writing(cluster.state).write(IDENTITY, identity)
+    with pytest.raises(SpecError, match="a1 is the ID of etcd-1"):
+        from_dashboard(DashboardAction("remove", "a1"), cluster)
+
+
+def test_the_field_for_the_new_leader_is_one_argument():
+    assert DashboardAction("move-leader", "a,b").command.arguments == ("a,b",)
 
 
 def test_a_field_of_a_form_does_not_become_an_option(cluster):

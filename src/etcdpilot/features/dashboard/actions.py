@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.model.plans.runs import RecordedRun
     from etcdpilot.workflows.change.interface import Change
+    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 WITHOUT_HOSTS = ("move-leader", "defrag")  # what can be done through etcd alone
 
@@ -76,7 +77,7 @@ class DashboardAction:
             case "remove":
                 return Command("member remove {}", self.member)
             case "move-leader":
-                return Command("member move-leader {}", self.names)
+                return Command("member move-leader {}", [self.member] if self.member else [])
             case "restart":
                 return Command("restart").option("--member", *self.names)
             case "defrag":
@@ -188,8 +189,28 @@ async def change_for(action: DashboardAction, cluster: WatchedCluster) -> AsyncI
     if stage := single_stage(action, cluster):
         yield as_one_plan(stage, action)
         return
-    async with open_change(action.command, if_managed(cluster.choose())) as change:
+    managed = if_managed(cluster.choose())
+    if action.do == "remove" and managed is not None:
+        require_removable(action, managed)
+    async with open_change(action.command, managed) as change:
         yield as_one_plan(change, action)
+
+
+def require_removable(action: DashboardAction, cluster: SelectedCluster) -> None:
+    """Leave a removal to the command line if a page cannot confirm or complete it."""
+    from etcdpilot.workflows.members.membership import name_of
+
+    wanted = cluster.wanted
+    if wanted.abilities.follows_manager:
+        raise Refused(
+            f"{wanted.manager.name} manages the members of {wanted.name}.",
+            why="A removal needs further steps on the nodes.",
+            remedy=Remedy("The command line removes the member, and prints them:", action.command),
+            code="REF-009",
+        )
+    name = name_of(action.member, cluster)
+    if name != action.member:
+        raise SpecError(f"{action.member} is the ID of {name}.", remedy="Remove it by its name.")
 
 
 def single_stage(action: DashboardAction, cluster: WatchedCluster) -> Change | None:
