@@ -89,11 +89,11 @@ def test_a_missing_permission_is_named_and_no_member_is_called_down(apps: Namesp
 SURVIVING = """
 import asyncio, subprocess, sys
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.kube import forwarding, opening
+from etcdpilot.kube import api_factory, port_forward
 from etcdpilot.model.errors import ClusterFailed
 
 async def main(namespace):
-    forwarding.forward_into(opening.open_api(), namespace)
+    port_forward.forward_into(api_factory.open_api(), namespace)
     url = f"http://one-0.one-headless.{namespace}.svc:2379"
     client = ClusterConnection({"one": url}, None).client()
     for text in ("before", "after"):

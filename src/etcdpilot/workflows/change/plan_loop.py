@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
@@ -27,10 +26,6 @@ from etcdpilot.workflows.change.open_operations import (
     require_allowed,
 )
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
-
-if TYPE_CHECKING:
-    pass
-
 
 # plans that are made when the cluster keeps changing, for example because members are starting
 ATTEMPTS = 5

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.cluster import FileText
@@ -24,9 +23,6 @@ from etcdpilot.workflows.change.outdated_copies import require_current
 from etcdpilot.workflows.change.plan_loop import Stage, follow_plan, follow_plans
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 from etcdpilot.workflows.context.machines import note_machines
-
-if TYPE_CHECKING:
-    pass
 
 
 async def run_stage(stage: Stage, file: EditedFile) -> ChangeOutcome:

@@ -211,7 +211,7 @@ def taking_over(given: PodsAsked, *, encrypted: bool) -> Change:
         return found
 
     async def settle(context: ClusterContext, moved: ChangeOutcome) -> Change | None:
-        """The peers change to https if they have used http: see `opening.with_peers_of_chart`."""
+        """The peers change to https if they have used http: see `with_peers_of_chart`."""
         return Change(COMMAND) if context.wanted.former else None
 
     if encrypted:
