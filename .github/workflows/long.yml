@@ -21,6 +21,7 @@ jobs:
           - faults-changes SHARE=3/3
           - faults-locks
           - faults-salvage
+          - faults-defects
           - faults-parsers
           - faults-simulation
           - faults-sequences

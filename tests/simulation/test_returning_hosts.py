@@ -78,6 +78,20 @@ def test_the_data_of_a_survivor_is_taken_again_if_it_had_a_quorum_for_a_while(us
     assert has(user, *writes)
 
 
+def test_writes_are_kept_if_the_old_members_have_stopped_again_before_the_start(user):
+    writes = []
+
+    def return_and_stop():
+        writes.append(come_back(user))
+        fault(user, "stop", 0)
+        fault(user, "stop", 1)
+        user.world.pass_time(1)  # the name of renamed data contains the time
+
+    after_step(user, 5, return_and_stop)
+    assert user.type(RECOVER).code == 0, user.transcript[-1]
+    assert has(user, *writes)
+
+
 def test_a_survivor_that_reboots_after_the_switch_gives_no_quorum_to_the_old_cluster(user):
     assert user.type(RECOVER, killed_at="stop etcd-2").code == KILLED
     fault(user, "reboot", 2)

@@ -7,6 +7,7 @@ import subprocess
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pyrage
 import pytest
@@ -15,6 +16,7 @@ from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.keyring import KEY_FILES, Keyring
 from etcdpilot.backups.stream.chains import BrokenChain
 from etcdpilot.backups.stream.mirror import ChainMirror
+from etcdpilot.backups.stream.point_in_time import verified_base
 from etcdpilot.backups.stream.protection import SegmentKeys
 from etcdpilot.backups.stream.segments import BadSegment, packed, parsed
 from etcdpilot.libs.archives.streams import zstd
@@ -172,6 +174,16 @@ async def test_a_missing_base_is_named(site: Recorded, lost: str) -> None:
         await site.keys_at(EARLY)
     assert "which the segments continue, is missing" in refused.value.why
     assert not await site.periods()
+
+
+async def test_another_snapshot_with_the_name_of_the_base_is_refused(site: Recorded) -> None:
+    (chain,) = await site.chains.all()
+    base = replace(chain.stretches[0].base, sha256="0" * 64)
+    located = SimpleNamespace(stretch=SimpleNamespace(base=base))
+    with pytest.raises(BrokenChain) as refused:
+        async with verified_base(site.chains, located):
+            pass
+    assert "is not the one that the segments name" in refused.value.why
 
 
 async def test_a_wrong_key_is_refused(site: Recorded, tmp_path: Path) -> None:

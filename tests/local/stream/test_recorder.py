@@ -513,3 +513,23 @@ async def test_pruning_leaves_every_kept_moment_restorable(site: Recorded) -> No
     everything = await expired_segments(site.chains, datetime.now(UTC) + timedelta(days=9))
     await delete_segments(site.chains, everything.segments)
     await is_exact(site)
+
+
+async def test_no_segment_expires_while_the_newest_base_is_damaged(site: Recorded) -> None:
+    async with site.recording():
+        await site.write(2)
+        await site.stored()
+        await site.write(2)
+        await site.client.auth.add_role("brings-a-base")
+        await site.has_said("new base")
+        await site.write(2)
+        await site.stored()
+    later = datetime.now(UTC) + timedelta(days=9)
+    expired = await expired_segments(site.chains, later)
+    assert expired.segments
+    (newest,) = expired.bases
+    file = site.store.root / f"{newest}.db"
+    file.write_bytes(bytes(file.stat().st_size))
+    expired = await expired_segments(site.chains, later)
+    assert not expired.segments
+    assert expired.bases > {newest}

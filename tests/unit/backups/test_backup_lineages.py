@@ -117,6 +117,20 @@ async def test_a_cluster_touches_only_its_own_files_and_keeps_its_last_sound_bac
         assert await owner.latest() == owner.written[-1:]
 
 
+async def test_a_restored_copy_does_not_prune_what_the_original_saves_afterwards(tmp_path):
+    (tmp_path / "store" / "prod").mkdir(parents=True)
+    original = Owner(tmp_path, random.Random(0))
+    copy = Owner(tmp_path, random.Random(1))
+    copy.state.write(LINEAGE_SUFFIX, original.state.read(LINEAGE_SUFFIX))
+    note_former(copy.state, original.state.identity(), START.isoformat())
+    copy.take_id(original.id + 1)
+    for hours, owner in enumerate((original, original, copy, copy), 1):
+        owner.save(START + timedelta(hours=hours))
+    await prune(copy.store, "prod", RetentionPolicy(last=1), copy.state.root, delete=True)
+    left = {f"prod/{path.stem}" for path in copy.store.root.glob("prod/*.db")}
+    assert left == {*original.written, copy.written[-1]}
+
+
 @pytest.mark.parametrize(
     ("lineage", "hours_later", "requested", "heading"),
     [

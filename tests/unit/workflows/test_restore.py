@@ -199,6 +199,15 @@ def test_a_restore_is_refused_while_a_host_is_unreachable_unless_it_is_named_as_
     assert cluster.membership_now().names == {"a", "b"}
 
 
+def test_each_unreachable_host_must_be_named_as_lost() -> None:
+    cluster = begun()
+    cluster.hosts["b"].reachable = False
+    cluster.hosts["c"].reachable = False
+    cluster.restore = restore_of(cluster, "c")
+    (refusal,) = plan(cluster).refusals
+    assert refusal.invariant == "I18" and "--lost b" in str(refusal.remedy)
+
+
 def test_continuing_a_restore_whose_last_check_failed_does_not_touch_members_that_are_in_use() -> (
     None
 ):
