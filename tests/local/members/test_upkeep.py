@@ -130,6 +130,7 @@ def test_a_run_waits_while_somebody_changes_the_cluster(dev: Folder, tmp_path: P
     try:
         journal = dev.path / ".etcdpilot/dev/journal.jsonl"
         while '"event": "started"' not in journal.read_text().splitlines()[-1]:
+            assert somebody.poll() is None
             time.sleep(0.05)
         ended = dev.run("upkeep", "run", "--only", "certificates")
         assert "waits. Another etcdpilot is changing this cluster: restart" in ended.out
@@ -200,6 +201,7 @@ def test_an_allowed_repair_is_made_once_and_the_second_time_a_person_is_needed(
         again = dev.run("upkeep", "run", "--only", "repair", code=1).out
         assert "The database is full again" in again and "etcdpilot recover nospace" in again
         dev.run("recover", "nospace", "--yes")
+    dev.run("upkeep", "run", "--only", "repair")
 
 
 @only_long
