@@ -38,13 +38,13 @@ test-all: test lab      ## run all tests but the long ones, as root also on real
 	@$(MAKE) --no-print-directory -j 1 test-local test-hosts
 	@$(MAKE) --no-print-directory -j 2 test-kubernetes test-without-etcd
 
-# Tests with real members often wait, so three files at a time keep two processors busy.
+# Tests with real members often wait, so four files at a time keep two processors busy.
 test-local: $(STAMP)
-	@$(PYTEST) -n 3 $(WITHOUT_HOSTS) $(addprefix --ignore ,$(WITHOUT_ETCD))
+	@$(PYTEST) -n 4 $(WITHOUT_HOSTS) $(addprefix --ignore ,$(WITHOUT_ETCD))
 
 # These run separately, because a thread that has entered the network of a host stays in it.
 test-hosts: $(STAMP)
-	@$(PYTEST) -n 3 tests/hosts
+	@$(PYTEST) -n 4 tests/hosts
 
 # These share a cluster, which a failed test may leave broken.
 test-kubernetes: $(STAMP)
