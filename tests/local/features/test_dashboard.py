@@ -175,7 +175,7 @@ def test_a_key_is_changed_only_if_nobody_else_has_changed_it(server: Server):
     assert server.cluster.run("ctl", "--", "get", key, "--print-value-only").out == "1\n"
 
 
-def test_a_backup_is_taken_compared_and_restored(server: Server):
+def test_a_backup_is_taken_and_compared_and_its_restore_needs_the_name(server: Server):
     assert server.ask("POST", "/c/dev/backups", {"now": "yes"})[0] == 303
     (backup, *_) = server.document("/c/dev/backups.json")["backups"]
     name = backup["name"].partition("/")[2]
@@ -442,3 +442,20 @@ def test_a_newcomer_runs_an_upgrade_to_the_end(server: Server, page: Any):
     page.get_by_role("button", name="Approve and carry out").click()
     expect(page.get_by_role("status").first).to_contain_text("done")
     assert {row["version"] for row in server.cluster.rows().values()} == {newer[-1].version}
+
+
+def test_an_approval_restores_a_backup_only_once(server: Server):
+    """This test comes last, because the cluster gets a new ID."""
+    server.cluster.run("kv", "put", "/restored", "saved")
+    server.cluster.run("backup", "save")
+    server.cluster.run("kv", "put", "/restored", "later")
+    path = "/c/dev/plan.json?do=restore&backup=latest"
+    digest = until(lambda: server.document(path)["approve"], PATIENCE)
+    form = {"do": "restore", "backup": "latest", "name": "dev", "approve": digest}
+    page = server.ask("POST", "/c/dev/plan", form)[1]["location"]
+    assert "/plans/" in page
+    assert server.ended(page)["error"] is None
+    assert keys_below(server, "/restored") == {"/restored": "saved"}
+    server.cluster.run("kv", "put", "/restored", "newest")
+    assert "/plans/" not in server.ask("POST", "/c/dev/plan", form)[1]["location"]
+    assert keys_below(server, "/restored") == {"/restored": "newest"}

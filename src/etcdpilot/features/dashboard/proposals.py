@@ -23,6 +23,7 @@ from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, StalePlanError
 from etcdpilot.model.plans.runs import PlanOutline, outline
 from etcdpilot.model.plans.saved_plans import without_secrets
 from etcdpilot.state.runs import runs
+from etcdpilot.workflows.backup.restore_nonce import new_nonce, reserve_nonce
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
@@ -82,6 +83,7 @@ class PlanForAction:
     approving: Approving | None = None  # while the plan is carried out
     notice: str = ""  # why an earlier plan was not carried out
     made: float = field(default_factory=time.monotonic)
+    nonce: str = field(default_factory=new_nonce)  # decides the new IDs in the plan of a restore
 
     @property
     def running(self) -> bool:
@@ -153,6 +155,7 @@ class Planner:
     async def _make(self, proposal: PlanForAction) -> None:
         from etcdpilot.workflows.change.plan_loop import require_no_refusals
 
+        reserve_nonce(proposal.nonce)
         try:
             async with change_for(proposal.action, self.cluster) as change:
                 plan = await preview_on(self.cluster.choose(), change)
@@ -171,6 +174,7 @@ class Planner:
         from etcdpilot.workflows.change.interface import Goal
 
         proposal.error = None
+        reserve_nonce(proposal.nonce)
         try:
             async with change_for(proposal.action, self.cluster) as change:
                 outcome = await execute_on(self.cluster.choose(), change, dialog)

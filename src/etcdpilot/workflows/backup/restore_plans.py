@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import secrets
 import shutil
 import signal
 from collections.abc import Collection
@@ -54,6 +53,7 @@ from etcdpilot.state.lock import locked
 from etcdpilot.state.records import FORMER, OPERATIONS, RECORDING
 from etcdpilot.state.restores import begun, has_switched, note_restore, unfinished
 from etcdpilot.state.store import LOCK
+from etcdpilot.workflows.backup.restore_nonce import next_nonce
 from etcdpilot.workflows.backup.revisions import present_floor, recorded_floor
 from etcdpilot.workflows.backup.survivors import OldCluster, SurvivorCollector
 from etcdpilot.workflows.change import operations, planning_input
@@ -180,7 +180,7 @@ def settle(
             if source.old_logs is not None:
                 moved = replace(moved, old_logs=source.old_logs, accepted_loss=source.accepted_loss)
             return replace(before, source=moved)
-    token = f"{context.wanted.name}-{secrets.token_hex(16)}"
+    token = f"{context.wanted.name}-{next_nonce()}"
     cluster, ids = identity_of(members, token)
     new = Restore(options.verb, source, token, cluster, ids, source.bump, lost)
     return replace(new, kept=before.kept, v2_before=before.v2_before) if before else new
