@@ -55,7 +55,7 @@ QUICK_TESTS = (
     "tests/simulation/test_fatal_changes.py",
     "tests/simulation/test_random_sequences.py",
 )
-# These read the whole source, fuzz, or test the tests. `make test-all` runs them.
+# These read the whole source, fuzz, or run many commands. `make test-all` runs them.
 SLOW_UNIT_TESTS = (
     "tests/unit/project/test_architecture.py",
     "tests/unit/project/test_benchmarks.py",
@@ -64,6 +64,7 @@ SLOW_UNIT_TESTS = (
     "tests/unit/project/test_platform_seam.py",
     "tests/unit/project/test_suggested_commands.py",
     "tests/unit/project/test_terms.py",
+    "tests/unit/workflows/test_command_table.py",
 )
 WITH_REAL_MEMBERS = ("tests/local/", "tests/hosts/", "tests/kubernetes/")
 # These show that the deadlines which users get are long enough on a busy machine.

@@ -286,3 +286,9 @@ def test_nothing_imports_a_test_file():
 def test_no_module_is_named_by_a_bare_gerund():
     names = {path.stem for path in PACKAGE.rglob("*ing.py") if "_" not in path.stem}
     assert names == {"keyring"}
+
+
+def test_no_unit_test_leaves_itself_out_of_the_quick_tests():
+    """CI would never run it. Slow files belong in SLOW_UNIT_TESTS of tests/conftest.py."""
+    for path in (ROOT / "tests/unit").rglob("*.py"):
+        assert not re.search(r"skipif\(\s*QUICK", path.read_text()), path

@@ -31,13 +31,11 @@ from etcdpilot.workflows.commands.table import (
     option_parameters,
 )
 from etcdpilot.workflows.pki.ca_rotation import CaRotation
-from tests.extent import QUICK
 from tests.states import writing
 from tests.unit.planning import kubeadm_inputs
 from tests.unit.workflows.sample_changes import file
 
 __all__ = ["file"]
-pytestmark = pytest.mark.skipif(QUICK, reason="runs the command line 60 times")
 
 RECOVERY = [
     "--lost etcd-1 --lost etcd-2",
