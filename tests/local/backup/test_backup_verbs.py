@@ -221,7 +221,9 @@ def test_the_cluster_file_says_where_backups_go_and_how_many_stay_and_status_how
     assert "newest verified backup" in cluster.run("status").out
     assert "No old backups to delete" in cluster.run("backup", "prune").out
     damaged = max(store.rglob("*.db"))
-    damaged.write_bytes(damaged.read_bytes()[:-1] + b"x")
+    content = bytearray(damaged.read_bytes())
+    content[-1] ^= 1
+    damaged.write_bytes(content)
     cluster.run("backup", "verify", code=1)
     assert cluster.run("-o", "json", "status").document["backups"]["newest"] is None
     line = cluster.run("backup", "schedule", "--cron").out
