@@ -104,6 +104,14 @@ def test_a_restore_works_on_a_running_cluster_and_on_new_hosts(built: bool) -> N
     assert [type(each.step).__name__ for each in plan(cluster).steps] == ["ProveRestored"]
 
 
+@pytest.mark.parametrize("names", ["abc", "cab"])
+def test_a_restore_leaves_nothing_to_apply_in_any_order_of_the_members(names: str) -> None:
+    cluster = begun(names)
+    asyncio.run(carried_out(cluster, plan(cluster)))
+    following = cluster.plan()
+    assert not following.steps and not following.refusals
+
+
 def test_a_restore_says_how_to_free_hosts_that_the_cluster_file_has_exchanged() -> None:
     """No plan stops the old members there."""
     cluster = begun()

@@ -231,7 +231,10 @@ def changed_files(unplaced: tuple[str, ...], inputs: RestoreInput) -> Files:
     start."""
     wanted, restore = inputs.wanted, inputs.restore
     members = [wanted.member(name) for name in restore.members]
-    peers = tuple((member.name, member.advertise_peer_urls) for member in members)
+    # In the order of the cluster file, or the next `apply` would write the files again.
+    peers = tuple(
+        (member.name, member.advertise_peer_urls) for member in wanted.members if member in members
+    )
     initial = InitialCluster("existing", restore.token, peers)
     files = {
         member.name: wanted_files(wanted, member, inputs.with_new_identity, initial=initial)
