@@ -13,17 +13,17 @@ from random import Random
 
 from etcdpilot.clusterfile.load import load
 from etcdpilot.features.lint.command import as_text
-from etcdpilot.features.lint.linter import correct_texts, findings_in
-from etcdpilot.features.lint.releases import EVERY_LINE
-from etcdpilot.features.lint.starts import read
-from etcdpilot.features.lint.texts import Document
-from etcdpilot.features.lint.unparsed_lines import unchecked
 from etcdpilot.files import user_files
 from etcdpilot.libs import pem
 from etcdpilot.libs.gotemplate import Limits, Template, TemplateError, string_map, strings
 from etcdpilot.libs.kubernetes import read_stored, without_secrets
 from etcdpilot.libs.salvage.results import Unsalvageable
 from etcdpilot.libs.systemd_files import ServiceUnit, file_variables
+from etcdpilot.lint.linter import correct_texts, findings_in
+from etcdpilot.lint.releases import EVERY_LINE
+from etcdpilot.lint.starts import read
+from etcdpilot.lint.texts import Document
+from etcdpilot.lint.unparsed_lines import unchecked
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.observing.installed.etcd_units import unit_options
 from tests.fuzzing import data_files

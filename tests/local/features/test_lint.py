@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.features.lint.linter import check
-from etcdpilot.features.lint.texts import Document
+from etcdpilot.lint.linter import check
+from etcdpilot.lint.texts import Document
 from etcdpilot.model.etcd.versions import Version
 from tests.etcd_versions import Etcd, usual_lines
 from tests.local.raw_etcd import free_ports

@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from etcdpilot.features.lint.linter import check
-from etcdpilot.features.lint.texts import Document
+from etcdpilot.lint.linter import check
+from etcdpilot.lint.texts import Document
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Severity
 from tests.etcd_versions import usual_lines

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.features import lint
-from etcdpilot.features.lint.linter import check, correct
-from etcdpilot.features.lint.texts import Correction, Document
+from etcdpilot.lint.linter import check, correct
+from etcdpilot.lint.texts import Correction, Document
 from etcdpilot.model.etcd.versions import Version
 from tests.etcd_versions import every_line
 from tests.extent import LONG, QUICK

@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from etcdpilot.features.lint.fragments import Fragment, FragmentKind
-from etcdpilot.features.lint.shell import commands_in
-from etcdpilot.features.lint.texts import Document
-from etcdpilot.features.lint.units import command_words, read_unit, variables_in
+from etcdpilot.lint.fragments import Fragment, FragmentKind
+from etcdpilot.lint.shell import commands_in
+from etcdpilot.lint.texts import Document
+from etcdpilot.lint.units import command_words, read_unit, variables_in
 from etcdpilot.rendering.env_file import env_quoted
 from etcdpilot.rendering.unit_quoting import quoted
 from tests.extent import examples

@@ -20,9 +20,9 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
-    from etcdpilot.features.lint.releases import Releases
-    from etcdpilot.features.lint.texts import Document, LintFinding
-    from etcdpilot.features.lint.unparsed_lines import Unchecked
+    from etcdpilot.lint.releases import Releases
+    from etcdpilot.lint.texts import Document, LintFinding
+    from etcdpilot.lint.unparsed_lines import Unchecked
 
 PATIENCE = 10.0  # seconds, and as many more for every 200,000 characters
 
@@ -48,11 +48,11 @@ def lint(call: Invocation, files: tuple[str, ...], release: str | None, fix: boo
     parts. `-` reads standard input. Exits with 1 if something was found, and otherwise with 2 if
     something could not be checked.
     """
-    from etcdpilot.features.lint.correction_check import UnsafeCorrection
     from etcdpilot.features.lint.input_files import read_documents
-    from etcdpilot.features.lint.linter import correct_texts, findings_in
-    from etcdpilot.features.lint.starts import read
-    from etcdpilot.features.lint.unparsed_lines import unchecked, without_etcd
+    from etcdpilot.lint.correction_check import UnsafeCorrection
+    from etcdpilot.lint.linter import correct_texts, findings_in
+    from etcdpilot.lint.starts import read
+    from etcdpilot.lint.unparsed_lines import unchecked, without_etcd
 
     releases = wanted_releases(release)
     documents = read_documents(files)
@@ -118,7 +118,7 @@ def at_most(seconds: float) -> Iterator[None]:
 
 def wanted_releases(text: str | None) -> Releases:
     """The release that was named, or one of every line. `3.5` means its newest one."""
-    from etcdpilot.features.lint.releases import EVERY_LINE
+    from etcdpilot.lint.releases import EVERY_LINE
     from etcdpilot.model.etcd.typed_releases import completed
     from etcdpilot.model.etcd.versions import Version
 

@@ -6,11 +6,11 @@ import os
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from etcdpilot.features.lint.texts import Document
 from etcdpilot.files.atomic_writes import write_again
 from etcdpilot.files.user_files import as_text, read_bytes
 from etcdpilot.libs.saved_text import saved_like
 from etcdpilot.libs.systemd_files import ServiceUnit
+from etcdpilot.lint.texts import Document
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import LINTED_FILE
 

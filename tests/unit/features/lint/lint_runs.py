@@ -5,10 +5,10 @@ from __future__ import annotations
 from click.testing import CliRunner, Result
 
 from etcdpilot.cli.main import main
-from etcdpilot.features.lint.linter import check, correct_texts
-from etcdpilot.features.lint.releases import EVERY_LINE
-from etcdpilot.features.lint.starts import read
-from etcdpilot.features.lint.texts import Document, LintFinding
+from etcdpilot.lint.linter import check, correct_texts
+from etcdpilot.lint.releases import EVERY_LINE
+from etcdpilot.lint.starts import read
+from etcdpilot.lint.texts import Document, LintFinding
 from etcdpilot.model.etcd.versions import Version
 
 

@@ -14,11 +14,11 @@ import pytest
 
 from etcdpilot.clusterfile.load import load
 from etcdpilot.features.lint import command
-from etcdpilot.features.lint.linter import check, correct
-from etcdpilot.features.lint.releases import EVERY_LINE
-from etcdpilot.features.lint.starts import read
-from etcdpilot.features.lint.texts import Document
-from etcdpilot.features.lint.unparsed_lines import unchecked
+from etcdpilot.lint.linter import check, correct
+from etcdpilot.lint.releases import EVERY_LINE
+from etcdpilot.lint.starts import read
+from etcdpilot.lint.texts import Document
+from etcdpilot.lint.unparsed_lines import unchecked
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.etcd.etcd_options import available
 from etcdpilot.model.etcd.versions import Version

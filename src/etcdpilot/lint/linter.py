@@ -5,26 +5,20 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
-from etcdpilot.features.lint import (
-    cluster_rules,
-    option_rules,
-    source_rules,
-    tls_rules,
-    value_rules,
-)
-from etcdpilot.features.lint.certificate_rules import certificate_findings
-from etcdpilot.features.lint.client_rules import client_findings
-from etcdpilot.features.lint.correction_check import require_only_corrected
-from etcdpilot.features.lint.encoding_rules import saving_findings
-from etcdpilot.features.lint.masked_text import FILLED_IN, is_template
-from etcdpilot.features.lint.pod_rules import pod_findings
-from etcdpilot.features.lint.releases import Releases
-from etcdpilot.features.lint.settings import EtcdStart
-from etcdpilot.features.lint.shell_rules import shell_findings
-from etcdpilot.features.lint.starts import Texts, read
-from etcdpilot.features.lint.texts import Document, LintFinding, compatible, corrected
-from etcdpilot.features.lint.unit_rules import unit_findings
-from etcdpilot.features.lint.variable_rules import variable_findings
+from etcdpilot.lint import cluster_rules, option_rules, source_rules, tls_rules, value_rules
+from etcdpilot.lint.certificate_rules import certificate_findings
+from etcdpilot.lint.client_rules import client_findings
+from etcdpilot.lint.correction_check import require_only_corrected
+from etcdpilot.lint.encoding_rules import saving_findings
+from etcdpilot.lint.masked_text import FILLED_IN, is_template
+from etcdpilot.lint.pod_rules import pod_findings
+from etcdpilot.lint.releases import Releases
+from etcdpilot.lint.settings import EtcdStart
+from etcdpilot.lint.shell_rules import shell_findings
+from etcdpilot.lint.starts import Texts, read
+from etcdpilot.lint.texts import Document, LintFinding, compatible, corrected
+from etcdpilot.lint.unit_rules import unit_findings
+from etcdpilot.lint.variable_rules import variable_findings
 from etcdpilot.model.findings import Severity
 
 Rule = Callable[[EtcdStart, Releases], Iterator[LintFinding]]

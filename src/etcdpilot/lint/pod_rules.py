@@ -7,10 +7,10 @@ from collections.abc import Iterator
 
 from yaml import Node
 
-from etcdpilot.features.lint.fragments import Fragment, FragmentKind
-from etcdpilot.features.lint.manifests import child, elements, place_of, scalar
-from etcdpilot.features.lint.starts import Texts
-from etcdpilot.features.lint.texts import Correction, Edit, LintFinding
+from etcdpilot.lint.fragments import Fragment, FragmentKind
+from etcdpilot.lint.manifests import child, elements, place_of, scalar
+from etcdpilot.lint.starts import Texts
+from etcdpilot.lint.texts import Correction, Edit, LintFinding
 from etcdpilot.model.findings import Severity
 
 KEEPS_RUNNING = "/health?exclude=NOSPACE&serializable=true"

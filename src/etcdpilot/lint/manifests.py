@@ -8,10 +8,10 @@ from collections.abc import Iterator
 import yaml
 from yaml import MappingNode, Node, ScalarNode, SequenceNode
 
-from etcdpilot.features.lint.fragments import Fragment
-from etcdpilot.features.lint.settings import Setting, SettingSource, known
-from etcdpilot.features.lint.texts import Place
 from etcdpilot.libs.yaml_text import LOADER, require_small
+from etcdpilot.lint.fragments import Fragment
+from etcdpilot.lint.settings import Setting, SettingSource, known
+from etcdpilot.lint.texts import Place
 
 SECURITY = ("client-transport-security", "peer-transport-security")
 # What is called differently there than as a flag, apart from `peer-` before it.

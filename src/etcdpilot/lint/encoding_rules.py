@@ -6,13 +6,13 @@ from __future__ import annotations
 from codecs import BOM_UTF8
 from collections.abc import Iterator
 
-from etcdpilot.features.lint.fragments import Fragment, FragmentKind
-from etcdpilot.features.lint.masked_text import LOOKALIKE
-from etcdpilot.features.lint.starts import Texts
-from etcdpilot.features.lint.texts import Correction, Edit, LintFinding, Place
-from etcdpilot.features.lint.units import variables_in
-from etcdpilot.features.lint.unparsed_lines import understood_lines
 from etcdpilot.libs.saved_text import encoding_of
+from etcdpilot.lint.fragments import Fragment, FragmentKind
+from etcdpilot.lint.masked_text import LOOKALIKE
+from etcdpilot.lint.starts import Texts
+from etcdpilot.lint.texts import Correction, Edit, LintFinding, Place
+from etcdpilot.lint.units import variables_in
+from etcdpilot.lint.unparsed_lines import understood_lines
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.findings import Severity
 

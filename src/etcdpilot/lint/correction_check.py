@@ -14,13 +14,13 @@ from dataclasses import dataclass
 
 from yaml import MappingNode, Node, SequenceNode
 
-from etcdpilot.features.lint.fragments import Fragment, FragmentKind
-from etcdpilot.features.lint.manifests import BrokenYamlError, items, parse, place_of, scalar
-from etcdpilot.features.lint.settings import Setting, SettingSource
-from etcdpilot.features.lint.shell import Scanner
-from etcdpilot.features.lint.starts import Texts
-from etcdpilot.features.lint.texts import ByPlace, Edit, LintFinding, Place
-from etcdpilot.features.lint.units import command_words, read_unit, variables_in
+from etcdpilot.lint.fragments import Fragment, FragmentKind
+from etcdpilot.lint.manifests import BrokenYamlError, items, parse, place_of, scalar
+from etcdpilot.lint.settings import Setting, SettingSource
+from etcdpilot.lint.shell import Scanner
+from etcdpilot.lint.starts import Texts
+from etcdpilot.lint.texts import ByPlace, Edit, LintFinding, Place
+from etcdpilot.lint.units import command_words, read_unit, variables_in
 from etcdpilot.model.errors import NamedRefusal
 from etcdpilot.model.etcd.etcd_options import option
 

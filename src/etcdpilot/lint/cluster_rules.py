@@ -7,9 +7,9 @@ from collections import Counter
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 
-from etcdpilot.features.lint.releases import Releases, failing, named
-from etcdpilot.features.lint.settings import EtcdStart, Setting, SettingSource
-from etcdpilot.features.lint.texts import Edit, LintFinding
+from etcdpilot.lint.releases import Releases, failing, named
+from etcdpilot.lint.settings import EtcdStart, Setting, SettingSource
+from etcdpilot.lint.texts import Edit, LintFinding
 from etcdpilot.model.addresses import bracketed
 from etcdpilot.model.findings import Severity
 

@@ -8,18 +8,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import dropwhile
 
-from etcdpilot.features.lint.containers import Container, container_run, containers, script_of
-from etcdpilot.features.lint.fragments import Fragment, FragmentKind, fragments
-from etcdpilot.features.lint.manifests import (
-    BrokenYamlError,
-    config_settings,
-    parse,
-    with_separator,
-)
-from etcdpilot.features.lint.settings import OF_MEMBERS, EtcdStart, Setting, SettingSource, flags_in
-from etcdpilot.features.lint.shell import Scanner, ScriptCommand, Word, commands_in
-from etcdpilot.features.lint.texts import Document, Statement
-from etcdpilot.features.lint.units import (
+from etcdpilot.lint.containers import Container, container_run, containers, script_of
+from etcdpilot.lint.fragments import Fragment, FragmentKind, fragments
+from etcdpilot.lint.manifests import BrokenYamlError, config_settings, parse, with_separator
+from etcdpilot.lint.settings import OF_MEMBERS, EtcdStart, Setting, SettingSource, flags_in
+from etcdpilot.lint.shell import Scanner, ScriptCommand, Word, commands_in
+from etcdpilot.lint.texts import Document, Statement
+from etcdpilot.lint.units import (
     Unit,
     assignment,
     assignments,

@@ -11,7 +11,7 @@ from enum import Enum, auto
 from functools import cached_property
 from typing import Generic, TypeVar
 
-from etcdpilot.features.lint import masked_text
+from etcdpilot.lint import masked_text
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.findings import Severity
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from etcdpilot.features.lint.releases import Releases, failing, named
-from etcdpilot.features.lint.settings import EtcdStart, Setting, SettingSource
-from etcdpilot.features.lint.texts import Correction, Edit, LintFinding, Place
+from etcdpilot.lint.releases import Releases, failing, named
+from etcdpilot.lint.settings import EtcdStart, Setting, SettingSource
+from etcdpilot.lint.texts import Correction, Edit, LintFinding, Place
 from etcdpilot.model.findings import Severity
 
 SECURITY = ("cert-file", "key-file", "client-cert-auth", "trusted-ca-file", "auto-tls")

@@ -5,11 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from etcdpilot.features.lint.fragments import LINE_OF_VARIABLES, Fragment, FragmentKind
-from etcdpilot.features.lint.starts import Texts
-from etcdpilot.features.lint.texts import Correction, Edit, LintFinding
-from etcdpilot.features.lint.units import split_comment
-from etcdpilot.features.lint.value_rules import NUMBERS
+from etcdpilot.lint.fragments import LINE_OF_VARIABLES, Fragment, FragmentKind
+from etcdpilot.lint.starts import Texts
+from etcdpilot.lint.texts import Correction, Edit, LintFinding
+from etcdpilot.lint.units import split_comment
+from etcdpilot.lint.value_rules import NUMBERS
 from etcdpilot.model.etcd.etcd_option_table import OptionKind
 from etcdpilot.model.etcd.etcd_options import option
 from etcdpilot.model.findings import Severity

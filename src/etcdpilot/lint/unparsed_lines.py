@@ -7,10 +7,10 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from etcdpilot.features.lint.fragments import Fragment, FragmentKind
-from etcdpilot.features.lint.settings import OF_MEMBERS
-from etcdpilot.features.lint.starts import Texts
-from etcdpilot.features.lint.texts import Document, LintFinding, Place
+from etcdpilot.lint.fragments import Fragment, FragmentKind
+from etcdpilot.lint.settings import OF_MEMBERS
+from etcdpilot.lint.starts import Texts
+from etcdpilot.lint.texts import Document, LintFinding, Place
 
 TOOLS = ("etcdctl", "etcdutl", "etcdpilot")
 SEARCHING = ("grep", "sed", "awk", "pgrep")

@@ -9,11 +9,11 @@ from collections.abc import Iterator
 from math import inf
 from pathlib import PurePosixPath
 
-from etcdpilot.features.lint.fragments import FragmentKind
-from etcdpilot.features.lint.settings import PLACEHOLDER, EtcdStart, SettingSource
-from etcdpilot.features.lint.starts import Texts
-from etcdpilot.features.lint.texts import Correction, Document, Edit, LintFinding, Place
-from etcdpilot.features.lint.units import Unit, UnitSetting, command_words
+from etcdpilot.lint.fragments import FragmentKind
+from etcdpilot.lint.settings import PLACEHOLDER, EtcdStart, SettingSource
+from etcdpilot.lint.starts import Texts
+from etcdpilot.lint.texts import Correction, Document, Edit, LintFinding, Place
+from etcdpilot.lint.units import Unit, UnitSetting, command_words
 from etcdpilot.model.advice import Command
 from etcdpilot.model.findings import Severity
 

@@ -7,10 +7,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
 
-from etcdpilot.features.lint.fragments import Fragment
-from etcdpilot.features.lint.settings import Setting, SettingSource, known
-from etcdpilot.features.lint.shell import Word
-from etcdpilot.features.lint.texts import Place, Statement
 from etcdpilot.libs.systemd_files import (
     COMMENT_LINE,
     LINE_OF_VARIABLES,
@@ -18,6 +14,10 @@ from etcdpilot.libs.systemd_files import (
     unit_settings,
     variable_value,
 )
+from etcdpilot.lint.fragments import Fragment
+from etcdpilot.lint.settings import Setting, SettingSource, known
+from etcdpilot.lint.shell import Word
+from etcdpilot.lint.texts import Place, Statement
 
 ASSIGNMENT = re.compile(r"[A-Z][A-Za-z0-9]+[ \t]*=|\[\w+\]")
 COMMENT = re.compile(r"(?<=[ \t]\\)[ \t]+#.*")  # behind a backslash that was to continue the line

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from etcdpilot.features.lint.cluster_rules import LOOPBACK, host
-from etcdpilot.features.lint.releases import Releases
-from etcdpilot.features.lint.settings import EtcdStart
-from etcdpilot.features.lint.texts import Correction, LintFinding
+from etcdpilot.lint.cluster_rules import LOOPBACK, host
+from etcdpilot.lint.releases import Releases
+from etcdpilot.lint.settings import EtcdStart
+from etcdpilot.lint.texts import Correction, LintFinding
 from etcdpilot.model.findings import Severity
 
 LISTENING = (("", "listen-client-urls"), ("peer-", "listen-peer-urls"))

@@ -8,10 +8,10 @@ from collections import defaultdict
 from collections.abc import Iterator
 from itertools import pairwise
 
-from etcdpilot.features.lint.fragments import FragmentKind
-from etcdpilot.features.lint.releases import Releases, failing, named
-from etcdpilot.features.lint.starts import ShellCommand, Texts
-from etcdpilot.features.lint.texts import Document, Edit, LintFinding, Place
+from etcdpilot.lint.fragments import FragmentKind
+from etcdpilot.lint.releases import Releases, failing, named
+from etcdpilot.lint.starts import ShellCommand, Texts
+from etcdpilot.lint.texts import Document, Edit, LintFinding, Place
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.etcd.releases import choices, flaws_of, recommended, warnings_when_building
 from etcdpilot.model.etcd.versions import Version

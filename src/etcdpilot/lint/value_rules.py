@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 
-from etcdpilot.features.lint.fragments import FragmentKind
-from etcdpilot.features.lint.releases import EVERY_LINE, Releases, failing, named
-from etcdpilot.features.lint.settings import EtcdStart, Setting, SettingSource
-from etcdpilot.features.lint.texts import Correction, LintFinding
+from etcdpilot.lint.fragments import FragmentKind
+from etcdpilot.lint.releases import EVERY_LINE, Releases, failing, named
+from etcdpilot.lint.settings import EtcdStart, Setting, SettingSource
+from etcdpilot.lint.texts import Correction, LintFinding
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.etcd.etcd_option_table import Option, OptionKind
 from etcdpilot.model.etcd.etcd_options import (

@@ -9,9 +9,10 @@ from dataclasses import dataclass
 
 from yaml import Node
 
-from etcdpilot.features.lint.cluster_rules import host
-from etcdpilot.features.lint.fragments import Fragment, FragmentKind
-from etcdpilot.features.lint.manifests import (
+from etcdpilot.files.user_files import json_mistake
+from etcdpilot.lint.cluster_rules import host
+from etcdpilot.lint.fragments import Fragment, FragmentKind
+from etcdpilot.lint.manifests import (
     BrokenYamlError,
     child,
     elements,
@@ -20,10 +21,9 @@ from etcdpilot.features.lint.manifests import (
     place_of,
     scalar,
 )
-from etcdpilot.features.lint.settings import EtcdStart, known
-from etcdpilot.features.lint.starts import Texts
-from etcdpilot.features.lint.texts import Edit, LintFinding, Place
-from etcdpilot.files.user_files import json_mistake
+from etcdpilot.lint.settings import EtcdStart, known
+from etcdpilot.lint.starts import Texts
+from etcdpilot.lint.texts import Edit, LintFinding, Place
 from etcdpilot.model.advice import mention
 from etcdpilot.model.findings import Severity
 

@@ -7,11 +7,11 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 
-from etcdpilot.features.lint.fragments import FragmentKind
-from etcdpilot.features.lint.releases import Releases, named
-from etcdpilot.features.lint.settings import EtcdStart, Setting, SettingSource
-from etcdpilot.features.lint.texts import Correction, Edit, LintFinding, Place
-from etcdpilot.features.lint.value_rules import GO_BOOLEANS
+from etcdpilot.lint.fragments import FragmentKind
+from etcdpilot.lint.releases import Releases, named
+from etcdpilot.lint.settings import EtcdStart, Setting, SettingSource
+from etcdpilot.lint.texts import Correction, Edit, LintFinding, Place
+from etcdpilot.lint.value_rules import GO_BOOLEANS
 from etcdpilot.model.etcd.etcd_options import (
     BY_NAME,
     FORMER_NAMES,

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from difflib import get_close_matches
 from itertools import takewhile
 
-from etcdpilot.features.lint.releases import Releases, failing, named
-from etcdpilot.features.lint.shell import Word
-from etcdpilot.features.lint.starts import ShellCommand
-from etcdpilot.features.lint.texts import Edit, LintFinding, Place
+from etcdpilot.lint.releases import Releases, failing, named
+from etcdpilot.lint.shell import Word
+from etcdpilot.lint.starts import ShellCommand
+from etcdpilot.lint.texts import Edit, LintFinding, Place
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.sentences import listed
 

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from enum import Enum
 from functools import cached_property
 
-from etcdpilot.features.lint.fragments import Fragment, FragmentKind
-from etcdpilot.features.lint.shell import Word
-from etcdpilot.features.lint.texts import Edit, Place, Statement
+from etcdpilot.lint.fragments import Fragment, FragmentKind
+from etcdpilot.lint.shell import Word
+from etcdpilot.lint.texts import Edit, Place, Statement
 from etcdpilot.model.etcd.etcd_option_table import OptionKind
 from etcdpilot.model.etcd.etcd_options import option
 from etcdpilot.model.etcd.versions import Version

@@ -9,18 +9,11 @@ from itertools import pairwise
 
 from yaml import MappingNode, Node, ScalarNode
 
-from etcdpilot.features.lint.fragments import Fragment, FragmentKind
-from etcdpilot.features.lint.manifests import (
-    child,
-    elements,
-    items,
-    place_of,
-    scalar,
-    with_separator,
-)
-from etcdpilot.features.lint.settings import OF_MEMBERS, Setting
-from etcdpilot.features.lint.shell import ScriptCommand, Word, commands_in
-from etcdpilot.features.lint.units import assignment, variable_setting
+from etcdpilot.lint.fragments import Fragment, FragmentKind
+from etcdpilot.lint.manifests import child, elements, items, place_of, scalar, with_separator
+from etcdpilot.lint.settings import OF_MEMBERS, Setting
+from etcdpilot.lint.shell import ScriptCommand, Word, commands_in
+from etcdpilot.lint.units import assignment, variable_setting
 
 SHELLS = ("sh", "bash", "ash", "dash")
 RUNTIMES = ("docker", "podman", "nerdctl")
