@@ -29,10 +29,12 @@ from etcdpilot.libs.yaml_text import (
     set_key,
     value_of,
     with_value,
+    without_value,
     written,
 )
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.etcd_options import translated
 from etcdpilot.model.etcd.versions import Version
@@ -40,6 +42,34 @@ from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.pods import numbered_members
 
 RELEASE = re.compile(r"\d+\.\d+\.\d+")
+
+
+def with_edit(
+    text: str, edit: SpecEdit, *, file_name: str = "cluster.yaml", folder: str = "."
+) -> str:
+    """Return the file with the edit of a remedy."""
+    place = {"file_name": file_name, "folder": folder}
+    if edit.member and not edit.key:
+        return remove_member(text, edit.member, **place)
+    if edit.member and edit.key == "host":
+        return set_host(text, edit.member, str(edit.value), **place)
+    if edit.member:
+        return set_member(text, edit.member, edit.key, edit.value, **place)
+    if edit.key == "etcd.version":
+        return set_version(text, str(edit.value), **place)
+    *sections, key = edit.key.split(".")
+    if sections == ["etcd", "options"] and edit.value is None:
+        return remove_option(text, key, **place)
+
+    def wanted(value: Any) -> None:
+        for section in sections:
+            value[section] = value.get(section) or {}
+            value = value[section]
+        _assign(value, key, edit.value)
+
+    if edit.value is None:
+        return _edited(text, without_value(text, (*sections, key)), wanted, **place)
+    return _edited(text, with_value(text, (*sections, key), edit.value), wanted, **place)
 
 
 def add_member(

@@ -1,4 +1,4 @@
-"""Advice as values: a `Remedy` is text with `Command`s in it.
+"""Advice as values: a `Remedy` is text with `Command`s in it, and the edits that it asks for.
 
     Remedy("If its machine is gone:", Command("member replace {} HOST", name))
     "Run " + Command("apply") + " again."
@@ -15,7 +15,7 @@ import shlex
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.selection import GROUPS, NOT_FINISHED_BY_APPLY, Selection
@@ -206,35 +206,62 @@ def ends_options(word: Word) -> bool:
 Part = str | Command
 
 
+class AdvisedEdit(Protocol):
+    """Stands for the values of `model/edits.py`."""
+
+    @property
+    def wording(self) -> Remedy: ...
+
+    @property
+    def document(self) -> dict[str, Any]: ...
+
+    @property
+    def is_guess(self) -> bool: ...
+
+
 class Remedy:
     """What to do. Each argument is a line, and empty ones are left out; a command is indented.
-    `+` continues a line."""
+    `+` continues a line. An edit among the lines words itself; `edits` add no text."""
 
-    __slots__ = ("parts",)
+    __slots__ = ("edits", "parts")
     parts: tuple[Part, ...]
+    edits: tuple[AdvisedEdit, ...]
 
-    def __init__(self, *lines: Advice | Command | tuple[Part, ...] | None) -> None:
+    def __init__(
+        self,
+        *lines: Advice | Command | AdvisedEdit | tuple[Part, ...] | None,
+        edits: Iterable[AdvisedEdit] = (),
+    ) -> None:
         parts: list[Part] = []
-        for line in filter(None, lines):
+        all_edits = list(edits)
+        for line in lines:
+            if isinstance(line, Remedy):
+                all_edits += line.edits
+                line = line.parts
+            if not line:
+                continue
             if isinstance(line, Command):
                 line = (INDENT, line)
+            elif isinstance(line, str):
+                line = (line,)
             elif not isinstance(line, tuple):
-                line = line.parts if isinstance(line, Remedy) else (line,)
+                all_edits.append(line)
+                line = line.wording.parts
             for part in ("\n", *line) if parts else line:
                 if isinstance(part, str) and parts and isinstance(parts[-1], str):
                     parts[-1] += part
                 elif part:
                     parts.append(part)
         self.parts = tuple(parts)
+        self.edits = tuple(dict.fromkeys(all_edits))
 
     @property
     def commands(self) -> tuple[Command, ...]:
         return tuple(each for each in self.parts if isinstance(each, Command))
 
     def replacing(self, instead: Callable[[Command], Command]) -> Remedy:
-        return Remedy(
-            tuple(each if isinstance(each, str) else instead(each) for each in self.parts)
-        )
+        parts = tuple(each if isinstance(each, str) else instead(each) for each in self.parts)
+        return Remedy(parts, edits=self.edits)
 
     def expanding(self, steps: Callable[[Command], Remedy | None]) -> Remedy:
         """With the `steps` for a command on lines of their own, if there are any."""
@@ -248,10 +275,10 @@ class Remedy:
 
         if all(steps(each) is None for each in self.commands):
             return self
-        return Remedy(*map(of_line, self.lines()))
+        return Remedy(*map(of_line, self.lines()), edits=self.edits)
 
     def indented(self, start: str) -> Remedy:
-        return Remedy(*((start, *line) for line in self.lines()))
+        return Remedy(*((start, *line) for line in self.lines()), edits=self.edits)
 
     def lines(self) -> list[tuple[Part, ...]]:
         lines: list[list[Part]] = [[]]
@@ -262,10 +289,12 @@ class Remedy:
         return [tuple(filter(None, line)) for line in lines] if self.parts else []
 
     def __add__(self, other: Advice | Command) -> Remedy:
-        return Remedy(self.parts + (other.parts if isinstance(other, Remedy) else (other,)))
+        if isinstance(other, Remedy):
+            return Remedy(self.parts + other.parts, edits=self.edits + other.edits)
+        return Remedy((*self.parts, other), edits=self.edits)
 
     def __radd__(self, other: str) -> Remedy:
-        return Remedy((other, *self.parts))
+        return Remedy((other, *self.parts), edits=self.edits)
 
     def __bool__(self) -> bool:
         return bool(self.parts)
@@ -302,7 +331,9 @@ def trimmed(parts: tuple[Part, ...]) -> tuple[Part, ...]:
 
 def cleaned(advice: Advice) -> Remedy:
     """Without control characters. Commands lose theirs when they are rendered."""
-    return Remedy(tuple(clean(p) if isinstance(p, str) else p for p in Remedy(advice).parts))
+    remedy = Remedy(advice)
+    parts = tuple(clean(each) if isinstance(each, str) else each for each in remedy.parts)
+    return Remedy(parts, edits=remedy.edits)
 
 
 def mention(verb: str) -> str:
@@ -338,7 +369,8 @@ def rendered(advice: Advice, selection: Selection, *, space: str = " ") -> str:
 
 
 def remedy_fields(advice: Advice, selection: Selection) -> dict[str, Any]:
-    """For JSON: the text, and each command as a line for a shell and as arguments of a process."""
+    """For JSON: the text, each command as a line for a shell and as arguments of a process, and the
+    edits if there are any."""
 
     def document(command: Command, line: tuple[Part, ...]) -> dict[str, Any]:
         words = [
@@ -358,4 +390,7 @@ def remedy_fields(advice: Advice, selection: Selection) -> dict[str, Any]:
         for each in line
         if isinstance(each, Command)
     ]
-    return {"remedy": rendered(advice, selection), "commands": commands}
+    fields = {"remedy": rendered(advice, selection), "commands": commands}
+    if edits := Remedy(advice).edits:
+        fields["edits"] = [each.document | {"guess": each.is_guess} for each in edits]
+    return fields

@@ -82,7 +82,8 @@ class Manager:
         if not self.page:
             return Remedy(steps)
         caveat = Remedy(self.notice, self.copying).lines()
-        return Remedy(*caveat, *(line for line in Remedy(steps).lines() if line not in caveat))
+        rest = (line for line in Remedy(steps).lines() if line not in caveat)
+        return Remedy(*caveat, *rest, edits=Remedy(steps).edits)
 
     @property
     def owns_members(self) -> bool:

@@ -1,0 +1,211 @@
+"""Edits as values: what a `Remedy` asks to change, besides the commands to run.
+
+    Remedy("Take the change back.", SpecEdit("tls.mode", "off"))   the edit words itself
+    Remedy("Write `mode: off` again.", edits=[edit])               the text says it already
+
+An edit is a guess unless evidence determines it. Only a person may accept a guess.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import field
+from typing import Any
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import INDENT, Advice, Command, Remedy
+
+SECRET = re.compile(r"""(?i)(password["']?[=: ]+|ETCDCTL_USER=[^:]*:)("[^"]*"|'[^']*'|\S+)""")
+
+
+@dataclass(frozen=True, slots=True)
+class SpecEdit:
+    """Sets a key of the cluster file, such as `etcd.version`. The value None removes it.
+
+    With a `member`, the key is one of its entry, and the empty key stands for the whole entry.
+    """
+
+    key: str
+    value: str | int | bool | None
+    member: str = ""
+    is_guess: bool = False
+
+    @property
+    def wording(self) -> Remedy:
+        subject = " of ".join(filter(None, (self.key and f"`{self.key}`", self.member)))
+        if self.value is None:
+            return Remedy(f"Remove {subject} from the cluster file.")
+        value = str(self.value).lower() if isinstance(self.value, bool) else self.value
+        return Remedy(f"In the cluster file, set {subject} to `{value}`.")
+
+    @property
+    def document(self) -> dict[str, Any]:
+        member = self.member or None
+        return {"kind": "cluster-file", "key": self.key, "value": self.value, "member": member}
+
+
+@dataclass(frozen=True, slots=True)
+class EditTarget:
+    """Names a member that somebody else has installed."""
+
+    name: str
+    host: str  # empty for this machine
+    where: str  # its unit, or the file that has its options
+
+    @property
+    def on_host(self) -> str:
+        return f" on {self.host}" if self.host else ""
+
+    @property
+    def document(self) -> dict[str, Any]:
+        return {"member": self.name, "host": self.host or None}
+
+
+@dataclass(frozen=True, slots=True)
+class Hunk:
+    """Replaces whole lines. `start` counts the lines before them."""
+
+    start: int
+    old: tuple[str, ...]
+    new: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class FileEdit:
+    """Changes a text file of a member. `before` is None if the file is new.
+
+    The texts may hold secrets, so only the changed lines are shown, and none is stored.
+    """
+
+    target: EditTarget
+    path: str
+    before: str | None = field(repr=False)
+    after: str = field(repr=False)
+    is_guess: bool = False
+
+    def hunks(self) -> Iterator[Hunk]:
+        from difflib import SequenceMatcher
+
+        old = split_lines(self.before or "")
+        new = split_lines(self.after)
+        matcher = SequenceMatcher(a=old, b=new, autojunk=False)
+        for kind, old_start, old_end, new_start, new_end in matcher.get_opcodes():
+            if kind != "equal":
+                yield Hunk(old_start, old[old_start:old_end], new[new_start:new_end])
+
+    @property
+    def wording(self) -> Remedy:
+        place = f"{self.path}{self.target.on_host}"
+        if self.before is None:
+            content = (INDENT + shown_line(line) for line in split_lines(self.after))
+            return Remedy(f"Create {place}:", *content)
+        lines = []
+        for hunk in self.hunks():
+            lines.append(f"In {place}, line {hunk.start + 1}:")
+            lines += [f"{INDENT}- {shown_line(line)}" for line in hunk.old]
+            lines += [f"{INDENT}+ {shown_line(line)}" for line in hunk.new]
+        return Remedy(*lines)
+
+    @property
+    def document(self) -> dict[str, Any]:
+        changes = [
+            {
+                "line": hunk.start + 1,
+                "old": [shown_line(line) for line in hunk.old],
+                "new": [shown_line(line) for line in hunk.new],
+            }
+            for hunk in self.hunks()
+        ]
+        return {"kind": "file", **self.target.document, "path": self.path, "changes": changes}
+
+
+def split_lines(text: str) -> tuple[str, ...]:
+    """Split at line feeds only, as editors number lines. The lines keep their ends."""
+    return tuple(re.findall(r"[^\n]*\n|[^\n]+", text))
+
+
+def shown_line(line: str) -> str:
+    return SECRET.sub(r"\1…", line.rstrip("\r\n"))
+
+
+@dataclass(frozen=True, slots=True)
+class AccessEdit:
+    """Changes the owner or the mode of a path, in the words of chown and chmod."""
+
+    target: EditTarget
+    path: str
+    owner: str = ""
+    mode: str = ""
+    is_recursive: bool = False
+    creates: bool = False  # it is a directory that is missing
+    is_guess: bool = False
+
+    @property
+    def commands(self) -> Iterator[Command]:
+        options = ["-R"] if self.is_recursive else []
+        if self.creates:
+            yield Command.shell("mkdir -p {}", self.path)
+        if self.owner:
+            yield Command.shell("chown {} {} {}", options, self.owner, self.path)
+        if self.mode:
+            yield Command.shell("chmod {} {} {}", options, self.mode, self.path)
+
+    @property
+    def wording(self) -> Remedy:
+        return Remedy(f"Run as root{self.target.on_host}:", *self.commands)
+
+    @property
+    def document(self) -> dict[str, Any]:
+        access = {"path": self.path, "owner": self.owner or None, "mode": self.mode or None}
+        return {"kind": "access", **self.target.document, **access}
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceEdit:
+    """Starts the unit of a member with its present files. Every other edit implies this one."""
+
+    target: EditTarget
+    unit: str
+    unmasks: bool = False
+    is_guess: bool = False
+
+    @property
+    def wording(self) -> Remedy:
+        return Remedy(
+            f"Start it again{self.target.on_host}:",
+            Command.shell("systemctl unmask {}", self.unit) if self.unmasks else None,
+            Command.shell("systemctl daemon-reload"),
+            Command.shell("systemctl restart --no-block {}", self.unit),
+        )
+
+    @property
+    def document(self) -> dict[str, Any]:
+        return {"kind": "service", **self.target.document, "unit": self.unit}
+
+
+@dataclass(frozen=True, slots=True)
+class Rejoin:
+    """Sets the data of a member aside, and lets it join the others as an empty member."""
+
+    target: EditTarget
+    is_guess: bool = False  # its data may have writes that the others lack
+
+    @property
+    def wording(self) -> Remedy:
+        return Remedy(f"Set the data of {self.target.name} aside, and let it join anew.")
+
+    @property
+    def document(self) -> dict[str, Any]:
+        return {"kind": "rejoin", **self.target.document}
+
+
+MemberEdit = FileEdit | AccessEdit | ServiceEdit | Rejoin
+
+
+def member_edits(advice: Advice) -> tuple[MemberEdit, ...]:
+    return tuple(each for each in Remedy(advice).edits if isinstance(each, MemberEdit))
+
+
+def spec_edits(advice: Advice) -> tuple[SpecEdit, ...]:
+    return tuple(each for each in Remedy(advice).edits if isinstance(each, SpecEdit))
