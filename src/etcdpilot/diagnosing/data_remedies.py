@@ -12,8 +12,10 @@ import posixpath
 import re
 
 from etcdpilot.diagnosing.cluster_state import members_of, quorum_of, standing
+from etcdpilot.diagnosing.option_edits import change_options, installed_as, target_of
 from etcdpilot.diagnosing.start_faults import FailedMember, entries_of
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.edits import Rejoin
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import StartFault
@@ -162,11 +164,15 @@ def replacement(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
     )
 
 
+def others_have_its_writes(member: FailedMember, evidence: ClusterEvidence) -> bool:
+    return any(each.found_in for each in evidence.copies if each.place == member.asked)
+
+
 def what_the_others_have(member: FailedMember, evidence: ClusterEvidence) -> str:
     """If a majority lost its data and began again, this member may have the only copy."""
     if member.is_empty:
         return "The other members have a quorum."
-    if any(each.found_in for each in evidence.copies if each.place == member.asked):
+    if others_have_its_writes(member, evidence):
         return "The other members have a quorum, and the newest write of its database."
     return (
         "First check that the other members have your keys. If they have begun again with empty data, "
@@ -189,15 +195,20 @@ def joining(member: FailedMember, evidence: ClusterEvidence, change: Command | N
     cluster = ",".join(sorted((*peers, *(f"{name}={url}" for url in own))))
     rename = renaming(member, evidence)
     is_learner = change is not None or bool(member.entry and member.entry.is_learner)
+    options = {"initial-cluster-state": "existing", "initial-cluster": cluster}
+    may_have_left = member.entry is None and not member.is_empty
+    is_guess = may_have_left or not (member.is_empty or others_have_its_writes(member, evidence))
     return Remedy(
         f"{on_host(member)}, stop it:" if stopping(member, evidence) else "",
         stopping(member, evidence),
         Remedy("Register it as a learner:", change) if change else "",
         Remedy("Rename its data:", rename) if rename else "",
-        f"In {member.asked.where}, set `initial-cluster-state=existing` and `initial-cluster={cluster}`. Start it:",
+        change_options(installed_as(member.asked, evidence), options),
+        "Start it:",
         reloading(member),
         manager.resume,
         Remedy("When it runs, give it its vote:", Command("member promote")) if is_learner else "",
+        edits=[Rejoin(target_of(member.asked), is_guess)],
     )
 
 

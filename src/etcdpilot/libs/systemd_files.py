@@ -95,7 +95,10 @@ class ServiceUnit:
     """Holds the section [Service] of a unit and its drop-ins, whose `texts` are in this order.
     Specifiers that do not follow from `name` and `host` stay as they are written."""
 
-    def __init__(self, texts: Iterable[str], name: str = "", host: str = "") -> None:
+    def __init__(
+        self, texts: Iterable[str], name: str = "", host: str = "", paths: tuple[str, ...] = ()
+    ) -> None:
+        self.paths = paths
         self._values: dict[str, list[str]] = {}
         for text in texts:
             for section, line in unit_settings(text):

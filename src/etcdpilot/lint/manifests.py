@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator
 
@@ -12,6 +13,9 @@ from etcdpilot.libs.yaml_text import LOADER, require_small
 from etcdpilot.lint.fragments import Fragment
 from etcdpilot.lint.settings import Setting, SettingSource, known
 from etcdpilot.lint.texts import Place
+from etcdpilot.model.etcd.etcd_option_table import OptionKind
+from etcdpilot.model.etcd.etcd_options import option
+from etcdpilot.model.etcd.etcd_values import nanoseconds
 
 SECURITY = ("client-transport-security", "peer-transport-security")
 # What is called differently there than as a flag, apart from `peer-` before it.
@@ -20,6 +24,10 @@ NAMES_IN_SECTIONS = {
     "peer-allowed-hostname": "peer-cert-allowed-hostname",
     "allowed-hostname": "client-cert-allowed-hostname",
 }
+IN_SECTIONS = re.compile(
+    "(?:client-)?(?:cert|key)-file|client-cert-auth|trusted-ca-file|auto-tls|allowed-(?:cn|hostname)"
+)
+YAML_LISTS = ("log-outputs", "cipher-suites", *NAMES_IN_SECTIONS.values())
 MAPS = ("socket-options", "discovery-config")  # of other options
 COMMA = re.compile(" *, *")
 
@@ -102,6 +110,24 @@ def elements(node: Node | None) -> list[Node]:
 
 def scalar(node: Node | None) -> str:
     return str(node.value) if isinstance(node, ScalarNode) else ""
+
+
+def config_key(name: str) -> tuple[str, str]:
+    """Return the section and the key of an option in a configuration file."""
+    key = next((key for key, flag in NAMES_IN_SECTIONS.items() if flag == name), name)
+    key = key.removeprefix("peer-")
+    return (SECURITY[name.startswith("peer-")], key) if IN_SECTIONS.fullmatch(key) else ("", name)
+
+
+def config_value(name: str, value: str) -> str:
+    """Write the value of a flag with the type that etcd demands in a configuration file."""
+    kind = known_option.kind if (known_option := option(name)) else OptionKind.TEXT
+    if name in YAML_LISTS:
+        return json.dumps(value.split(","))
+    if kind is OptionKind.DURATION and not value.isdigit():
+        return str(int(nanoseconds(value)))
+    is_text = kind in (OptionKind.TEXT, OptionKind.RETENTION, OptionKind.CHOICE)
+    return value if re.fullmatch(r"[\w/][\w/:.,=-]*", value) and not is_text else json.dumps(value)
 
 
 def config_settings(fragment: Fragment, node: Node | None, section: str = "") -> Iterator[Setting]:

@@ -157,10 +157,7 @@ def read_service(unit: Unit, files: EnvironmentFiles, found: Texts) -> None:
     fragment = unit.fragment
     paths = (entry.value.lstrip("-") for entry in unit.all("EnvironmentFile"))
     settings, is_complete = files.variables(paths, fragment)
-    own: list[Setting] = []
-    for entry in unit.all("Environment"):
-        words = command_words(entry)
-        own += assignments(fragment, words, Statement(entry.place.whole_lines, len(words)))
+    own = list(unit_variables(unit))
     environment = (*own, *settings)  # systemd lets the files override
     before = len(found.starts)
     for entry in unit.all("ExecStart"):
@@ -172,6 +169,38 @@ def read_service(unit: Unit, files: EnvironmentFiles, found: Texts) -> None:
         note_variables(fragment, own, found)
     elif any(map(holds_flags, own)):
         note_file(fragment, tuple(filter(holds_flags, own)), found)
+
+
+def unit_variables(unit: Unit) -> Iterator[Setting]:
+    for entry in unit.all("Environment"):
+        words = command_words(entry)
+        fragment = replace(unit.fragment, document=entry.place.document)
+        yield from assignments(fragment, words, Statement(entry.place.whole_lines, len(words)))
+
+
+def read_service_files(documents: Sequence[Document], kinds: Mapping[str, FragmentKind]) -> Texts:
+    """Read all files of one service, in systemd's order. Its drop-ins change the unit's start."""
+    found = read(documents, kinds)
+    if not found.units:
+        return found
+    found.starts = [each for each in found.starts if each.is_configuration_file]
+    found.commands = []
+    entries = (x for each in found.units for x in each.entries if x.section == "Service")
+    unit = replace(found.units[0], entries=tuple(entries))
+    parts = {each.document: each for each in found.fragments}
+    files = (each for each in found.fragments if each.kind is FragmentKind.ENVIRONMENT)
+    variables = [*unit_variables(unit), *(each for file in files for each in variables_in(file))]
+    unset = {word.text for each in unit.all("UnsetEnvironment") for word in command_words(each)}
+    variables = [x for x in variables if not unset & {x.name, f"{x.name}={x.value_place.text}"}]
+    for entry in unit.all("ExecStart")[-1:]:
+        fragment = parts[entry.place.document]
+        words = unwrapped(without_shell(fragment, command_words(entry)))
+        command = ShellCommand(fragment, ScriptCommand(words), words, tuple(variables))
+        if start := note_command(command, found, is_complete=True, is_service=True):
+            holders = (x for x in variables if holds_flags(x) and x.name in entry.value)
+            flags = (x for each in holders for x in flags_of(parts[each.place.document], each))
+            found.starts[-1] = replace(start, settings=(*start.settings, *flags))
+    return found
 
 
 def note_command(

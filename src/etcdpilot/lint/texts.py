@@ -206,7 +206,11 @@ def compatible(findings: Iterable[LintFinding]) -> list[LintFinding]:
 
 def corrected(document: Document, findings: Iterable[LintFinding]) -> Document:
     """The document with the corrections of these findings, which must be `compatible`."""
-    edits = [edit for each in findings for edit in each.edits if edit.place.document == document]
+    return edited(document, (edit for each in findings for edit in each.edits))
+
+
+def edited(document: Document, all_edits: Iterable[Edit]) -> Document:
+    edits = [edit for edit in all_edits if edit.place.document == document]
     counts = Counter(edit.statement for edit in edits)
     emptied = [each for each, count in counts.items() if each and count == each.assignments]
     going = ByPlace((each.whole, each.whole) for each in emptied)
@@ -215,7 +219,7 @@ def corrected(document: Document, findings: Iterable[LintFinding]) -> Document:
     text, parts, at = document.text, [], 0
     for edit in sorted(edits, key=lambda edit: (edit.place.start, edit.place.end)):
         new = edit.text
-        if edit.place.start == len(text) and new.endswith("\n") and text[-1:] != "\n":
+        if edit.place.start == len(text) and new.endswith("\n") and text[-1:] not in "\n":
             new = f"\n{new}"  # a new line after a last one without a line end
         parts += [text[at : edit.place.start], new]
         at = edit.place.end

@@ -6,6 +6,7 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Iterable, Mapping
 from dataclasses import field
+from enum import Enum, auto
 from typing import Protocol
 
 from etcdpilot.libs.values import dataclass
@@ -61,6 +62,22 @@ class LogSource:
 POD_LOG = LogSource(pods="/var/log/pods/kube-system_etcd-*/etcd")
 
 
+class FileRole(Enum):
+    UNIT = auto()  # or a drop-in
+    ENVIRONMENT = auto()
+    CONFIG = auto()
+    POD = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class StartFile:
+    """Holds a file from which a member gets its options. Its text may have secrets."""
+
+    path: str
+    role: FileRole
+    text: str = field(repr=False)
+
+
 @dataclass(frozen=True, slots=True)
 class InstalledMember:
     """Its paths are those of its machine."""
@@ -77,6 +94,11 @@ class InstalledMember:
     program: str = ""  # the first word of its unit's command
     directory: str = "/"  # in which it runs
     is_data_guessed: bool = False  # its files do not say for certain where its data is
+    files: tuple[StartFile, ...] = ()  # in the order of reading; none that its manager rewrites
+
+    @property
+    def host(self) -> str:
+        return self.machine.name if self.machine.is_remote else ""
 
     @property
     def name(self) -> str:

@@ -11,11 +11,19 @@ import posixpath
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rke2
 from etcdpilot.model.spec.managers import MANIFESTS, Kubeadm, Manager
-from etcdpilot.model.state.installed import POD_LOG, InstalledMember, LogSource, MachineAccess
+from etcdpilot.model.state.installed import (
+    POD_LOG,
+    FileRole,
+    InstalledMember,
+    LogSource,
+    MachineAccess,
+    StartFile,
+)
 from etcdpilot.observing.installed.rancher_flags import with_flags
 
 if TYPE_CHECKING:
@@ -74,6 +82,10 @@ def text_or_nothing(machine: MachineAccess, path: str) -> str:
         return ""
 
 
+def start_file(machine: MachineAccess, path: str, role: FileRole) -> StartFile:
+    return StartFile(path, role, text_of(machine, path))
+
+
 def host_name(machine: MachineAccess) -> str:
     return text_or_nothing(machine, HOSTNAME).strip()
 
@@ -103,7 +115,7 @@ def units_of(machine: MachineAccess) -> dict[str, ServiceUnit]:
             if any(map(MENTIONS.search, texts)):
                 from etcdpilot.libs.systemd_files import ServiceUnit
 
-                units[name] = ServiceUnit(texts, name, host_name(machine))
+                units[name] = ServiceUnit(texts, name, host_name(machine), parts)
     return units
 
 
@@ -111,8 +123,11 @@ def of_unit(machine: MachineAccess, name: str, unit: ServiceUnit) -> Iterator[In
     """If it starts etcd, whatever it is called."""
     from etcdpilot.observing.installed.etcd_units import unit_environment, unit_options
 
-    def read(path: str) -> str:
-        return machine.read(posixpath.join("/", path)).decode(errors="replace")
+    files = {path: start_file(machine, path, FileRole.UNIT) for path in unit.paths}
+
+    def read(role: FileRole, path: str) -> str:
+        files[path] = start_file(machine, path, role)
+        return machine.read(path).decode(errors="replace")
 
     setting = unit.setting
     command = unit.command({})
@@ -125,8 +140,8 @@ def of_unit(machine: MachineAccess, name: str, unit: ServiceUnit) -> Iterator[In
     log = LogSource(unit=name, file=file if kind in ("append", "file", "truncate") else "")
     machine.expect(unit.environment_files)
     try:
-        variables = unit_environment(unit, read, machine.names)
-        options = unit_options(unit, variables, read)
+        variables = unit_environment(unit, partial(read, FileRole.ENVIRONMENT), machine.names)
+        options = unit_options(unit, variables, partial(read, FileRole.CONFIG))
     except PermissionError:
         yield hidden(machine, name, Manager(short), log)
     except (OSError, ValueError):
@@ -139,6 +154,7 @@ def of_unit(machine: MachineAccess, name: str, unit: ServiceUnit) -> Iterator[In
             program=command[0],
             directory=directory if directory.startswith("/") else "/",
             is_data_guessed=not names_its_data(options, " ".join(command)),
+            files=tuple(files.values()),
         )
 
 
@@ -178,7 +194,8 @@ def static_pods(machine: MachineAccess) -> Iterator[InstalledMember]:
         except (OSError, ValueError):
             continue
         else:
-            yield InstalledMember(path, options, kubeadm_of(machine), POD_LOG, machine)
+            files = (start_file(machine, path, FileRole.POD),)
+            yield InstalledMember(path, options, kubeadm_of(machine), POD_LOG, machine, files=files)
 
 
 def pod_options(text: str) -> dict[str, str]:

@@ -1,0 +1,122 @@
+"""Reads the files of one installed member together, and changes options where they take effect."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+from etcdpilot.lint.fragments import FragmentKind
+from etcdpilot.lint.manifests import config_key, config_value
+from etcdpilot.lint.settings import REFERENCE, EtcdStart, Setting, SettingSource
+from etcdpilot.lint.starts import read_service_files
+from etcdpilot.lint.texts import Document, Edit, Place, edited
+from etcdpilot.model.state.installed import FileRole, StartFile
+from etcdpilot.rendering.env_file import env_quoted
+from etcdpilot.rendering.options import variable
+from etcdpilot.rendering.unit_quoting import CONTROL, PLAIN, command_word
+
+Changes = Mapping[str, str | None]  # by option; None removes it
+
+
+class MemberFiles:
+    """`launch` has the flags and variables. `in_force` is the configuration file if there is one,
+    because etcd then ignores those. Each is None if its files are not understood."""
+
+    def __init__(self, files: Sequence[StartFile]) -> None:
+        self.files = files
+        documents = [Document(each.path, each.text) for each in files]
+        kinds = {each.path: FragmentKind[each.role.name] for each in files}
+        self.texts = read_service_files(documents, kinds)
+        starts = {each.is_configuration_file: each for each in self.texts.starts}
+        self.launch = starts.get(False)
+        has_config = self.launch is None or bool(self.launch.value("config-file"))
+        self.in_force = starts.get(has_config)
+
+    def with_edits(self, edits: Sequence[Edit]) -> MemberFiles:
+        pairs = zip(self.files, self.texts.documents, strict=True)
+        return MemberFiles([replace(file, text=edited(x, edits).text) for file, x in pairs])
+
+    def with_options(self, changes: Changes) -> MemberFiles | None:
+        """Return None unless the files, when they are read again, have all these changes."""
+        files = self
+        for name, value in changes.items():
+            if files.in_force is None or CONTROL.search(value or ""):
+                return None
+            files = files.with_edits(files._edits(files.in_force, name, value))
+            if files.in_force is None or not _has_value(files.in_force, name, value):
+                return None
+        return files
+
+    def _edits(self, start: EtcdStart, name: str, value: str | None) -> Sequence[Edit]:
+        if value is None:
+            return [each.removal for each in start.settings if each.option == name]
+        setting = start.find(name)
+        if start.is_configuration_file:
+            return _config_edits(start, setting, name, value)
+        if setting is None or setting.name != setting.written:  # systemd skips `export`
+            return self._addition(start, name, value)
+        if passed_on := REFERENCE.fullmatch(setting.value_place.text):
+            variables = {each.name: each for each in self.texts.commands[0].environment}
+            uses = sum(each.text.count(passed_on[0]) for each in self.files)
+            if uses == 1:
+                setting = variables.get(passed_on[1] or passed_on[2], setting)
+        return [_replacement(start, setting, value)]
+
+    def _addition(self, start: EtcdStart, name: str, value: str) -> Sequence[Edit]:
+        """Write it as most options are. Environment files override the variables of a unit."""
+        flags = [each for each in start.settings if each.source is SettingSource.FLAG]
+        if start.fragment.kind is FragmentKind.POD or 2 * len(flags) > len(start.settings):
+            return start.adding(name, command_word(value))
+        pairs = zip(self.files, self.texts.documents, strict=True)
+        last = {file.role: document for file, document in pairs}
+        if FileRole.ENVIRONMENT in last:
+            return [_appended(last[FileRole.ENVIRONMENT], f"{variable(name)}={env_quoted(value)}")]
+        line = "Environment=" + command_word(f"{variable(name)}={value}", first=True)
+        entries = (each for unit in self.texts.units for each in unit.entries)
+        *_, entry = (each for each in entries if each.name in ("Environment", "ExecStart"))
+        return [_line_after(entry.place, line)]
+
+
+def _has_value(start: EtcdStart, name: str, value: str | None) -> bool:
+    if value and start.is_configuration_file:
+        return start.value(name) in (value, config_value(name, value))
+    return start.value(name) == value
+
+
+def _replacement(start: EtcdStart, setting: Setting, value: str) -> Edit:
+    is_literal = setting.value and setting.value_place.text == setting.value
+    if is_literal and PLAIN.fullmatch(value):
+        return setting.with_value(value)
+    if setting.source is SettingSource.VARIABLE and setting.statement is None:
+        return Edit(setting.place, f"{setting.name}={env_quoted(value)}")
+    word = f"{setting.name}={value}"
+    if start.fragment.kind is FragmentKind.POD:
+        return Edit(setting.place, json.dumps(word))
+    return Edit(setting.place, command_word(word, first=setting.statement is not None))
+
+
+def _config_edits(start: EtcdStart, setting: Setting | None, name: str, value: str) -> list[Edit]:
+    section, key = config_key(name)
+    line = f"{key}: {config_value(name, value)}"
+    if setting and setting.section == section:
+        return [Edit(setting.place, line)]
+    edits = [setting.removal] if setting else []
+    document = start.fragment.document
+    if not section:
+        return [*edits, _appended(document, line)]
+    heading = re.search(rf"^{section}:.*(?=(?:\n *(?:#.*)?$)*\n( +)|)", document.text, re.MULTILINE)
+    if heading is None:
+        return [*edits, _appended(document, f"{section}:\n  {line}")]
+    indent = heading[1] or "  "
+    return [*edits, _line_after(Place(document, *heading.span()), indent + line)]
+
+
+def _appended(document: Document, line: str) -> Edit:
+    return _line_after(Place(document, 0, len(document.text)), line)
+
+
+def _line_after(place: Place, line: str) -> Edit:
+    end = place.whole_lines.end
+    return Edit(replace(place, start=end, end=end), f"{line}\n")
