@@ -88,6 +88,10 @@ class Crash:
     todo: Advice = ""
     values: tuple[str, ...] = ()
     needs_cluster_file: bool = False  # `todo` is an edit of it, without a command
+    options: tuple[str, ...] = ()  # of etcd, which bear on it
+    entry: str = ""  # its ID in the catalogue
+    general_todo: Advice = ""  # without a cluster file
+    failure: str = ""  # its name in `libs.systemd_failures`
 
 
 @dataclass(frozen=True, slots=True)
