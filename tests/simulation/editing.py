@@ -5,31 +5,31 @@ from tests.simulation import in_pods
 from tests.simulation.documents import code_of, facts_of
 
 
-def remove_members(user, document, names):
+def make_edits(user, document, edits):
+    """Apply the `edits` of the JSON, without the editor of the product."""
+    for edit in edits:
+        if edit["member"]:
+            edit_member(document, edit)
+            continue
+        *sections, key = edit["key"].split(".")
+        section = document
+        for name in sections:
+            section = section.setdefault(name, {})
+        section[key] = edit["value"]
+        if edit["value"] is None:
+            del section[key]
+        if edit["key"] == "etcd.version" and not user.site.variant.in_pods:
+            section["source"] = {"directory": str(user.site.binaries(edit["value"]))}
+
+
+def edit_member(document, edit):
     if isinstance(document["members"], int):
         document["members"] = [{"name": name} for name in in_pods.member_names(document)]
-    document["members"] = [each for each in document["members"] if each["name"] not in names]
-
-
-def set_mode(user, document, mode):
-    document.setdefault("tls", {})["mode"] = mode
-
-
-def set_release(user, document, release):
-    document["etcd"]["version"] = release
-    if not user.site.variant.in_pods:
-        document["etcd"]["source"] = {"directory": str(user.site.binaries(release))}
-
-
-def restore_host(user, document, names):
-    hosts = {each.options["name"]: each.machine.address for each in user.world.processes}
-    for member in document["members"]:
-        if member["name"] in names and member["name"] in hosts:
-            member["host"] = hosts[member["name"]]
-
-
-def set_data_path(user, document, path):
-    document["hosts"]["paths"]["data"] = path
+    for member in [each for each in document["members"] if each["name"] == edit["member"]]:
+        if edit["key"]:
+            member[edit["key"]] = edit["value"]
+        else:
+            document["members"].remove(member)
 
 
 def restore_signer(user, document, ca):
@@ -45,18 +45,13 @@ def watch_longer(user, document, key):
 
 
 def advised_edits(problem):
-    """List the edits that the code and the facts of a problem call for, each with its argument."""
+    """List the edits of a problem, and two for which only the user knows the value."""
     code = code_of(problem)
     facts = facts_of(problem)
-    present = facts.get("present", {})
     edits = (
         (watch_longer, code == "I29" and "watch-after-change"),
         (restore_signer, facts.get("setting") == "tls.signer" and facts["ca"]),
-        (set_data_path, code == "I4" and present.get("paths.data")),
-        (remove_members, facts.get("not_joined")),
-        (set_mode, present.get("tls.mode")),
-        (set_release, present.get("etcd.version")),
-        (restore_host, facts.get("on_another_host")),
+        (make_edits, [x for x in problem.get("edits", ()) if x["kind"] == "cluster-file"]),
     )
     return [(edit, argument) for edit, argument in edits if argument]
 

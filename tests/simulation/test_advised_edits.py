@@ -1,4 +1,4 @@
-"""The code and the facts of a problem are enough to make the edit that its text asks for."""
+"""The JSON of a problem is enough to make the edit that its text asks for."""
 
 from tests.simulation.actions import fault
 from tests.simulation.editing import edit_as_advised

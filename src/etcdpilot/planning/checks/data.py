@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.knowledge import Absent, Known
 from etcdpilot.model.member_refs import plain_name, retired
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
@@ -283,6 +284,7 @@ def unguarded_move_refusals(
                 Remedy(
                     f"Set paths.data back to {place}, and restart the members. Then change it again:",
                     Command("restart"),
+                    edits=[SpecEdit("hosts.paths.data", place, is_guess=True)],
                 ),
                 "I7",
                 members=(name,),

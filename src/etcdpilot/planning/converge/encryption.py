@@ -13,6 +13,7 @@ from dataclasses import replace
 from enum import Enum
 
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import Files, Text
@@ -185,6 +186,7 @@ def tls_migration_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 f"Make the two changes one after the other. Set paths.data back to {min(places.values())}, and run:",
                 Command("apply"),
                 "Then change paths.data again, and repeat the command.",
+                edits=[SpecEdit("hosts.paths.data", min(places.values()), is_guess=True)],
             ),
             "I4",
             facts={"present": {"paths.data": min(places.values())}},

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Advice, Command, Remedy, mention
+from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
@@ -177,6 +178,7 @@ def moved_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             continue
         if not host.runs and not host.data.has_member and not host.data.exists:
             place = platform_of(inputs.wanted).data_place(member)
+            old_host = MemberUrl.parse(inputs.entries[member.name].peer_urls[0]).host
             yield Refusal(
                 f"{member.name} runs on another host than {member.host}, which the cluster file names.",
                 f"{member.host} has no data of it. To move a member to another host, either copy its data there, "
@@ -185,6 +187,7 @@ def moved_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                     "To replace it, restore its old host in the cluster file, then run:",
                     Command("member replace {} {}", member.name, member.host),
                     f"To move it, stop it, copy {place} to the new host, and run this again.",
+                    edits=[SpecEdit("host", old_host, member.name, is_guess=True)],
                 ),
                 "I7",
                 members=(member.name,),
@@ -207,6 +210,7 @@ def occupied_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                     f"removed. To remove {old}:",
                     Command("apply --allow-removal {}", old),
                     f"If {member.name} is only a new name for {old}, keep its peer URL as it was.",
+                    edits=[SpecEdit("", None, member.name, is_guess=True)],
                 ),
                 "I2",
                 facts={"not_joined": [member.name]},

@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.member_refs import MemberRole, plain_name, role_of
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.sentences import listed
@@ -140,13 +141,14 @@ def members_to_repair(inputs: PlanningInput) -> tuple[str, ...]:
 
 def way_to_take_back(
     waiting: tuple[str, ...], present: dict[str, str], inputs: PlanningInput
-) -> str:
+) -> Remedy:
     edits = {key: f"{key} to {value}" for key, value in present.items()}
     if "etcd.version" in edits and isinstance(inputs.wanted.source, Directory):
         edits["etcd.version"] += " (and etcd.source as it was)"
-    return (
+    return Remedy(
         f"To replace or add {listed(waiting)} first, take the other change back: in the cluster file, "
-        f"set {listed(tuple(edits.values()))}. Make it again when all members run."
+        f"set {listed(tuple(edits.values()))}. Make it again when all members run.",
+        edits=[SpecEdit(key, value, is_guess=True) for key, value in present.items()],
     )
 
 
