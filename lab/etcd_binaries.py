@@ -39,6 +39,7 @@ from lab.commands import LabError, run
 PROGRAMS = ("etcd", "etcdctl", "etcdutl")
 PACKAGED = {"3.4.23": "bookworm", "3.5.16": "trixie", "3.5.30": "forky"}
 BUILT = ("3.5.35", "3.6.16", "3.7.3")
+DEBIAN_RELEASE = "3.4.23"  # its whole package is among the tools, with its unit and defaults file
 WHEEL = "3.5.1"
 KUBERNETES = "1.34.3"
 KUBERNETES_ON_NODES = ("kubeadm", "kubelet", "kubectl")
@@ -102,6 +103,8 @@ def ways() -> Iterator[tuple[str, Callable[[Path], None]]]:
 def ways_to_tools() -> Iterator[tuple[str, Callable[[Path], None]]]:
     for name, packages in TOOLS.items():
         yield name, partial(unpack, packages, "")
+    package = partial(unpack, ("etcd-server",), PACKAGED[DEBIAN_RELEASE], version=DEBIAN_RELEASE)
+    yield debian_package_folder().name, package
     for name, (packages, programs) in FROM_CONDA_FORGE.items():
         yield name, partial(from_conda_forge, packages, programs)
 
@@ -204,6 +207,10 @@ def one_at_a_time(folder: Path) -> Iterator[None]:
 
 def kubernetes_folder() -> Path:
     return cache_folder() / "tools" / f"kubernetes-{KUBERNETES}"
+
+
+def debian_package_folder() -> Path:
+    return cache_folder() / "tools" / f"etcd-server-{DEBIAN_RELEASE}"
 
 
 def etcd_folder() -> Path:

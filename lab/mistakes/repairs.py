@@ -1,0 +1,112 @@
+"""Runs `repair` on a broken installation, and judges what it leaves behind."""
+
+from __future__ import annotations
+
+import subprocess
+import time
+from contextlib import suppress
+from random import Random
+from typing import Any
+
+from lab import Lab
+from lab.mistakes import stage
+from lab.mistakes.cases import Case
+from lab.mistakes.client import Client, Health
+from lab.mistakes.judge import matches
+from lab.mistakes.program import TIME_LIMIT, Program
+
+HEALED, EXPLAINED, UNEXPLAINED = "healed", "explained", "unexplained"
+FALSE_SUCCESS, WORSE, LOST = "false success", "worse", "lost writes"
+# A repair changes one of these paths. etcd itself changes none.
+WATCHED = (
+    "etc/etcd*/**/*",
+    "etc/etcd*",
+    "etc/default/etcd*",
+    "etc/systemd/system/etcd*",
+    "etc/systemd/system/etcd*/*",
+    "usr/bin/etcd*",
+    "usr/local/*/etcd*",
+    "var/lib/etcd*",
+    "var/lib/etcd/**/member*",
+    "var/lib/etcd/**/db",
+    "var/lib/etcd/**/*.wal",
+)
+
+
+def repair(program: Program, client: Client, before: Health, *, kills: bool) -> dict[str, Any]:
+    lab, case = program.lab, program.case
+    keepers = [x for x in case.sound if x.name in before.complete and x.name not in case.affected]
+    if keepers:
+        client.write(keepers[0], 5)
+        before = client.health(case.sound)
+    had_copy = has_copy(lab, case, client)
+    was_killed = kills and kill_in_a_change(program)
+    code, printed, errors = program.run("repair", "--yes")
+    after = stage.settled_health(lab, case, client, stage.PATIENCE)
+    if had_copy and not after.complete and not has_copy(lab, case, client):
+        outcome = LOST
+    else:
+        outcome = outcome_of(case, before, after, code, printed + errors)
+    return {
+        "outcome": outcome,
+        "killed": was_killed,
+        "exit_code": code,
+        "problem": after.problem,
+        "output": printed + errors,
+    }
+
+
+def outcome_of(case: Case, before: Health, after: Health, code: int | None, output: str) -> str:
+    """Compare the health before and after. If it is not healed, the output must name a mistake."""
+    if not after.problem:
+        return HEALED
+    served_without_keys = before.serving - before.complete
+    keys_survived = len(case.without_data) < case.design.size
+    if keys_survived and not after.complete and after.serving - served_without_keys:
+        return LOST
+    if before.complete - after.complete:
+        return WORSE
+    if code == 0:
+        return FALSE_SUCCESS
+    text = " ".join(output.split())
+    clues = [clue for each in case.mistakes for clue in each.clues.values()]
+    return EXPLAINED if any(matches(clue, text) for clue in clues) else UNEXPLAINED
+
+
+def has_copy(lab: Lab, case: Case, client: Client) -> bool:
+    """Search the hosts for a database or a WAL with all acknowledged keys."""
+    for member in case.sound:
+        folder = lab.host(member.host).root / "var/lib"
+        for path in (*folder.glob("etcd*/**/db"), *folder.glob("etcd*/**/*.wal")):
+            with suppress(OSError), path.open("rb") as file:
+                beginning = file.read(2 << 20)
+                if all(key in beginning for key in client.acknowledged):
+                    return True
+    return not client.acknowledged
+
+
+def kill_in_a_change(program: Program) -> bool:
+    """Start `repair`, and kill it soon after its first change on a host. False if it ends first."""
+    lab, case = program.lab, program.case
+    untouched = traces(lab, case)
+    deadline = time.monotonic() + TIME_LIMIT
+    quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
+    with lab.start(program.argv("repair", "--yes"), cwd=lab.home, **quiet) as process:
+        while process.poll() is None and time.monotonic() < deadline:
+            if traces(lab, case) != untouched:
+                time.sleep(Random(case.seed).expovariate(1))
+                break
+            time.sleep(0.15)
+        process.kill()
+    return process.returncode < 0
+
+
+def traces(lab: Lab, case: Case) -> set[tuple[object, ...]]:
+    seen = set()
+    for member in case.sound:
+        root = lab.host(member.host).root
+        with suppress(OSError):  # a path has just been renamed
+            for path in (each for pattern in WATCHED for each in root.glob(pattern)):
+                status = path.lstat()
+                seen.add((path, status.st_ino, status.st_mode, status.st_uid))
+    return seen

@@ -1,0 +1,46 @@
+"""Tries one case: builds it, lets etcdpilot diagnose and repair it, and records the verdicts."""
+
+from __future__ import annotations
+
+from argparse import Namespace
+from typing import Any
+
+from lab import Lab
+from lab.mistakes import stage
+from lab.mistakes.cases import Case
+from lab.mistakes.client import Client
+from lab.mistakes.harms import harms_of
+from lab.mistakes.judge import Finding, is_error, names_a_mistake
+from lab.mistakes.program import Program
+from lab.mistakes.repairs import repair
+
+
+def try_case(lab: Lab, case: Case, asked: Namespace) -> dict[str, Any]:
+    client = Client()
+    health = stage.build(lab, case, client)
+    programs = [Program(path, lab, case) for path in asked.program]
+    record: dict[str, Any] = {"doctor": {}, "shown": ""}
+    if health.problem or not case.mistakes or asked.show:
+        record["doctor"] = {each.path: verdict(case, each.findings()) for each in programs}
+        health = client.health(case.sound)  # it may only have been slow
+    if asked.show:
+        record["shown"] = "".join(text for each in programs for text in each.run("doctor")[1:])
+    if asked.repair and health.problem:
+        record["repair"] = repair(programs[0], client, health, kills=asked.kill)
+    for member in case.sound if asked.run else ():
+        done = lab.host(member.host).run(asked.run, check=False)
+        record["shown"] += f"--- {member.host}\n{done.stdout}{done.stderr}"
+    if case.mistakes:
+        state = "broken" if health.problem else "harmless"
+    else:
+        state = "not built" if health.problem else "sound"
+    return {"state": state, "problem": health.problem, **record}
+
+
+def verdict(case: Case, findings: list[Finding]) -> dict[str, Any]:
+    return {
+        "named": bool(findings) and names_a_mistake(case, findings[0]),
+        "errors": sum(map(is_error, findings)),
+        "harms": sorted({f"{x['rule']} {harm}" for x in findings for harm in harms_of(case, x)}),
+        "findings": findings,
+    }
