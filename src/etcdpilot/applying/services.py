@@ -7,6 +7,7 @@ from contextlib import aclosing
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from etcdpilot.applying.hung_members import HangDetector
 from etcdpilot.applying.last_runs import record_configured_releases, record_running
 from etcdpilot.applying.members import end_completed_downgrade, hand_over_first
 from etcdpilot.applying.rollback import require_others_running, roll_back
@@ -16,6 +17,7 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.model.errors import ClusterFailed, StalePlanError
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.steps.adoption_steps import MoveIntoService
 from etcdpilot.model.steps.member_steps import StartLearner
@@ -51,12 +53,14 @@ async def start(step: StartMembers, context: StepContext) -> AsyncIterator[str]:
                 remedy="Run the same command again. It makes a new plan from the current state.",
             )
     await record_configured_releases(step.members, context)
-    async for on in start_and_wait(step.members, context):
+    async for on in start_and_wait(step.members, context, step.silent):
         yield on
     await record_running(step.members, context)
 
 
-async def start_and_wait(names: tuple[str, ...], context: StepContext) -> AsyncIterator[str]:
+async def start_and_wait(
+    names: tuple[str, ...], context: StepContext, silent: tuple[str, ...] = ()
+) -> AsyncIterator[str]:
     """A start does nothing to a member that still runs. If such a member then ends, because an
     interrupted command had already sent it the signal, it is started again."""
     earlier = await still_running(names, context) if context.recorded.formed else ()
@@ -64,6 +68,8 @@ async def start_and_wait(names: tuple[str, ...], context: StepContext) -> AsyncI
     while True:
         await start_all(starting, context)
         try:
+            async for on in restart_hung(silent, context):
+                yield on
             async for on in answers_beside_others(names, context):
                 yield on
             return
@@ -72,6 +78,22 @@ async def start_and_wait(names: tuple[str, ...], context: StepContext) -> AsyncI
             starting, earlier = tuple(name for name in earlier if name not in left), left
             if not starting:
                 raise
+
+
+async def restart_hung(silent: tuple[str, ...], context: StepContext) -> AsyncIterator[str]:
+    """Wait until each of these running members answers, or hangs and was restarted."""
+    detector = HangDetector(context)
+    while silent:
+        async with aclosing(answers(silent, context)) as waiting:
+            async for on in waiting:
+                yield on
+                if hung := tuple([name for name in silent if await detector.hangs(name)]):
+                    break
+            else:
+                return
+        yield f"restarting {listed(hung)}, because etcd hangs"
+        await gather_all(*(context.driver(name).restart() for name in hung))
+        silent = tuple(name for name in silent if name not in hung)
 
 
 async def answers_beside_others(names: tuple[str, ...], context: StepContext) -> AsyncIterator[str]:

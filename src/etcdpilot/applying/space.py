@@ -19,7 +19,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
 from etcdpilot.model.etcd.deadlines import seconds_for
-from etcdpilot.model.etcd.space import NEARLY_FULL
+from etcdpilot.model.etcd.space import FULL, NEARLY_FULL
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.state.membership import LAGGING
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
@@ -43,8 +43,6 @@ if TYPE_CHECKING:
 COMPACTING_SECONDS = 300.0
 LEAST_SECONDS = 60.0  # for a defragmentation
 PATIENCE = 120.0
-# The part of the quota that may be used. Otherwise the next writes would raise the alarm again.
-FULL = 0.95
 SAME_FOR = 3  # equal results in a row, a quarter of a second apart, after which compaction counts as finished
 
 
@@ -145,9 +143,7 @@ async def disarm(step: DisarmNoSpace, context: StepContext) -> None:
     observed = await with_quotas(await ask(context.connection), context.wanted, context.connection)
     if fullest := fuller_than(FULL, observed):
         name, status = fullest
-        why, remedy = await explain_size(
-            status, context.connection, is_frozen=context.wanted.has_hosts
-        )
+        why, remedy = await explain_size(status, context.connection, context.wanted)
         raise ClusterFailed(
             f"The database of {name} is still as large as its quota.", why=why, remedy=remedy
         )
@@ -166,7 +162,7 @@ def fuller_than(share: float, observed: EtcdObservation) -> tuple[str, MemberSta
 
 
 async def explain_size(
-    status: MemberStatus, connection: ClusterConnection, *, is_frozen: bool
+    status: MemberStatus, connection: ClusterConnection, wanted: ClusterSpec
 ) -> tuple[str, Remedy]:
     """What fills a database that was just defragmented, and what would free enough. Reads all
     keys."""
@@ -180,7 +176,7 @@ async def explain_size(
     else:
         usage = f"Its keys could not be measured: {contents.why}."
     why = f"It takes {size(whole)} of {size(quota)}. {usage}"
-    return why, room_remedy(contents, whole, quota, is_frozen=is_frozen)
+    return why, room_remedy(contents, whole, quota, wanted)
 
 
 async def with_quotas(
@@ -216,9 +212,7 @@ async def require_no_new_alarm(context: StepContext) -> None:
     fullest = fuller_than(NEARLY_FULL, observed)
     if fullest and any(alarm.type is AlarmType.NOSPACE for alarm in observed.alarms):
         name, status = fullest
-        why, remedy = await explain_size(
-            status, context.connection, is_frozen=context.wanted.has_hosts
-        )
+        why, remedy = await explain_size(status, context.connection, context.wanted)
         what = f"The database of {name} is still nearly full, and a write has raised the alarm NOSPACE."
         raise ClusterFailed(what, why=why, remedy=remedy)
 

@@ -264,13 +264,8 @@ def check_adopted(file: schema.ClusterFile, draft: ClusterDraft, report: Report)
             only = "can only be false for a cluster that was adopted; remove it"
             report.error(("tls", "client-certificates"), only)
         return
-    issued_here = draft.encrypted and draft.tls.issuer.creates_authorities
-    has_key = file.adopted.ca_key or file.adopted.ca_key_file
     if draft.kind not in (HostKind.SSH, HostKind.KUBEADM):
         report.error(("adopted",), "can only be used for members on hosts")
-    elif issued_here and not (has_key or file.adopted.ca_key_lost):
-        missing = "is missing, but needed to issue certificates; write it, or set tls.certificates to installed"
-        report.error(("adopted", "ca-key"), missing)
 
 
 def services(file: schema.ClusterFile) -> Iterator[tuple[Path, schema.ServiceSection]]:

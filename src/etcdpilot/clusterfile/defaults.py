@@ -122,6 +122,7 @@ def fill_adopted(
         cluster_id=adopted.cluster_id,
         ca_key=absolute_path(folder, here) if here else adopted.ca_key or "",
         ca_key_here=here is not None,
+        ca_key_lost=adopted.ca_key_lost is True,
         member_ids=tuple((name, plain_hex(x)) for name, x in (adopted.member_ids or {}).items()),
         user=adopted.user or "",
         client_certificates=tls is None or tls.client_certificates is not False,

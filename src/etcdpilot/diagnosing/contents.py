@@ -43,9 +43,7 @@ def filling_prefixes(evidence: ClusterEvidence) -> Iterator[Finding]:
         CLUSTER,
         f"Keys and their history take {in_use / quota:.0%} of the quota. {usage_text(contents, in_use)}",
         "At the quota, the cluster refuses writes. A defragmentation does not free this space.",
-        room_remedy(
-            evidence.contents, in_use, quota, is_frozen=evidence.managed and bool(raised(evidence))
-        )
+        room_remedy(evidence.contents, in_use, quota, evidence.wanted)
         if is_urgent
         else Remedy(
             "To see how fast it grows, and which prefixes are written most:", Command("top")

@@ -237,7 +237,7 @@ def nearly_full(evidence: ClusterEvidence) -> Iterator[Finding]:
             evidence.contents,
             status.most_in_use,
             quota_of(name, status, evidence) or 0,
-            is_frozen=False,
+            evidence.wanted,
         ),
     )
 

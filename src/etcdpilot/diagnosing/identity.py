@@ -12,7 +12,7 @@ from etcdpilot.diagnosing.cluster_state import (
     standing,
     standings_of_voters,
 )
-from etcdpilot.diagnosing.membership import obstacle, reason, why_down
+from etcdpilot.diagnosing.membership import is_hung, obstacle, reason, restart_advice, why_down
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
@@ -118,6 +118,12 @@ def regaining(voters: dict[str, Standing], quorum: Quorum, evidence: ClusterEvid
     )
     lost = dict(evidence.desired.lost) if evidence.desired else {}
     stopped = tuple(x for x, each in voters.items() if each.is_gone and x not in lost)
+    hung = [x.name for x in evidence.members if x.name in stopped and is_hung(x, evidence)]
+    restarts = Remedy(*(restart_advice(name, evidence) for name in hung))
+    stopped = tuple(name for name in stopped if name not in hung)
+    running = (*running, *hung)
+    if hung and len(running) >= quorum.needed:
+        return Remedy(restarts, keep)
     if not quorum.voters:  # too little is known to advise a recovery
         return Remedy(
             "Start the members that are down. If all run, their logs say why they elect no leader.",
@@ -138,7 +144,7 @@ def regaining(voters: dict[str, Standing], quorum: Quorum, evidence: ClusterEvid
         elif evidence.installed and manager.can_be_adopted:
             repair = Command("recover quorum").option("--lost", *unseen(voters, evidence))
             last = Remedy(gone, manager.through_adoption(repair))
-        return Remedy(f"{start} That loses nothing. {keep}".strip(), last)
+        return Remedy(f"{start} That loses nothing. {keep}".strip(), restarts, last)
     recover = "If most machines are gone for good: " + Command("recover quorum")
     if len(running) + len(stopped) < quorum.needed:
         return Remedy(

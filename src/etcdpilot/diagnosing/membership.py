@@ -21,6 +21,7 @@ from etcdpilot.diagnosing.thresholds import LAGGING, LEARNER_MINUTES
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.edits import EditTarget, ServiceEdit
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
@@ -77,7 +78,10 @@ def without_majority(evidence: ClusterEvidence) -> Iterator[Finding]:
                 member.name,
                 f"The member runs, but {state.clause}.",
                 "Clients that use it get errors. It does not help if another member fails.",
-                "Look at its host: does its disk hang, or is its connection to the other members broken?"
+                Remedy(
+                    "Look at its host: does its disk hang, or is its connection to the other members broken?",
+                    restart_advice(member.name, evidence) if state.may_hang else "",
+                )
                 if member.answers
                 else "Look at its log. Check that it reaches the peer URLs of the others, and that they accept "
                 "its peer certificate.",
@@ -105,8 +109,8 @@ def why_down(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, Ad
         return ": etcd does not run on its host", start
     if not evidence.managed:
         start = on_its_host(member, evidence)
-    elif member.signs.client_port.accepts:
-        start = "Look at its host: is the disk or the processor busy? Then restart the service."
+    elif is_hung(member, evidence):
+        start = restart_advice(member.name, evidence)
     signs = member.signs
     if evidence.managed and host is None and signs.client_port is Port.NO_CONNECTION:
         start = boot
@@ -116,6 +120,27 @@ def why_down(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, Ad
         )
         return f": no other member is connected to it{closed}", start
     return f": {member.url} {reason(member, evidence)}", start
+
+
+def is_hung(member: MemberEvidence, evidence: ClusterEvidence) -> bool:
+    runs = evidence.has_process(member.name) or member.signs.client_port.accepts
+    return runs and standing(member, evidence).may_hang
+
+
+def restart_advice(name: str, evidence: ClusterEvidence) -> Remedy:
+    """Advise to restart a hung member. In somebody else's unit that is a guess: it may be busy."""
+    if evidence.managed:
+        restart = Command("restart --member {}", name)
+        return f"This restarts {name}, unless it loads or defragments its database: " + restart
+    advice = (
+        f"Restart etcd on {name}, unless its log shows that it loads or defragments its database."
+    )
+    for member in evidence.installed:
+        if member.name == name and member.log.unit and not member.manager.owns_members:
+            host = member.machine.name if member.machine.is_remote else ""
+            edit = ServiceEdit(EditTarget(name, host, member.where), member.log.unit, is_guess=True)
+            return Remedy(advice, edits=[edit])
+    return Remedy(advice)
 
 
 def for_silent_machine(member: MemberEvidence, evidence: ClusterEvidence) -> Advice:
@@ -128,20 +153,21 @@ def for_silent_machine(member: MemberEvidence, evidence: ClusterEvidence) -> Adv
 def on_its_host(member: MemberEvidence, evidence: ClusterEvidence) -> Advice:
     """For a member of an external cluster. Without a quorum, etcd changes no member, and adding one
     needs a connection to each of the others."""
-    start, signs = "Look at its log, and start it.", member.signs
+    start, signs = Remedy("Look at its log, and start it."), member.signs
     if signs.peer_port is Port.RESPONDS and signs.is_connected:
         return (
             "Do not replace it: it runs, and the other members are connected to it. Look at its log. If clients "
             "leak connections, it has reached its limit of open files."
         )
     if signs.peer_port is Port.HANGS:
-        start = "Look at its host: is the disk or the processor busy? Then restart etcd there."
+        start = restart_advice(member.name, evidence)
     if not quorum_of(evidence).holds:
         return start
     others = (x for x in members_of(evidence) if x.is_voter and x.name != member.name)
     if any(standing(each, evidence).has_failed for each in others):
         return Remedy(
-            f"{start} If its machine is gone for good, remove it: "
+            start
+            + " If its machine is gone for good, remove it: "
             + Command("member remove {}", member.name),
             "etcd accepts a new member only when all other failed ones run again, or are removed.",
         )
@@ -149,7 +175,8 @@ def on_its_host(member: MemberEvidence, evidence: ClusterEvidence) -> Advice:
         command = Command("member remove {}", member.name)
     else:
         command = Command("member replace {}", member.name)
-    return f"{start} If its machine is gone for good: " + command
+        command = command if evidence.pods else command.plus("HOST")
+    return start + " If its machine is gone for good: " + command
 
 
 def obstacle(name: str, evidence: ClusterEvidence) -> Refusal | None:

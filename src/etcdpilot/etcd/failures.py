@@ -126,7 +126,7 @@ def _rejected(call: str, last: Failure) -> Rejected:
             call, what, last, remedy="Read the present state, and continue from its revision."
         )
     if "database space exceeded" in last.text:
-        remedy = "Compact, defragment each member, then disarm the NOSPACE alarm; or raise quota-backend-bytes."
+        remedy = "Free space, and end the alarm NOSPACE: " + Command("recover nospace")
         return OutOfSpace(call, what, last, remedy=remedy)
     if _says(last, TEMPORARY):
         return NotYet(

@@ -291,7 +291,7 @@ def _link(
             replace_authority(use.issuer, expired=True),
             stops=True,
         )
-    elif issuer.not_after < signed.not_after:
+    elif signed.not_after - issuer.not_after > timedelta(days=1):  # not just issued a bit later
         yield Finding(
             "TLS-015",
             Severity.WARNING,

@@ -5,6 +5,7 @@ import hashlib
 from contextlib import asynccontextmanager
 from pathlib import Path
 
+from etcdpilot.applying.hung_members import ACTIVITY
 from etcdpilot.drivers.log_readers import READ_JOURNAL
 from etcdpilot.drivers.systemd import SIZE
 from etcdpilot.hosts import v2_store
@@ -90,7 +91,7 @@ class MemoryHost:
             return sent_files(self.machine, *arguments)
         if script == ASK_RELEASE:
             return f"etcd Version: {self.machine.binaries(arguments[0])[1]}".encode()
-        answers = {SIZE: b"0", v2_store.CHECK_AS_ROOT: b"none"}
+        answers = {SIZE: b"0", ACTIVITY: b"0", v2_store.CHECK_AS_ROOT: b"none"}
         if script not in answers:
             raise NotSimulated(f"the script for {doing}")
         return answers[script]

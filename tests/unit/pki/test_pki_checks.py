@@ -215,6 +215,11 @@ def test_a_certificate_issued_by_one_that_is_not_a_ca_is_reported():
     )
 
 
+def test_a_certificate_that_was_issued_seconds_after_its_ca_for_as_long_is_fine():
+    earlier = replace(AUTHORITY, not_after=LEAF.not_after - timedelta(seconds=5))
+    assert not check_certificate(LEAF, replace(SERVER, chain=(LEAF, earlier)), NOW)
+
+
 def test_a_certificate_that_outlives_its_ca_is_reported_with_the_date():
     short = replace(AUTHORITY, not_after=NOW + timedelta(days=100))
     (finding,) = check_certificate(LEAF, replace(SERVER, chain=(LEAF, short)), NOW)

@@ -310,7 +310,7 @@ async def test_the_copied_certificate_of_a_member_is_copied_again_before_it_expi
     writing(state).write_operator(
         KeptPair(old.certificate.decode(), old.key.decode()), old.ca.decode()
     )
-    monkeypatch.setattr(adopted_state, "encrypted_members", nothing)
+    monkeypatch.setattr(adopted_state, "found_members", nothing)
     monkeypatch.setattr(adopted_state, "best_trust", newest)
     wanted = described(recorded("kubespray"))
     await adopted_state.renew_copy(wanted, state, hosts_of(wanted))

@@ -178,8 +178,8 @@ PROMISES: dict[str, Explanation] = {
     "I22": Explanation(
         "Alarms are repaired first",
         "etcd has raised an alarm: the database is full (NOSPACE), or members hold different data (CORRUPT).",
-        "Other changes do not repair this, and can make the damage larger. Only the removal of a member is possible, "
-        "because a dead or damaged member can prevent the repair.",
+        "Other changes do not repair this, and can make the damage larger. You can only raise the quota, or remove "
+        "a dead or damaged member that prevents the repair.",
         "For NOSPACE: "
         + Command("recover nospace")
         + ". For CORRUPT: "

@@ -5,7 +5,8 @@ from __future__ import annotations
 
 MIB = 2**20
 DEFAULT_QUOTA = 2 << 30  # bytes; etcd's own, when no option names another
-NEARLY_FULL = 0.75  # of the quota
+QUOTA_OPTION = "quota-backend-bytes"
+NEARLY_FULL, FULL = 0.75, 0.95  # of the quota
 FREE_SHARE, FREE_BYTES = 0.45, 100 * MIB  # of the file; both must be reached
 FREE_OF_QUOTA = 0.05  # in place of FREE_BYTES if that is less, so for quotas below 2 GB
 RELIEF = 0.1  # of the quota: so much free space is worth it in a file that is nearly full

@@ -34,6 +34,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.reports.peers import OpenConnections, PeerListener
     from etcdpilot.model.reports.pods import PodsEvidence
     from etcdpilot.model.reports.starts import StartEvidence
+    from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.model.spec.managers import Manager
     from etcdpilot.model.state.auth_differences import AuthDifferences
     from etcdpilot.model.state.entrances import Entrance
@@ -277,6 +278,7 @@ class ClusterEvidence:
     entries: Known[tuple[MemberEntry, ...]] | Unknown  # as a majority has it, or one member
     alarms: Known[tuple[Alarm, ...]] | Unknown = NOT_ASKED
     managed: bool = False  # there is a cluster file
+    wanted: ClusterSpec | None = None  # what it says, if the hosts were observed too
     hosts: tuple[HostEvidence, ...] = ()
     desired: DesiredState | None = None
     room: tuple[tuple[str, int], ...] = ()  # free bytes on the disks of members on this machine

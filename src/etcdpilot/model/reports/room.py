@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import math
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.etcd.space import MIB, NEARLY_FULL, is_nearly_full
+from etcdpilot.model.edits import SpecEdit
+from etcdpilot.model.etcd.space import MIB, NEARLY_FULL, QUOTA_OPTION, is_nearly_full
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.sentences import printable
 from etcdpilot.model.units import plural, size
@@ -14,6 +16,7 @@ from etcdpilot.model.units import plural, size
 if TYPE_CHECKING:
     from etcdpilot.libs.prefixes import PrefixSize
     from etcdpilot.model.reports.contents import Contents
+    from etcdpilot.model.spec.cluster import ClusterSpec
 
 NAMED_PREFIXES, NAMED_SHARE = 5, 0.02
 MUCH_HISTORY = 0.15  # of the bytes in use; less may be an error of the estimate
@@ -53,10 +56,9 @@ def has_much_history(contents: Contents, in_use: int) -> bool:
 
 
 def room_remedy(
-    contents: Known[Contents] | Unknown, in_use: int, quota: int, *, is_frozen: bool
+    contents: Known[Contents] | Unknown, in_use: int, quota: int, wanted: ClusterSpec | None
 ) -> Remedy:
-    """What it takes until the database is no longer nearly full. `is_frozen`: an alarm keeps
-    etcdpilot from changing the options of the members."""
+    """Say what it takes until the database is no longer nearly full, least loss first."""
     if isinstance(contents, Unknown):
         return Remedy(
             DELETE_HISTORY,
@@ -71,16 +73,25 @@ def room_remedy(
             "To keep the history short, write less often, or compact sooner: `auto-compaction-retention` of etcd, or "
             "`--etcd-compaction-interval` of kube-apiserver.",
         )
-    enough = f"`quota-backend-bytes` of at least {math.ceil(needed / NEARLY_FULL / MIB) + 1} MiB"
     return Remedy(
-        f"Delete at least {size(needed - NEARLY_FULL * quota)} of keys; etcd accepts deletes even if it is full.",
+        quota_remedy(in_use, wanted),
+        f"Or delete at least {size(needed - NEARLY_FULL * quota)} of keys; etcd accepts deletes even if it is full.",
         what_to_delete(contents.value),
         "Then free their space:",
         COMPACT_ALL,
-        f"So many keys need a {enough}. The cluster file can raise it once the alarm is gone."
-        if is_frozen
-        else f"To keep all keys, give every member a {enough}.",
     )
+
+
+def quota_remedy(in_use: int, wanted: ClusterSpec | None) -> Remedy:
+    """Advise a quota with room to grow. It is a guess, because it takes disk and memory."""
+    quota = math.ceil(1.5 * in_use / MIB)
+    if wanted is None or not wanted.has_hosts or wanted.abilities.follows_manager:
+        return Remedy(f"To keep all keys, restart each member with `{QUOTA_OPTION}={quota * MIB}`.")
+    edits = [SpecEdit(f"etcd.options.{QUOTA_OPTION}", f"{quota}MiB", is_guess=True)]
+    if len({member.quota for member in wanted.members}) > 1:
+        own = replace(edits[0], key=f"options.{QUOTA_OPTION}")
+        edits = [replace(own, member=member.name) for member in wanted.members]
+    return Remedy("To keep all keys, raise the quota.", *edits, Command("apply"))
 
 
 def what_to_delete(contents: Contents) -> Remedy:

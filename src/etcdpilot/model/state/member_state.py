@@ -72,6 +72,10 @@ class Standing(Enum):
         return self in (Standing.INDIRECT, Standing.HIDDEN, Standing.UNSEEN)
 
     @property
+    def may_hang(self) -> bool:
+        return self in (Standing.SILENT, Standing.STALLED)
+
+    @property
     def runs_in_vain(self) -> bool:
         """Starting it would not help."""
         return self in (Standing.NO_LEADER, Standing.STALLED)

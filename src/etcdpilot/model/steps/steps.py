@@ -133,10 +133,11 @@ class EnableServices(OfMembers, KeepsMembership):
 @dataclass(frozen=True, slots=True)
 class StartMembers(OfMembers):
     """All at once, because the first member of a new cluster waits for a quorum. Those that
-    are `running` are only waited for."""
+    are `running` are only waited for, but the `silent` ones among them restart if they hang."""
 
     members: tuple[str, ...]
     running: tuple[str, ...] = field(default=(), compare=False)
+    silent: tuple[str, ...] = field(default=(), compare=False)
 
     traits = Trait.HARMLESS | Trait.STARTS | Trait.PART_OF_ROTATION
     signs = False
@@ -151,10 +152,11 @@ class StartMembers(OfMembers):
         return before
 
     def __str__(self) -> str:
+        restart = f"; restart {listed(self.silent)} if etcd hangs" if self.silent else ""
         if stopped := tuple(name for name in self.members if name not in self.running):
-            return f"start {listed(stopped)}"
+            return f"start {listed(stopped)}{restart}"
         runs = "runs but does" if len(self.running) == 1 else "run but do"
-        return f"wait for {listed(self.running)}, which {runs} not answer"
+        return f"wait for {listed(self.running)}, which {runs} not answer{restart}"
 
 
 @dataclass(frozen=True, slots=True)

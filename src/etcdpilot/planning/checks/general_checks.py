@@ -145,11 +145,13 @@ def plan_of(
 def with_running_members(inputs: PlanningInput, steps: Steps) -> Iterator[Step]:
     """A plan must not say that it starts a member that runs: that invites a restart, after which
     a member without a quorum does not even give a backup."""
-    hosts = inputs.observed.reachable
+    hosts, members = inputs.observed.reachable, inputs.observed.membership
     running = {name for name, host in hosts.items() if host.runs and not host.is_stopping}
     for step in steps:
         if isinstance(step, StartMembers):
-            yield replace(step, running=tuple(name for name in step.members if name in running))
+            awaited = tuple(name for name in step.members if name in running)
+            silent = tuple(name for name in awaited if members.standing_of(name).may_hang)
+            yield replace(step, running=awaited, silent=silent)
             continue
         if not step.traits & (Trait.HARMLESS | Trait.INSTALLS) or Trait.STARTS in step.traits:
             running -= set(step.hosts)

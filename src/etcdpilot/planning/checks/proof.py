@@ -18,6 +18,7 @@ from etcdpilot.model.state.member_state import described
 from etcdpilot.model.state.membership import Membership, MemberState, Quorum
 from etcdpilot.model.state.restore_record import MiB
 from etcdpilot.model.steps.member_steps import PromoteLearner, RemoveMember
+from etcdpilot.model.steps.space_steps import DisarmNoSpace
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.model.unreachable import NoAnswer
@@ -33,10 +34,12 @@ GET_CLOSER = Remedy(
 ROOM_TO_START = 16 * MiB
 
 
-def alarm_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refusal]:
-    """With an alarm, members can only leave. None joins, restarts or gets another release."""
+def alarm_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
+    """With an alarm, members can only leave, or restart with a quota that ends it."""
     observed = inputs.observed.etcd
     moved = [step for step in steps if Trait.BLOCKED_BY_ALARM in step.traits]
+    if any(isinstance(step, DisarmNoSpace) for step in steps):
+        moved = [step for step in moved if Trait.PAUSES_MEMBER not in step.traits]
     if observed.alarms and moved:
         raised = ", ".join(sorted({alarm.type.value for alarm in observed.alarms}))
         yield Refusal(

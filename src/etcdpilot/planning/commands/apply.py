@@ -64,6 +64,7 @@ from etcdpilot.planning.converge.new_cluster import (
     hardware_warnings,
     room_refusals,
 )
+from etcdpilot.planning.converge.quota import disarm_steps
 from etcdpilot.planning.converge.repair_first import WHOLE, before_other_removals, repair_first
 from etcdpilot.planning.converge.returned import (
     once_set_aside,
@@ -171,6 +172,7 @@ def member_steps(inputs: PlanningInput) -> tuple[Step, ...]:
         return tuple(first_start_steps(inputs))
     steps = list(set_aside_steps(inputs))
     steps += change_steps(once_set_aside(inputs))
+    steps += disarm_steps(inputs)
     return tuple(without_repetition(steps))
 
 

@@ -42,7 +42,7 @@ def start_steps(inputs: PlanningInput) -> Iterator[StartMembers]:
     """Start all members that do not answer together, because none gets ready alone.
 
     This includes members that run but do not answer: starting them again changes nothing, but the
-    step waits for them. A member that has lost its data never starts.
+    step waits for them, and restarts those that hang. A member without its data never starts.
     """
     lost = lost_data(inputs)
     silent = tuple(

@@ -93,10 +93,14 @@ async def markers_of(wanted: ClusterSpec, hosts: ClusterHosts) -> dict[str, Mark
 
 async def assume_certificates(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHosts) -> None:
     assert wanted.adopted is not None
-    if wanted.tls.issuer.borrows_operator or (wanted.encrypted and not wanted.adopted.ca_key):
+    if creates_first_ca(wanted):
+        members = await found_members(wanted, hosts, with_tls=False)
+        if any(member.is_encrypted for _, member in members):
+            raise missing_ca_key(wanted)
+    elif wanted.tls.issuer.borrows_operator or (wanted.encrypted and not wanted.adopted.ca_key):
         await copy_certificate(wanted, state, hosts)
     elif wanted.encrypted:
-        members = await encrypted_members(wanted, hosts)
+        members = await found_members(wanted, hosts)
         trust, now = await best_trust(members), datetime.now().astimezone()
         if periods(trust.ca)[0][1] <= now:  # its key is of no use, so a repair creates a new CA
             assume_member(state, trust)
@@ -114,6 +118,20 @@ async def assume_certificates(wanted: ClusterSpec, state: StateFolder, hosts: Cl
         assume_operator(state, *new_operator(wanted, state, now))
 
 
+def creates_first_ca(wanted: ClusterSpec) -> bool:
+    """Tell whether the file names no CA to go on with, as for members that were found with http."""
+    assert wanted.adopted is not None
+    names_ca = wanted.adopted.ca_key or wanted.adopted.ca_key_lost
+    return wanted.encrypted and wanted.tls.issuer.creates_authorities and not names_ca
+
+
+def missing_ca_key(wanted: ClusterSpec) -> SpecError:
+    return SpecError(
+        f"adopted.ca-key is missing, but needed to issue certificates that {wanted.name} trusts.",
+        remedy="Write it into the cluster file, or set tls.certificates to installed.",
+    ).with_facts(setting="adopted.ca-key")
+
+
 def assume_operator(state: StateFolder, pair: KeptPair, client_ca: str) -> None:
     state.assume(CLIENT_CA, client_ca.encode())
     state.assume(NEW_OPERATOR, (pair.certificate, pair.key))
@@ -121,7 +139,7 @@ def assume_operator(state: StateFolder, pair: KeptPair, client_ca: str) -> None:
 
 async def copy_certificate(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHosts) -> None:
     """If somebody else issues the certificates, etcdpilot connects with that of a member."""
-    assume_member(state, await best_trust(await encrypted_members(wanted, hosts)))
+    assume_member(state, await best_trust(await found_members(wanted, hosts)))
 
 
 def assume_member(state: StateFolder, trust: TlsCredentials) -> None:
@@ -147,8 +165,8 @@ def needs_new_copy(state: StateFolder) -> bool:
     )
 
 
-async def encrypted_members(
-    wanted: ClusterSpec, hosts: ClusterHosts
+async def found_members(
+    wanted: ClusterSpec, hosts: ClusterHosts, *, with_tls: bool = True
 ) -> list[tuple[SshHost, FoundMember]]:
     """As they run or would start, on the hosts that can be reached."""
     failures: list[str] = []
@@ -157,7 +175,8 @@ async def encrypted_members(
         try:
             host = await hosts.ssh(member.name)
             found = await members_on(host, HostArgument("", "", member.host, 0))
-            own = (x for x in found if x.data == member.paths.data and "cert-file" in x.options)
+            own = [x for x in found if x.data == member.paths.data]
+            own = [x for x in own if "cert-file" in x.options or not with_tls]
             return [(host, await with_authority(host, each)) for each in own]
         except HostFailed as failed:
             failures.append(failed.what)

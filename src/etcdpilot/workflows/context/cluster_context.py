@@ -142,6 +142,11 @@ async def open_through(
         from etcdpilot.workflows.context.adopted_state import renew_copy
 
         await renew_copy(wanted, state, hosts)
+    elif wanted.adopted is not None and not state.authorities() and state.operator():
+        from etcdpilot.workflows.context.adopted_state import creates_first_ca, missing_ca_key
+
+        if creates_first_ca(wanted):  # but it has borrowed the certificate of a member
+            raise missing_ca_key(wanted)
     if wanted.adopted is not None and wanted.adopted.user:
         from etcdpilot.state.adopted_login import assume_password
 

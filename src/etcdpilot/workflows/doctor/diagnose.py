@@ -267,6 +267,7 @@ async def diagnose_cluster(
     evidence = replace(
         with_recorded_members(evidence, context.wanted.roster, recorded),
         managed=True,
+        wanted=context.wanted,
         shown_manager=context.wanted.manager,
         hosts=tuple(with_log(context.wanted, with_cause(name, host)) for name, host in hosts),
         consumers=tuple(x for name, each in texts.items() for x in consumers_in(name, each)),

@@ -57,7 +57,7 @@ async def still_nearly_full(context: ClusterContext) -> LeftUnhealthy | None:
     if fullest is None:
         return None
     name, status = fullest
-    why, remedy = await explain_size(status, context.connection, is_frozen=False)
+    why, remedy = await explain_size(status, context.connection, context.wanted)
     what = f"Writes work, but the database of {name} is still nearly full."
     return LeftUnhealthy(what, why=why, remedy=remedy)
 
