@@ -9,10 +9,12 @@ from etcdpilot.drivers.interface import Driver
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
+from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.locks import Progress
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, HostObservation
@@ -53,6 +55,8 @@ class StepContext:
     releases: dict[str, Version] = field(
         default_factory=dict
     )  # by member, as each has answered since this run began
+    installed: tuple[InstalledMember, ...] = ()  # of an external cluster
+    uncorrected: dict[str, MemberCorrection] = field(default_factory=dict)  # of these, by name
     is_proven: bool = False  # this run has checked the restored members
     _last_observation: tuple[float, EtcdObservation] | None = None
 

@@ -39,6 +39,7 @@ from etcdpilot.model.steps.consumer_steps import (
     UpdateConsumer,
     UpdateKubeadm,
 )
+from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers, RecordCorrections
 from etcdpilot.model.steps.member_steps import (
     AddLearner,
     MoveLeader,
@@ -231,6 +232,10 @@ class StepExecutor(StepContext):
                 return self.restore_work(step)
             case CompactHistory() | DefragmentMember() | DisarmNoSpace() | ProveWrite():
                 return self.space_work(step)
+            case RecordCorrections() | EmptyMembers() | CorrectMembers():
+                from etcdpilot.applying.corrections import change_in_place
+
+                return change_in_place(step, self)
             case StopControlPlane() | StartControlPlane() | RenewOnNodes():
                 from etcdpilot.applying.nodes import change_nodes
 

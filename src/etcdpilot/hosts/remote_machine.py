@@ -100,7 +100,7 @@ class SentFiles:
 
     async def fetch(self, paths: Sequence[str]) -> None:
         mark = os.urandom(16).hex()
-        printed = await self._script("looking for etcd", SEND, mark, self._units, *paths)
+        printed = await SentFiles.run(self, "looking for etcd", SEND, mark, self._units, *paths)
         parts = (each.partition(b"\0") for each in printed.split(mark.encode())[1:])
         sent = {path.decode(errors="surrogateescape"): content for path, _, content in parts}
         self._files |= dict.fromkeys(paths) | sent
@@ -124,12 +124,23 @@ class SentFiles:
         units = (path for folder in UNITS for path in sent if path.startswith(f"{folder}/"))
         return [each for each in units if each.endswith((".service", ".conf"))]
 
-    async def run(self, doing: str, script: str, *arguments: str) -> bytes:
-        return await self._script(doing, script, *arguments)
-
-    async def _script(self, doing: str, script: str, *arguments: str) -> bytes:
+    async def run(
+        self,
+        doing: str,
+        script: str,
+        *arguments: str,
+        stdin: bytes = b"",
+        seconds: float = LOOK_SECONDS,
+    ) -> bytes:
         shell = self.host.shell
-        return await shell.run(doing, script, *arguments, patience=LOOK_SECONDS, changes=False)
+        return await shell.run(
+            doing,
+            script,
+            *arguments,
+            stdin=(stdin,) if stdin else (),
+            patience=seconds,
+            changes=False,
+        )
 
 
 async def read_from(host: SshHost, units: str, reader: Callable[[SentFiles], Value]) -> Value:
@@ -156,8 +167,16 @@ class RemoteMachine(SentFiles):
     def _require(self, paths: list[str]) -> None:
         self._thread.begin(self.fetch(paths)).result()
 
-    async def run(self, doing: str, script: str, *arguments: str) -> bytes:
-        return await asyncio.wrap_future(self._thread.begin(super().run(doing, script, *arguments)))
+    async def run(
+        self,
+        doing: str,
+        script: str,
+        *arguments: str,
+        stdin: bytes = b"",
+        seconds: float = LOOK_SECONDS,
+    ) -> bytes:
+        running = super().run(doing, script, *arguments, stdin=stdin, seconds=seconds)
+        return await asyncio.wrap_future(self._thread.begin(running))
 
     async def socket_to(self, host: str, port: int) -> socket.socket:
         """Connected to this address, as the host sees it. Runs in `thread`. Unlike a tunnel's

@@ -60,7 +60,14 @@ class LocalMachine:
                     parts = self.names(f"{folder}/{name}")
                     yield from (f"{folder}/{name}/{x}" for x in parts if x.endswith(".conf"))
 
-    async def run(self, doing: str, script: str, *arguments: str) -> bytes:
+    async def run(
+        self,
+        doing: str,
+        script: str,
+        *arguments: str,
+        stdin: bytes = b"",
+        seconds: float = SCRIPT_SECONDS,
+    ) -> bytes:
         import asyncio
         import subprocess
 
@@ -70,10 +77,10 @@ class LocalMachine:
         )
         try:
             done = await asyncio.to_thread(
-                subprocess.run, words, input=b"", capture_output=True, timeout=SCRIPT_SECONDS
+                subprocess.run, words, input=stdin, capture_output=True, timeout=seconds
             )
         except subprocess.TimeoutExpired:
-            why = f"It took longer than {SCRIPT_SECONDS:.0f} s."
+            why = f"It took longer than {seconds:.0f} s."
             raise HostFailed(self.name, failed, why=why) from None
         if done.returncode:
             raise HostFailed(self.name, failed, why=done.stderr.decode(errors="replace")[-300:])

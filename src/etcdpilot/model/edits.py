@@ -9,9 +9,9 @@ An edit is a guess unless evidence determines it. Only a person may accept a gue
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import field
-from typing import Any
+from typing import Any, Protocol
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import INDENT, Advice, Command, Remedy
@@ -45,6 +45,14 @@ class SpecEdit:
         return {"kind": "cluster-file", "key": self.key, "value": self.value, "member": member}
 
 
+class Placed(Protocol):
+    @property
+    def host(self) -> str: ...
+
+    @property
+    def where(self) -> str: ...
+
+
 @dataclass(frozen=True, slots=True)
 class EditTarget:
     """Names a member that somebody else has installed."""
@@ -52,6 +60,9 @@ class EditTarget:
     name: str
     host: str  # empty for this machine
     where: str  # its unit, or the file that has its options
+
+    def is_for(self, member: Placed) -> bool:
+        return (member.host, member.where) == (self.host, self.where)
 
     @property
     def on_host(self) -> str:
@@ -64,18 +75,31 @@ class EditTarget:
 
 @dataclass(frozen=True, slots=True)
 class Hunk:
-    """Replaces whole lines. `start` counts the lines before them."""
+    """Replaces lines, or words. `start` counts those before them."""
 
     start: int
     old: tuple[str, ...]
     new: tuple[str, ...]
+
+    @property
+    def end(self) -> int:
+        return self.start + len(self.old)
+
+
+def hunks_between(old: Sequence[str], new: Sequence[str]) -> Iterator[Hunk]:
+    from difflib import SequenceMatcher
+
+    matcher = SequenceMatcher(a=old, b=new, autojunk=False)
+    for kind, start, end, new_start, new_end in matcher.get_opcodes():
+        if kind != "equal":
+            yield Hunk(start, tuple(old[start:end]), tuple(new[new_start:new_end]))
 
 
 @dataclass(frozen=True, slots=True)
 class FileEdit:
     """Changes a text file of a member. `before` is None if the file is new.
 
-    The texts may hold secrets, so only the changed lines are shown, and none is stored.
+    The texts may hold secrets, so only the changed lines are shown.
     """
 
     target: EditTarget
@@ -85,14 +109,7 @@ class FileEdit:
     is_guess: bool = False
 
     def hunks(self) -> Iterator[Hunk]:
-        from difflib import SequenceMatcher
-
-        old = split_lines(self.before or "")
-        new = split_lines(self.after)
-        matcher = SequenceMatcher(a=old, b=new, autojunk=False)
-        for kind, old_start, old_end, new_start, new_end in matcher.get_opcodes():
-            if kind != "equal":
-                yield Hunk(old_start, old[old_start:old_end], new[new_start:new_end])
+        return hunks_between(split_lines(self.before or ""), split_lines(self.after))
 
     @property
     def wording(self) -> Remedy:

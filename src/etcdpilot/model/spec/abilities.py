@@ -212,5 +212,5 @@ OF_EXTERNAL_CLUSTERS = Abilities(
     retry_seconds=15.0,
     report_seconds=0.0,
     delivery_seconds=0.0,
-    watch_seconds=0.0,
+    watch_seconds=15.0,
 )

@@ -37,8 +37,10 @@ class MachineAccess(Protocol):
         """The files and drop-ins of systemd's services, at least of those that may start etcd. Of
         two with one name, the one that counts comes first."""
 
-    async def run(self, doing: str, script: str, *arguments: str) -> bytes:
-        """The output of a shell script that changes nothing. Raises HostFailed."""
+    async def run(
+        self, doing: str, script: str, *arguments: str, stdin: bytes = b"", seconds: float = ...
+    ) -> bytes:
+        """The output of a shell script that can be repeated. Raises HostFailed."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,6 +27,7 @@ from etcdpilot.model.steps.consumer_steps import (
     UpdateConsumer,
     UpdateKubeadm,
 )
+from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers, RecordCorrections
 from etcdpilot.model.steps.member_steps import (
     AddLearner,
     MoveLeader,
@@ -345,6 +346,9 @@ Step = (
     | StartMembers
     | RestartMember
     | MoveIntoService
+    | RecordCorrections
+    | EmptyMembers
+    | CorrectMembers
     | StopMembers
     | DisableService
     | StopAndDisable

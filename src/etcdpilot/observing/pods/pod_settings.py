@@ -197,7 +197,9 @@ class PodSettings:
     def unit_files(self) -> Iterable[str]:
         return ()
 
-    async def run(self, doing: str, script: str, *arguments: str) -> bytes:
+    async def run(
+        self, doing: str, script: str, *arguments: str, stdin: bytes = b"", seconds: float = 0
+    ) -> bytes:
         raise HostFailed(self.name, f"etcdpilot runs no scripts in the pod {self.name}.")
 
 

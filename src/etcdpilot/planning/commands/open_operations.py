@@ -48,6 +48,7 @@ TABLE: dict[str, tuple[Admission, ...]] = {
     "up":                 (GO_ON,  ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW),
     "upkeep run":         (REFUSE, GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  REFUSE),
     "restart":            (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW),
+    "repair":             (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW),
     "member move-leader": (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW),
     "defrag":             (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW),
     "recover nospace":    (ALLOW,  ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW),

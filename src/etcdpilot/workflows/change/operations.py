@@ -146,6 +146,7 @@ def make_executor(context: LockedContext, recorded: RecordedState) -> StepExecut
         recorded,
     )
     executor.lock = context.lock
+    executor.installed = context.installed
     return executor
 
 

@@ -1,0 +1,114 @@
+"""Corrects members in their own files, watches them start, and takes a failed correction back."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from typing import TYPE_CHECKING
+
+from etcdpilot.applying.members import PATIENCE
+from etcdpilot.applying.rollout_watch import watch_seconds
+from etcdpilot.applying.waits import time_for_data
+from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.hosts.concurrency import gather_all
+from etcdpilot.hosts.foreign_member import STARTING, ForeignMember
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.corrections import MemberCorrection
+from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers, RecordCorrections
+from etcdpilot.observing.members.member_status import ask_only
+
+if TYPE_CHECKING:
+    from etcdpilot.applying.context import StepContext
+
+# A member that was down may wait for others, or answer at another URL from now on. Then it is
+# enough that its process lasts so long.
+STEADY_SECONDS = 4.0
+
+
+async def change_in_place(
+    step: RecordCorrections | EmptyMembers | CorrectMembers, context: StepContext
+) -> AsyncIterator[str]:
+    for correction in step.corrections:
+        member = member_of(correction, context)
+        match step:
+            case RecordCorrections():
+                await member.begin(correction)
+                context.uncorrected[correction.name] = correction
+            case EmptyMembers():
+                await member.make_edits(correction)
+                await member.set_data_aside(correction)
+            case CorrectMembers():
+                await member.make_edits(correction)
+    if isinstance(step, CorrectMembers):
+        yield f"watching how {listed(step.members)} will start"
+        await restart_or_roll_back(step.corrections, context)
+
+
+def member_of(correction: MemberCorrection, context: StepContext) -> ForeignMember:
+    return ForeignMember(next(filter(correction.target.is_for, context.installed)))
+
+
+async def restart_or_roll_back(
+    corrections: Sequence[MemberCorrection], context: StepContext
+) -> None:
+    """Raise ClusterFailed after a rollback. The members that still wait keep their files."""
+    failures = await gather_all(*(restart(each, context) for each in corrections))
+    error = None
+    for correction, failure in zip(corrections, failures, strict=True):
+        member = member_of(correction, context)
+        if failure and correction.must_work and not correction.rejoins:
+            error = await roll_back(correction, failure, context)
+        await member.finish()
+        context.uncorrected.pop(correction.name)
+    if error is not None:
+        for waiting in context.uncorrected.values():
+            await member_of(waiting, context).finish()
+        raise error
+
+
+async def roll_back(
+    correction: MemberCorrection, failure: str, context: StepContext
+) -> ClusterFailed:
+    member = member_of(correction, context)
+    await member.restore_files(correction)
+    outcome = await restart(correction, context) or "runs"
+    return ClusterFailed(
+        f"{correction.name} {failure} after its correction.",
+        why=f"It has its old files again, and {outcome} with them.",
+        remedy=Remedy(f"Read its log{correction.target.on_host}:", member.installed.log.command),
+    )
+
+
+async def restart(correction: MemberCorrection, context: StepContext) -> str:
+    """Restart a member and watch it. Return how it fails, or an empty text."""
+    member = member_of(correction, context)
+    clock = context.clock
+    must_answer = correction.was_working or correction.rejoins
+    patience = PATIENCE + (await time_for_data(context) if must_answer else 0)
+    watch = watch_seconds(context.wanted) if correction.was_working else 0
+    await member.restart()
+    if correction.rejoins:
+        way = {correction.name: Endpoint.parse(correction.url)}
+        context.connection.use(context.connection.endpoints | way)
+    began = clock.monotonic()
+    process = STARTING
+    while (seconds := clock.monotonic() - began) < patience + watch:
+        before = process
+        process = await member.process()
+        if not process or before not in (STARTING, process):
+            return "ends"
+        if process != STARTING and seconds >= watch:
+            if not must_answer and seconds > scaled(STEADY_SECONDS):
+                return ""
+            if await answers(correction.name, context):
+                return ""
+        await clock.sleep(0.3)
+    return "does not answer"
+
+
+async def answers(name: str, context: StepContext) -> bool:
+    observed = await ask_only(context.connection, (name,))
+    return isinstance(observed.status(name), Known)

@@ -1,0 +1,180 @@
+"""Changes the files and the service of a member that somebody else has installed.
+
+Every script can be repeated. Contents go through stdin, because they may hold secrets.
+"""
+
+from __future__ import annotations
+
+import io
+import json
+import posixpath
+
+from etcdpilot.hosts.static_pods import FUNCTIONS, START_ETCD, STOP_ETCD, STOP_SECONDS
+from etcdpilot.hosts.write import MOVE_ASIDE
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codec import decode, encode
+from etcdpilot.model.corrections import MemberCorrection
+from etcdpilot.model.edits import AccessEdit, FileEdit, ServiceEdit
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.state.installed import InstalledMember
+
+STARTING = "starting"
+READ = '[ ! -e "$1" ] || cat -- "$1"'
+REMOVE = 'rm -f -- "$1" && sync -f /etc'
+
+# $1 the path, $2 the size of its content, $3 the file whose owner and mode it gets, $4 its mode if
+# there is none. A link stays a link.
+WRITE = r"""
+set -eu
+umask 022
+path=$(readlink -m -- "$1")
+mkdir -p -- "${path%/*}"
+new=$(mktemp -- "${path%/*}/.etcdpilot-XXXXXX")
+trap 'rm -f -- "$new"' EXIT
+head -c "$2" >"$new"
+[ "$(stat -c %s -- "$new")" = "$2" ]
+if [ -e "$3" ]; then
+    cp -L --attributes-only --preserve=all --no-preserve=timestamps -- "$3" "$new"
+else
+    chmod "$4" "$new"
+fi
+sync -- "$new"
+mv -T -- "$new" "$path"
+sync -- "${path%/*}"
+"""
+
+# Without a quorum the start job does not end, so it is not awaited. Both halves of a restart happen
+# even if the connection is lost.
+STOP_UNIT = 'systemctl stop -- "$1"'
+RESTART_UNIT = r"""
+trap '' HUP PIPE
+systemctl daemon-reload || exit
+systemctl -q stop -- "$1"
+systemctl -q reset-failed -- "$1" 2>/dev/null
+systemctl start --no-block -- "$1" || :
+"""
+RESTART_POD = f"trap '' HUP PIPE\n({STOP_ETCD}) && ({START_ETCD})"
+
+# These print the ID of the process, STARTING, or nothing.
+UNIT_PROCESS = rf"""
+systemctl show -p MainPID -p SubState -p Job -- "$1" | {{
+    while IFS== read -r name value; do
+        case $name in MainPID) pid=$value ;; SubState) state=$value ;; Job) job=$value ;; esac
+    done
+    case $pid:$state:$job in 0:auto-restart* | 0:*:) ;; 0:*) echo {STARTING} ;; *) echo "$pid" ;; esac
+}}
+"""
+POD_PROCESS = FUNCTIONS + f"pod_process | grep . || echo {STARTING}"
+
+
+@dataclass(frozen=True, slots=True)
+class ForeignMember:
+    """Is a systemd unit, or the static pod of kubeadm. The methods raise HostFailed."""
+
+    installed: InstalledMember
+
+    @property
+    def unit(self) -> str:
+        return self.installed.log.unit
+
+    @property
+    def record_path(self) -> str:
+        return f"/etc/.etcdpilot-repair-{self.unit or 'pod'}.json"
+
+    async def run(self, doing: str, script: str, *arguments: str, stdin: bytes = b"") -> bytes:
+        machine = self.installed.machine
+        return await machine.run(doing, script, *arguments, stdin=stdin, seconds=STOP_SECONDS)
+
+    async def read(self, path: str) -> bytes:
+        return await self.run(f"reading {path}", READ, path)
+
+    async def write(self, path: str, content: bytes, *, like: str = "", mode: str = "644") -> None:
+        size = str(len(content))
+        await self.run(f"writing {path}", WRITE, path, size, like or path, mode, stdin=content)
+
+    def unfinished(self) -> MemberCorrection | None:
+        """Return what an interrupted repair has recorded."""
+        machine = self.installed.machine
+        try:
+            document = json.loads(machine.read(self.record_path))
+            correction: MemberCorrection = decode(MemberCorrection, document)
+        except OSError:
+            return None
+        except ValueError as error:
+            raise HostFailed(
+                machine.name,
+                f"{self.record_path} on {machine.name} cannot be read.",
+                why=f"It is the record of an interrupted repair: {error}.",
+                remedy=Remedy("Delete it there:", Command.shell("rm {}", self.record_path)),
+            ) from None
+        return correction
+
+    async def begin(self, correction: MemberCorrection) -> None:
+        for edit in correction.files:
+            content = await self.unedited(edit)
+            if content is not None and edit.before is not None:
+                await self.write(correction.copy_of(edit.path), content, like=edit.path)
+        await self.write(self.record_path, json.dumps(encode(correction)).encode(), mode="600")
+
+    async def finish(self) -> None:
+        await self.run("closing the repair", REMOVE, self.record_path)
+
+    async def unedited(self, edit: FileEdit) -> bytes | None:
+        """Return the file, or None if it has the edit. If it differs, the repair is given up."""
+        content = await self.read(edit.path)
+        if plain_text(content) == plain_text(edit.after.encode()):
+            return None
+        if plain_text(content) != plain_text((edit.before or "").encode()):
+            await self.finish()
+            raise HostFailed(
+                self.installed.machine.name,
+                f"{edit.path}{edit.target.on_host} has changed since the plan was made.",
+                remedy="Run the same command again. It reads the new file.",
+            )
+        return content
+
+    async def make_edits(self, correction: MemberCorrection) -> None:
+        for edit in correction.edits:
+            match edit:
+                case FileEdit() if (content := await self.unedited(edit)) is not None:
+                    await self.write(edit.path, with_hunks(content, edit))
+                case AccessEdit():
+                    for command in edit.commands:
+                        await self.run(f"changing {edit.path}", '"$@"', *map(str, command.words))
+                case ServiceEdit(unmasks=True):
+                    await self.run("unmasking its unit", 'systemctl -q unmask -- "$1"', edit.unit)
+
+    async def restore_files(self, correction: MemberCorrection) -> None:
+        for edit in correction.files:
+            if edit.before is None:
+                await self.run(f"removing {edit.path}", REMOVE, edit.path)
+            else:
+                copy = await self.read(correction.copy_of(edit.path))
+                await self.write(edit.path, copy or edit.before.encode())
+
+    async def set_data_aside(self, correction: MemberCorrection) -> None:
+        """The data directory stays, with its owner and whatever else is in it."""
+        await self.run("stopping etcd", STOP_UNIT if self.unit else STOP_ETCD, self.unit)
+        for path in (posixpath.join(correction.data, "member"), correction.wal):
+            await self.run(f"renaming {path}", MOVE_ASIDE, path, correction.stamp)
+
+    async def restart(self) -> None:
+        await self.run("restarting etcd", RESTART_UNIT if self.unit else RESTART_POD, self.unit)
+
+    async def process(self) -> str:
+        script = UNIT_PROCESS if self.unit else POD_PROCESS
+        return (await self.run("looking for etcd", script, self.unit)).decode().strip()
+
+
+def plain_text(content: bytes) -> str:
+    return content.decode("utf-8-sig", errors="replace").replace("\r\n", "\n")
+
+
+def with_hunks(content: bytes, edit: FileEdit) -> bytes:
+    """Replace the changed lines. All others keep their bytes, whatever their encoding is."""
+    lines = io.BytesIO(content).readlines()
+    ending = b"\r\n" if b"\r\n" in content and "\r\n" not in edit.after else b"\n"
+    for hunk in reversed(list(edit.hunks())):
+        lines[hunk.start : hunk.end] = (x.encode().replace(b"\n", ending) for x in hunk.new)
+    return b"".join(lines)

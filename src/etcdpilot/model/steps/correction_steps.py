@@ -1,0 +1,62 @@
+"""The steps that repair members in their own files. Part of the closed set of
+`model/steps/steps.py`. Corrections hold whole files, so they are not stored with a step."""
+
+from __future__ import annotations
+
+from dataclasses import field
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.corrections import MemberCorrection
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.steps.step_facts import KeepsMembership, OfMembers, Trait
+
+AFTER_START = {MemberState.DOWN: MemberState.VOTING, MemberState.ADDED: MemberState.LEARNING}
+
+
+@dataclass(frozen=True, slots=True)
+class RecordCorrections(OfMembers, KeepsMembership):
+    """Copy the files that will change, and note on each host what is to be done."""
+
+    members: tuple[str, ...]
+    corrections: tuple[MemberCorrection, ...] = field(default=(), compare=False)
+
+    traits = Trait.HARMLESS
+    signs = False
+
+    def __str__(self) -> str:
+        return f"prepare {listed(self.members)}, and keep a copy of each file that changes"
+
+
+@dataclass(frozen=True, slots=True)
+class EmptyMembers(OfMembers, KeepsMembership):
+    """Stop members that are not in the member list, and rename their data."""
+
+    members: tuple[str, ...]
+    corrections: tuple[MemberCorrection, ...] = field(default=(), compare=False)
+
+    traits = Trait.NONE
+    signs = False
+
+    def __str__(self) -> str:
+        return f"stop {listed(self.members)}, and set any data of it aside"
+
+
+@dataclass(frozen=True, slots=True)
+class CorrectMembers(OfMembers):
+    """Make the edits, and have systemd or the kubelet start the members again."""
+
+    members: tuple[str, ...]
+    corrections: tuple[MemberCorrection, ...] = field(default=(), compare=False)
+
+    traits = Trait.PAUSES_MEMBER | Trait.STARTS
+    signs = False
+
+    def __str__(self) -> str:
+        return f"correct and restart {listed(self.members)}"
+
+    def after(self, before: Membership) -> Membership:
+        for name in self.members:
+            if state := AFTER_START.get(before.state_of(name)):
+                before = before.with_state(name, state)
+        return before

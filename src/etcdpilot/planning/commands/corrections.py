@@ -1,0 +1,133 @@
+"""Plans corrections in the own files of members that somebody else runs.
+
+One plan deals with one group, and the order is safe: members that do not vote start first and
+together, which can only help the quorum. Then one joins anew. Members that work come last, one at a
+time. What is left is planned after a new look, because an edit can change how a member is reached.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.corrections import CorrectionFacts
+from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.state.membership import MemberState, Quorum
+from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers, RecordCorrections
+from etcdpilot.model.steps.member_steps import AddLearner, PromoteLearner, RemoveMember
+from etcdpilot.model.steps.steps import Step
+from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
+from etcdpilot.planning.checks.proof import ROOM_TO_START
+from etcdpilot.planning.commands.external_members import unhealthy_refusals
+from etcdpilot.planning.converge.members import hand_over, leads
+
+TRUE = ("1", "t", "true")
+WAS_READ: OptOuts = {"hosts": "A member has edits only if its host was read."}
+PAUSE = "With fewer than three members, clients get no answer during a restart."
+
+
+def correction_plan(
+    inputs: PlanningInput, members: Sequence[CorrectionFacts], running: Quorum
+) -> Plan:
+    """`running` counts the members that may vote, also if they do not answer this machine."""
+    refusals = []
+    idle, rejoining, working = [], [], []
+    for member in members:
+        if refusal := start_refusal(member):
+            refusals.append(refusal)
+        elif member.correction.rejoins:
+            rejoining.append(member)
+        elif is_dispensable(member, inputs):
+            idle.append(member)
+        else:
+            working.append(member)
+    if idle:
+        record = record_step(idle)
+        steps = (record, CorrectMembers(record.members, record.corrections))
+        return plan_of(
+            inputs, steps, without={**WAS_READ, "login": "No member that votes is touched."}
+        )
+    if rejoining:
+        plan = plan_of(inputs, rejoin_steps(rejoining[0], inputs), without=WAS_READ)
+        return replace(plan, refusals=(*plan.refusals, *unhealthy_refusals(plan.steps)))
+    if refusals or not working:
+        return plan_of(inputs, refusals=refusals)
+    return rolling_plan(inputs, working, running)
+
+
+def is_dispensable(member: CorrectionFacts, inputs: PlanningInput) -> bool:
+    """Tell whether the member takes no part, or is outside of a quorum that answers."""
+    membership = inputs.observed.membership.directly_reached
+    is_outside = membership.state_of(member.correction.name) is MemberState.DOWN
+    return not member.may_vote or (is_outside and membership.quorum.holds)
+
+
+def start_refusal(member: CorrectionFacts) -> Refusal | None:
+    """Refuse if a second mistake would do harm as soon as the first one is corrected."""
+    correction = member.correction
+    if member.options.get("force-new-cluster", "").lower() in TRUE:
+        why = "It has the option `force-new-cluster`, and would form a cluster of its own."
+        remedy = "Remove that option, and run this again."
+    elif member.has_served and not member.has_data and not correction.rejoins:
+        why = f"It has served clients before, and would start empty: {correction.wal} has no WAL."
+        remedy = "Put its data there, or correct its `data-dir` and `wal-dir`. Then run this again."
+    elif member.may_vote and member.free_bytes is not None and member.free_bytes < ROOM_TO_START:
+        why = "Its disk is full, so it would not start again."
+        remedy = f"Free space for {correction.data}, and run this again."
+    else:
+        return None
+    return Refusal(f"{correction.name} cannot be started safely.", why, remedy, "I7")
+
+
+def record_step(members: Sequence[CorrectionFacts]) -> RecordCorrections:
+    corrections = tuple(each.correction for each in members)
+    return RecordCorrections(tuple(each.name for each in corrections), corrections)
+
+
+def rejoin_steps(member: CorrectionFacts, inputs: PlanningInput) -> Iterator[Step]:
+    """The old ID leaves before the data does, so that the member never votes with an empty log."""
+    name = member.correction.name
+    entry = inputs.entries.get(name)
+    is_old = entry is not None and as_hex(entry.id) == member.correction.member_id
+    record = record_step([member])
+    yield record
+    if is_old:
+        yield from hand_over(name, inputs)
+        yield RemoveMember(name, member.correction.member_id, because="it joins anew")
+    if is_old or entry is None:
+        yield EmptyMembers(record.members, record.corrections)
+        yield AddLearner(name, member.peer_urls)
+    yield CorrectMembers(record.members, record.corrections)
+    if is_old or entry is None or entry.is_learner:
+        yield PromoteLearner(name)
+
+
+def rolling_plan(
+    inputs: PlanningInput, members: Sequence[CorrectionFacts], running: Quorum
+) -> Plan:
+    """The proof of `plan_of` covers the members that answer, and `running` the others."""
+    silent = [each for each in members if not each.correction.was_working]
+    refusals = []
+    may_have_quorum = running.answering + running.unseen >= running.needed
+    if silent and may_have_quorum and running.tolerance <= 0 and running.voters > 2:
+        refusals.append(
+            Refusal(
+                f"Cannot restart {silent[0].correction.name}: the quorum may need it.",
+                f"It does not answer here, and {running.answering} of {running.voters} members are known to run.",
+                Remedy(
+                    "Start the others, and name the hosts of all members:",
+                    Command("doctor --host HOST", selects=False),
+                ),
+                "I2",
+            )
+        )
+    leader_last = sorted(members, key=lambda each: leads(each.correction.name, inputs))
+    record = record_step(silent or leader_last)
+    steps: list[Step] = [record]
+    for correction in record.corrections:
+        steps += hand_over(correction.name, inputs)
+        steps.append(CorrectMembers((correction.name,), (correction,)))
+    warnings = [PAUSE] if running.voters <= 2 else []
+    return plan_of(inputs, steps, refusals, warnings, without=WAS_READ)

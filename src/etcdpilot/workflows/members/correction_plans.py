@@ -1,0 +1,147 @@
+"""Collects what the planner must know of members whose own files are to be edited."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from etcdpilot.diagnosing.cluster_state import standing
+from etcdpilot.diagnosing.option_edits import change_options, target_of
+from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.hosts.concurrency import gather_all
+from etcdpilot.hosts.foreign_member import ForeignMember
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.corrections import CorrectionFacts, MemberCorrection, merged_edits
+from etcdpilot.model.edits import MemberEdit, member_edits
+from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.model.state.member_state import Standing
+from etcdpilot.model.state.membership import MemberState, Quorum
+from etcdpilot.model.steps.correction_steps import CorrectMembers, RecordCorrections
+from etcdpilot.observing.installed.edited_members import after_edits
+from etcdpilot.observing.installed.routes import distinct_url
+from etcdpilot.observing.members.evidence import look_at_members
+from etcdpilot.observing.starts.failed_starts import examine
+from etcdpilot.planning.commands.corrections import correction_plan
+from etcdpilot.planning.commands.external_members import with_newcomer
+from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.members.external_members import look
+
+
+async def plan_corrections(context: ClusterContext, edits: Sequence[MemberEdit]) -> Plan:
+    inputs = await look(context)
+    evidence = await look_at_members(context.connection, context.wanted.roster, effort=Effort.NONE)
+    standings = {each.name: standing(each, evidence) for each in evidence.members}
+    members = await gather_all(
+        *(describe(each, edits, inputs, standings, context) for each in context.installed)
+    )
+    listed = (each.options.get("initial-cluster", "").count("=") for each in members)
+    size = len(inputs.observed.membership.voters) or max(len(members), *listed)
+    running = Quorum(size, sum(each.may_vote for each in members), unseen=size - len(members))
+
+    started = {x for step in context.done if isinstance(step, CorrectMembers) for x in step.members}
+    waiting = [x for x in members if x.correction.edits and x.correction.name not in started]
+    for member in waiting:
+        if member.correction.rejoins:
+            context.wanted = with_newcomer(context.wanted, member.correction.name, member.peer_urls)
+    if context.wanted != inputs.wanted:
+        context.hosts.wanted = context.wanted
+        inputs = await look(context)
+    return correction_plan(inputs, waiting, running)
+
+
+async def describe(
+    member: InstalledMember,
+    edits: Sequence[MemberEdit],
+    inputs: PlanningInput,
+    standings: dict[str, Standing],
+    context: ClusterContext,
+) -> CorrectionFacts:
+    """Describe a member with its edits. A correction that has begun counts instead of them."""
+    begun = begun_correction(member, context)
+    own_edits = begun.edits if begun else merged_edits(x for x in edits if x.target.is_for(member))
+    edited = after_edits(member, own_edits)
+    place = question_about(edited)
+    name = listed_name(member, edited, inputs, context)
+    entry = inputs.entries.get(name)
+    is_working = inputs.observed.membership.state_of(name) is MemberState.VOTING
+    correction = MemberCorrection(
+        target_of(member),
+        own_edits,
+        f"aside-{inputs.now:%Y%m%dT%H%M%S}Z",
+        place.data,
+        place.wal,
+        name=name,
+        url=distinct_url(edited, context.installed),
+        member_id=as_hex(entry.id) if entry else "",
+        was_working=is_working,
+        had_data="member" in member.machine.names(place.data),
+    )
+    if begun:
+        correction = replace(begun, target=target_of(member), name=name)
+    elif correction.rejoins:
+        joining = joining_edits(edited, name, inputs)
+        correction = replace(correction, edits=merged_edits((*own_edits, *joining)))
+    if correction.rejoins and not (entry and entry.name):
+        correction = replace(correction, name=edited.name)  # the list has only its ID
+
+    start = await examine(member.machine.run, question_about(member), with_data=False)
+    has_served = isinstance(start.log, Known) and start.log.value.has_served
+    takes_no_part = standings.get(name) in (Standing.NO_LEADER, Standing.DOWN)
+    has_process = (await ForeignMember(member).process()).isdigit()
+    return CorrectionFacts(
+        correction,
+        dict(edited.options),
+        place.peer_urls,
+        has_data=has_wal(edited) or (edited.is_data_guessed and not correction.files),
+        has_served=has_served or has_wal(member) or bool(entry and entry.client_urls),
+        free_bytes=start.free_bytes,
+        may_vote=is_working or (has_process and not takes_no_part),
+    )
+
+
+def begun_correction(member: InstalledMember, context: ClusterContext) -> MemberCorrection | None:
+    """The files of a host are read once, so they do not show what this run has recorded."""
+    for step in context.done:
+        for correction in step.corrections if isinstance(step, RecordCorrections) else ():
+            if correction.target.is_for(member):
+                return correction
+    return ForeignMember(member).unfinished()
+
+
+def has_wal(member: InstalledMember) -> bool:
+    names = member.machine.names(question_about(member).wal)
+    return any(name.endswith(".wal") for name in names)
+
+
+def label_of(member: InstalledMember, installed: Sequence[InstalledMember]) -> str:
+    """Return its name, or its place if another member has that name too."""
+    is_unique = sum(each.name == member.name for each in installed) == 1
+    return member.name if is_unique else f"{member.where}{target_of(member).on_host}"
+
+
+def listed_name(
+    member: InstalledMember, edited: InstalledMember, inputs: PlanningInput, context: ClusterContext
+) -> str:
+    """Find its name in the member list. Its files may have the name and URLs of a neighbour."""
+    peer_urls = set(question_about(edited).peer_urls)
+    endpoint = Endpoint.parse(distinct_url(edited, context.installed))
+    matches = [name for name, x in inputs.entries.items() if peer_urls & set(x.peer_urls)]
+    matches += [name for name, x in inputs.entries.items() if x.name == edited.name]
+    matches += [x for x in inputs.entries if context.connection.endpoints.get(x) == endpoint]
+    return max(matches, key=matches.count, default=label_of(member, context.installed))
+
+
+def joining_edits(
+    member: InstalledMember, listed_as: str, inputs: PlanningInput
+) -> tuple[MemberEdit, ...]:
+    peers = {name: each.peer_urls for name, each in inputs.entries.items() if name != listed_as}
+    peers[member.name] = question_about(member).peer_urls
+    cluster = sorted(f"{name}={url}" for name, urls in peers.items() for url in urls)
+    options = {"initial-cluster-state": "existing"}
+    if cluster != sorted(member.urls("initial-cluster")):
+        options["initial-cluster"] = ",".join(cluster)
+    return member_edits(change_options(member, options))

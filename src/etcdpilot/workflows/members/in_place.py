@@ -1,0 +1,114 @@
+"""Carries out the edits of findings on members that somebody else runs, also if none answers."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
+from functools import partial
+
+from etcdpilot.etcd.cluster_connection import ClientConfig
+from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.hosts.cluster_hosts import hosts_of
+from etcdpilot.hosts.foreign_member import ForeignMember
+from etcdpilot.model.edits import MemberEdit, Rejoin
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
+from etcdpilot.model.spec.external import external_cluster
+from etcdpilot.model.steps.correction_steps import CorrectMembers
+from etcdpilot.observing.installed.routes import distinct_url
+from etcdpilot.observing.members.member_status import ask
+from etcdpilot.state.directory import StateFolder, state_home
+from etcdpilot.state.lock import locked
+from etcdpilot.state.records import Identity
+from etcdpilot.state.runs import recorded
+from etcdpilot.workflows.change.cluster_lock import hosts_locked
+from etcdpilot.workflows.change.interface import Change, Dialog, Goal
+from etcdpilot.workflows.change.plan_loop import Stage, plan_if_allowed
+from etcdpilot.workflows.change.stages import run_external_stage
+from etcdpilot.workflows.context.cluster_context import ClusterContext, open_external, with_lock
+from etcdpilot.workflows.context.external import open_endpoints
+from etcdpilot.workflows.members.correction_plans import label_of, plan_corrections
+
+COMMAND = "repair"
+
+
+def unfinished_edits(config: ClientConfig) -> tuple[MemberEdit, ...]:
+    """Return the edits of an interrupted repair, which no finding may show any more."""
+    records = (ForeignMember(each).unfinished() for each in config.installed)
+    return tuple(edit for record in records if record for edit in record.edits)
+
+
+async def preview_correction(config: ClientConfig, edits: Sequence[MemberEdit]) -> Plan:
+    """Return the plan that `correct_in_place` would show, and write nothing."""
+    async with open_installed(config, edits) as context:
+        return await plan_if_allowed(context, change_for(edits))
+
+
+async def correct_in_place(
+    config: ClientConfig, edits: Sequence[MemberEdit], dialog: Dialog
+) -> tuple[tuple[str, str], ...]:
+    """Correct one group of members. Return the hosts and paths of their old files.
+
+    Without a quorum, etcd cannot hold the lock. Then only this machine is locked.
+    """
+    async with AsyncExitStack() as held:
+        opened = await held.enter_async_context(open_installed(config, edits))
+        state = held.enter_context(locked(opened.state, COMMAND, opened.clock.now()))
+        record = held.enter_context(recorded(state, COMMAND, opened.clock.now))
+        if opened.identity.formed:
+            context = await held.enter_async_context(hosts_locked(opened, state))
+        else:
+            context = with_lock(opened, state)
+        await run_external_stage(Stage(context, change_for(edits), dialog, record))
+        return tuple(old_files(context))
+
+
+def change_for(edits: Sequence[MemberEdit]) -> Change:
+    """Its result is not judged, because other members may still wait for their correction."""
+    return Change(COMMAND, partial(plan_corrections, edits=edits), goal=Goal.STOP)
+
+
+def old_files(context: ClusterContext) -> Iterator[tuple[str, str]]:
+    for step in context.done:
+        for correction in step.corrections if isinstance(step, CorrectMembers) else ():
+            for path in correction.old_files:
+                yield correction.target.host, path
+
+
+@asynccontextmanager
+async def open_installed(
+    config: ClientConfig, edits: Sequence[MemberEdit]
+) -> AsyncIterator[ClusterContext]:
+    """Open the cluster that answers. If none does, its members are those that are installed.
+
+    A member that joins anew is not asked: it may run as a cluster of its own.
+    """
+    installed = config.installed
+    leaving = [each.target for each in edits if isinstance(each, Rejoin)]
+    avoided = {distinct_url(x, installed) for x in installed if any(t.is_for(x) for t in leaving)}
+    async with open_endpoints(config) as connection:
+        statuses = (await ask(connection)).statuses
+        answering = (config.urls[name] for name, status in statuses if isinstance(status, Known))
+        if endpoints := tuple(url for url in answering if url not in avoided):
+            async with open_external(replace(config, endpoints=endpoints)) as context:
+                ways = context.connection.endpoints.items()
+                context.connection.use({name: x for name, x in ways if str(x) not in avoided})
+                yield context
+            return
+        entries = tuple(
+            RosterEntry(label_of(each, installed), (), (distinct_url(each, installed),))
+            for each in installed
+        )
+        connection.use({each.name: Endpoint.parse(each.client_urls[0]) for each in entries})
+        wanted = external_cluster("etcd", ClientAccess(config.endpoints), entries)
+        first_host = min(each.machine.name for each in installed)
+        yield ClusterContext(
+            wanted,
+            StateFolder(state_home() / "hosts" / first_host),
+            hosts_of(wanted),
+            connection,
+            external_identity=Identity(wanted.name, "", "", (), formed=False),
+            installed=installed,
+        )
