@@ -15,6 +15,7 @@ import shlex
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from functools import partial
+from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Protocol
 
 from etcdpilot.libs.values import dataclass
@@ -121,6 +122,9 @@ class Command:
     @property
     def placeholders(self) -> tuple[str, ...]:
         return tuple(each.text for each in self.words if isinstance(each, Placeholder))
+
+    def values_of(self, option: str) -> tuple[str, ...]:
+        return tuple(str(value) for name, value in pairwise(self.words) if name == option)
 
     def without_host(self) -> Command:
         """For a cluster whose members get their machine from a scheduler."""

@@ -88,6 +88,12 @@ class StateFolder:
         before = self.store.read(record.name)
         self._assumed[record.name] = AssumedContent(before, record.content_of(value))
 
+    def draft(self) -> StateFolder:
+        """Return the same records. What is assumed there does not count here."""
+        draft = StateFolder(self.root, self.store)
+        draft._assumed = dict(self._assumed)
+        return draft
+
     @property
     def has_assumed(self) -> bool:
         return any(each.before != each.content for each in self._assumed.values())

@@ -2,11 +2,18 @@
 
 from __future__ import annotations
 
+from dataclasses import field
+from typing import TYPE_CHECKING
+
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.membership import Quorum
+
+if TYPE_CHECKING:
+    from etcdpilot.model.next_step import NextStep
+    from etcdpilot.model.plans.plans import PlanningInput
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,6 +24,8 @@ class Diagnosis:
     quorum: Quorum
     findings: tuple[Finding, ...]
     unchecked: tuple[Advice, ...] = ()
+    inputs: PlanningInput | None = field(default=None, repr=False)  # its files may hold passwords
+    next_step: NextStep | None = None
 
     @property
     def is_bad(self) -> bool:

@@ -49,6 +49,10 @@ async def look(
     from etcdpilot.rendering.schedule import kept_schedules
 
     files = all_files(context.wanted, recorded)
+    if context.shared_look is not None:
+        return PlanningInput(
+            context.wanted, context.shared_look, recorded, context.clock.now(), files
+        )
     others = kept_schedules(context.wanted, recorded) if extra is None else extra
     asked = {name: (*each, *others.get(name, ())) for name, each in files.items()}
     observed = await observe(context.wanted, asked, context.hosts, context.connection, recorded)

@@ -1,0 +1,159 @@
+"""Lists the repairs that could help a cluster, least loss first, and says which need a decision."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from etcdpilot.diagnosing.start_faults import failed_members
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.edits import SpecEdit
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.next_step import Question, Repair, Task, Topic
+from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.survivors import RECOVERIES
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.operations import OpenOperation, OperationKind
+from etcdpilot.model.steps.steps import StartMembers, WriteFiles
+from etcdpilot.planning.checks.data import lost_data, once_others_run
+
+RESTORES = (*RECOVERIES, "restore")
+# The least loss is first.
+PURPOSES = {
+    "recover password": "Set a new password for root",
+    "pki renew": "Renew the certificates",
+    "apply": "Start what is down, and make the cluster match its file",
+    "up": "Start the members as they were",
+    "restart": "Restart what does not work",
+    "pki rescue": "Start the members with new certificates",
+    "pki rotate-ca": "Replace the CA",
+    "recover nospace": "Free space, and clear the alarm",
+    "defrag": "Free space",
+    "member update": "Correct the address of the member",
+    "member replace": "Replace the member. It copies the data from the others",
+    "member remove": "Remove the member. The others keep the data",
+    "recover quorum": "Rebuild the cluster from the members that have data",
+    "recover data": "Rebuild the cluster from what the databases and WALs hold",
+    "restore": "Restore the backup",
+}
+LOSSES = {
+    "recover quorum": "Writes that no remaining member has are lost.",
+    "recover data": "Writes that cannot be read any more are lost.",
+    "restore": "Writes since the backup are lost.",
+}
+NEW_CA = "Every client needs a new certificate."
+
+
+class Situation:
+    """Holds what the choice of a repair depends on."""
+
+    def __init__(
+        self, diagnosis: Diagnosis, inputs: PlanningInput, operations: Sequence[OpenOperation]
+    ) -> None:
+        self.inputs = inputs
+        self.operations = operations
+        self.faults = [each for each in diagnosis.findings if each.severity.is_bad]
+        self.failed = [x for x in failed_members(diagnosis.evidence) if x.faults]
+        self.members = inputs.observed.membership
+        self.empty = lost_data(inputs).keys()
+        self.damaged = {each.name for each in self.failed if each.is_spoiled} - self.empty
+        self.spoiled = self.damaged | self.empty
+        unreachable = inputs.observed.without_silent_nodes().unreachable
+        self.gone = tuple(x for x in unreachable if not self.votes(x))
+
+    def votes(self, name: str) -> bool:
+        return self.members.state_of(name) is MemberState.VOTING
+
+    def first_choices(self) -> Iterator[Command]:
+        """Yield what finishes an operation, and then the repairs that keep the cluster."""
+        for operation in self.operations:
+            if operation.restore is not None:
+                more = (x for x in self.gone if x not in operation.restore.lost)
+                yield operation.command.option("--lost", *more)
+            elif operation.kind is OperationKind.RESCUE:
+                yield operation.command
+        commands = [x for each in self.faults for x in Remedy(each.remedy).commands[:1]]
+        if not all(map(self.votes, self.inputs.wanted.names | self.members.voters)):
+            commands += [Command("apply"), Command("up")]
+        if self.members.quorum.holds:
+            spoiled = sorted(self.spoiled & self.inputs.wanted.names)
+            commands += [Command("member replace {}", name) for name in spoiled]
+        yield from sorted(filter(keeps_cluster, commands), key=rank)
+
+    def last_resorts(self) -> Iterator[Command]:
+        """Yield the repairs that give up a member, or the cluster."""
+        if self.members.quorum.holds:
+            for name in sorted({*self.gone, *self.spoiled} & self.inputs.wanted.names):
+                if not self.inputs.wanted.abilities.needs_host:
+                    yield Command("member replace {}", name)
+                yield Command("member remove {}", name)
+        elif not self.can_have_quorum:
+            recover = Command("recover data") if self.damaged else Command("recover quorum")
+            yield recover.option("--lost", *self.gone)
+            yield Command("restore latest").option("--lost", *self.gone)
+
+    @property
+    def can_have_quorum(self) -> bool:
+        if self.members.quorum.holds or not self.inputs.has_formed:
+            return True
+        return once_others_run({*self.spoiled, *self.gone}, self.inputs.observed).holds
+
+    def is_helped_by(self, command: Command, plan: Plan) -> bool:
+        """Tell whether a plan does more than to start members that are known to fail."""
+        if command.verb not in ("apply", "up"):
+            return bool(plan.steps) or command.verb == "member remove"
+        steps = [each.step for each in plan.steps]
+        rewritten = {name for x in steps if isinstance(x, WriteFiles) for name in x.hosts}
+        failing = {each.name for each in self.failed} - rewritten
+        failing |= {*self.damaged, *self.gone}
+        start = next((each for each in steps if isinstance(each, StartMembers)), None)
+        is_in_vain = start is not None and set(start.members) <= failing & self.members.voters
+        return bool(steps) and self.can_have_quorum and not is_in_vain
+
+    def cause_of(self, command: Command) -> Finding:
+        advising = (x for x in self.faults if command in Remedy(x.remedy).commands)
+        about = (x for x in self.faults if x.where in command.arguments)
+        return next(advising, None) or next(about, self.faults[0])
+
+    def step_for(self, command: Command, edits: Sequence[SpecEdit]) -> Repair | Question:
+        """Return an accepted command as a repair, or as the answer to a question."""
+        cause = self.cause_of(command)
+        if not edits and any(command == each.command for each in self.operations):
+            return Repair(cause, Remedy("Finish what was interrupted:", command), command)
+        loses = NEW_CA if "--new-ca" in command.words else LOSSES.get(command.verb, "")
+        purpose = f"{PURPOSES[command.verb]}. {loses}".rstrip(". ")
+        repair = Repair(cause, Remedy(*edits, f"{purpose}:", command), command, loses)
+        if gone := tuple(name for name in self.gone if name in command.arguments):
+            return self.question_about_hosts(gone, repair)
+        if loses == NEW_CA:
+            copy = Task(cause, Remedy("If so, import it:", Command("state import FILE")))
+            text = "Is there a copy of the state, with the key of a valid CA?"
+            return Question(cause, Topic.STATE, text, (copy, repair))
+        if loses:
+            text = "Too few members have sound data for a quorum. Do you accept a loss of writes?"
+            return Question(cause, Topic.DATA_LOSS, text, (repair,))
+        is_waiver = any(str(word).startswith("--allow-") for word in command.words)
+        if edits or is_waiver or command.verb in ("member remove", "pki rotate-ca"):
+            text = "No smaller repair is possible now. Do you accept this one?"
+            return Question(cause, Topic.CONSENT, text, (repair,))
+        return repair
+
+    def question_about_hosts(self, gone: tuple[str, ...], repair: Repair) -> Question:
+        abilities = self.inputs.wanted.abilities
+        answers: list[Repair | Task] = [
+            Task(repair.cause, Remedy("If not, start the machine. That loses nothing."))
+        ]
+        if self.members.quorum.holds and abilities.needs_host and abilities.retires_in_file:
+            move = Command("member replace {} HOST", gone[0])
+            answers.append(Repair(repair.cause, Remedy("Name another host:", move), move))
+        text = f"Is the {abilities.machine} of {listed(gone)} gone for good?"
+        return Question(repair.cause, Topic.LOST_HOST, text, (*answers, repair))
+
+
+def keeps_cluster(command: Command) -> bool:
+    return command.verb in PURPOSES and command.verb not in RESTORES and not command.placeholders
+
+
+def rank(command: Command) -> int:
+    return list(PURPOSES).index(command.verb)

@@ -1,0 +1,126 @@
+"""Chooses the next step for a cluster with a cluster file.
+
+It is the first candidate that the planner accepts and that needs no decision. The advice of each
+refusal adds candidates. If all need a decision, the first is asked for. If none is accepted, a
+person must remove the obstacle. There is no search over several steps: each begins with a new look.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass, field
+
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.edits import SpecEdit, spec_edits
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.next_step import NextStep, Question, Repair, Task, Topic
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.histories import histories_of, names_in
+from etcdpilot.planning.commands.apply import voters_given_up
+from etcdpilot.workflows.change.open_operations import binding_operations
+from etcdpilot.workflows.change.plan_loop import require_no_refusals
+from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.repair.candidates import RESTORES, Situation, keeps_cluster
+from etcdpilot.workflows.repair.trials import Trials
+
+MOST_TRIALS = 8  # for the first choices, and again for the last resorts
+Candidate = tuple[Command, tuple[SpecEdit, ...]]
+
+
+async def next_step(
+    cluster: SelectedCluster,
+    context: ClusterContext,
+    diagnosis: Diagnosis,
+    tried: Collection[Command] = (),
+) -> NextStep | None:
+    """Return None if nothing needs a repair. The commands in `tried` have not helped."""
+    if not diagnosis.is_bad:
+        return None
+    cause = diagnosis.findings[0]
+    inputs = diagnosis.inputs
+    desired = diagnosis.evidence.desired
+    if inputs is None or desired is None or desired.outdated or desired.being_destroyed:
+        return Task(cause, Remedy(cause.remedy))
+    if not desired.restoring and (question := question_about_histories(diagnosis)):
+        return question
+    operations = tuple(binding_operations(context.state, inputs.observed.membership))
+    situation = Situation(diagnosis, inputs, operations)
+    choice = Choice(situation, Trials(cluster, context, inputs, situation.damaged), tried)
+    step = await choice.best_of(situation.first_choices())
+    step = step or await choice.best_of(situation.last_resorts())
+    if step and not desired.exists and not operations:
+        return Task(cause, Remedy(cause.remedy))  # to build a cluster is no repair
+    return step or choice.task()
+
+
+def question_about_histories(diagnosis: Diagnosis) -> Question | None:
+    histories = histories_of(diagnosis.evidence.copies)
+    if len(histories) < 2:
+        return None
+    cause = diagnosis.findings[0]
+    answers = []
+    for history in histories:
+        command = Command("recover quorum --member {}", history[0].name)
+        remedy = Remedy(f"To keep the data of {names_in(history)}:", command)
+        answers.append(Repair(cause, remedy, command, "Keys that only the others have are lost."))
+    return Question(cause, Topic.HISTORY, "Which data is the right one?", tuple(answers))
+
+
+@dataclass
+class Choice:
+    """Tries candidates, and remembers why they were refused."""
+
+    situation: Situation
+    trials: Trials
+    tried: Collection[Command]
+    seen: set[Candidate] = field(default_factory=set)
+    refused: dict[Command, EtcdpilotError] = field(default_factory=dict)
+
+    async def best_of(self, commands: Iterable[Command]) -> Repair | Question | None:
+        waiting: list[Candidate] = [(Command(words=each.words), ()) for each in commands]
+        question = None
+        limit = len(self.seen) + MOST_TRIALS
+        while waiting and len(self.seen) < limit:
+            command, edits = waiting.pop(0)
+            if (command, edits) in self.seen or (command in self.tried and not edits):
+                continue
+            self.seen.add((command, edits))
+            try:
+                step = await self.accepted(command, edits)
+            except EtcdpilotError as error:
+                self.refused.setdefault(command, error)
+                advised = filter(keeps_cluster, error.advice.commands)
+                waiting += [(Command(words=each.words), edits) for each in advised]
+                if more := spec_edits(error.advice):
+                    waiting.append((command, (*edits, *more)))
+                continue
+            if isinstance(step, Repair):
+                return step
+            question = question or step
+        return question
+
+    async def accepted(
+        self, command: Command, edits: tuple[SpecEdit, ...]
+    ) -> Repair | Question | None:
+        """Return None if the command would not help. Raises its refusal."""
+        plan = await self.trials.plan(command, edits)
+        require_no_refusals(plan)
+        if not (edits or self.situation.is_helped_by(command, plan)):
+            return None
+        if command.verb == "apply":
+            command = command.option("--allow-removal", *voters_given_up(plan))
+        return self.situation.step_for(command, edits)
+
+    def task(self) -> Task:
+        """Return the first advice that does not begin with a refused command."""
+        faults = self.situation.faults
+        for command, error in self.refused.items():
+            if self.is_open(error.advice):
+                return Task(self.situation.cause_of(command), Remedy(error.what, error.advice))
+        cause = next((each for each in faults if self.is_open(each.remedy)), faults[0])
+        return Task(cause, Remedy(cause.remedy))
+
+    def is_open(self, advice: Advice) -> bool:
+        first = Remedy(advice).commands[:1]
+        return not any(Command(words=x.words) in self.refused or x.verb in RESTORES for x in first)

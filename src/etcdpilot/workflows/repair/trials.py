@@ -1,0 +1,84 @@
+"""Asks the planner whether it accepts a command now. Nothing is written, and no lock is taken.
+
+All trials share the connections and the observation of one diagnosis. Only a command that edits the
+cluster file needs a new look.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, replace
+
+from etcdpilot.model.advice import Command
+from etcdpilot.model.edits import SpecEdit
+from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.reports.survivors import RECOVERIES
+from etcdpilot.model.state.restore_record import RestoreSource
+from etcdpilot.planning.commands.recover_quorum import majority_refusal, quorum_refusals
+from etcdpilot.planning.commands.restore import restore_plan
+from etcdpilot.workflows.backup.restore_plans import RestoreOptions, settle
+from etcdpilot.workflows.change.edited_file import read_and_edit
+from etcdpilot.workflows.change.interface import Change, CurrentFile
+from etcdpilot.workflows.change.open_operations import require_allowed
+from etcdpilot.workflows.change.plan_loop import plan_if_allowed
+from etcdpilot.workflows.commands.table import open_change
+from etcdpilot.workflows.context.cluster_context import ClusterContext, open_through
+from etcdpilot.workflows.context.cluster_file import interpret
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+
+ANY_DATA = RestoreSource("", "the data", size=0, sha256="", revision=0, keys_hash=None)
+
+
+@dataclass(frozen=True)
+class Trials:
+    cluster: SelectedCluster
+    context: ClusterContext
+    inputs: PlanningInput
+    damaged: Collection[str]  # members that cannot start with their data
+
+    async def plan(self, command: Command, edits: Sequence[SpecEdit] = ()) -> Plan:
+        """Return the first plan of a command. Raises what the command would raise before that."""
+        state = self.context.state.draft()
+        context = replace(self.context, state=state, shared_look=self.inputs.observed)
+        if command.verb in RECOVERIES or command.words[:2] == ("restore", "latest"):
+            return await self.plan_without_data(command, context)
+        async with AsyncExitStack() as stack:
+            stack.callback(setattr, context.hosts, "wanted", context.hosts.wanted)
+            change = await stack.enter_async_context(open_change(command, self.cluster))
+            change = after_edits(change, edits)
+            file = await read_and_edit(self.cluster.file, state, change)
+            if change.edit is not None:
+                edited = open_through(context.hosts, file.wanted, state, ())
+                context = await stack.enter_async_context(edited)
+            context.waived = change.waived
+            return await plan_if_allowed(context, change)
+
+    async def plan_without_data(self, command: Command, context: ClusterContext) -> Plan:
+        """Plan a recovery or a restore, but neither copy the members' data nor fetch a backup."""
+        await require_allowed(context, command.verb)
+        inputs = replace(self.inputs, observed=self.inputs.observed.without_silent_nodes())
+        lost = command.values_of("--lost")
+        if command.verb in RECOVERIES and not inputs.recorded.is_between_clusters:
+            refusal = next(quorum_refusals(inputs, command.verb, lost), None)
+            refusal = refusal or majority_refusal(inputs, command.verb, lost, self.damaged)
+            if refusal is not None:
+                raise refusal.error
+        return restore_plan(inputs, settle(context, ANY_DATA, RestoreOptions(command.verb, lost)))
+
+
+def after_edits(change: Change, edits: Sequence[SpecEdit]) -> Change:
+    """Return a change that makes these edits of the cluster file before its own."""
+
+    async def edit(file: CurrentFile) -> str:
+        from etcdpilot.clusterfile.edit import with_edit
+
+        text = file.text
+        for each in edits:
+            text = with_edit(text, each, **file.place)
+        if change.edit is None:
+            return text
+        wanted, _ = interpret(text, file.path)
+        return await change.edit(replace(file, text=text, wanted=wanted))
+
+    return replace(change, edit=edit) if edits else change
