@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.findings import Finding
 
 
@@ -42,16 +42,18 @@ class Task:
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """Has a step for each answer, least loss first. Its remedy begins with the answer."""
+    """Has a step for each answer, least loss first. The remedy of each is its label."""
 
     cause: Finding
     topic: Topic
     text: str
     answers: tuple[Repair | Task, ...]
+    wording: Advice = ""  # of all answers together, if a finding has it already
 
     @property
     def remedy(self) -> Remedy:
-        return Remedy(self.text, *(each.remedy for each in self.answers))
+        answers = Remedy(*(each.remedy for each in self.answers))
+        return Remedy(self.text, self.wording or answers)
 
 
 NextStep = Repair | Question | Task

@@ -64,7 +64,9 @@ def question_about_histories(diagnosis: Diagnosis) -> Question | None:
         command = Command("recover quorum --member {}", history[0].name)
         remedy = Remedy(f"To keep the data of {names_in(history)}:", command)
         answers.append(Repair(cause, remedy, command, "Keys that only the others have are lost."))
-    return Question(cause, Topic.HISTORY, "Which data is the right one?", tuple(answers))
+    return Question(
+        cause, Topic.HISTORY, "Which data is the right one?", tuple(answers), cause.remedy
+    )
 
 
 @dataclass

@@ -14,10 +14,10 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.reports.survivors import RECOVERIES
-from etcdpilot.model.state.restore_record import RestoreSource
+from etcdpilot.model.state.restore_record import Restore, RestoreSource, identity_of
 from etcdpilot.planning.commands.recover_quorum import majority_refusal, quorum_refusals
 from etcdpilot.planning.commands.restore import restore_plan
-from etcdpilot.workflows.backup.restore_plans import RestoreOptions, settle
+from etcdpilot.workflows.backup.restore_plans import staying
 from etcdpilot.workflows.change.edited_file import read_and_edit
 from etcdpilot.workflows.change.interface import Change, CurrentFile
 from etcdpilot.workflows.change.open_operations import require_allowed
@@ -27,6 +27,7 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext, open_thr
 from etcdpilot.workflows.context.cluster_file import interpret
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
+ANY_TOKEN = "trial"
 ANY_DATA = RestoreSource("", "the data", size=0, sha256="", revision=0, keys_hash=None)
 
 
@@ -64,7 +65,8 @@ class Trials:
             refusal = refusal or majority_refusal(inputs, command.verb, lost, self.damaged)
             if refusal is not None:
                 raise refusal.error
-        return restore_plan(inputs, settle(context, ANY_DATA, RestoreOptions(command.verb, lost)))
+        ids = identity_of(staying(inputs.wanted, lost), ANY_TOKEN)
+        return restore_plan(inputs, Restore(command.verb, ANY_DATA, ANY_TOKEN, *ids, 0, lost))
 
 
 def after_edits(change: Change, edits: Sequence[SpecEdit]) -> Change:
