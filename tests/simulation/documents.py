@@ -5,7 +5,7 @@ that it shows also passes through the function that `-o json` uses for it.
 """
 
 import json
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from etcdpilot.cli import up
 from etcdpilot.console import (
@@ -35,6 +35,7 @@ class Documents:
     results: list = field(default_factory=list)
     advice: list = field(default_factory=list)
     has_trouble: bool = False
+    steps: list = field(default_factory=list)  # the next step, if one is shown
 
     def add(self, kind, document):
         is_trouble = kind == "problems" or document.get("healthy") is False
@@ -44,6 +45,10 @@ class Documents:
         getattr(self, kind).append(document)
         if kind == "problems":
             self.advice.append(document)
+        if kind == "steps":
+            self.advice.insert(0, document)
+        elif "exit_code" in document and document.get("next_step"):
+            self.add("steps", document["next_step"])
 
 
 def error_document(error, call=None):
@@ -51,7 +56,10 @@ def error_document(error, call=None):
 
 
 def worst_finding(shown):
-    return shown.worst and not shown.undiagnosed and documents.finding_document(shown.worst)
+    if not shown.worst or shown.undiagnosed:
+        return None
+    remedy = (shown.next_step or shown.worst).remedy
+    return documents.finding_document(replace(shown.worst, remedy=remedy))
 
 
 def cluster_document(shown, **_):
@@ -84,6 +92,7 @@ PRINTERS = (
     (errors, "show", "problems", error_document),
     (plans, "refusal_lines", "problems", documents.refusal_document),
     (diagnosis, "finding_text", "problems", documents.finding_document),
+    (diagnosis, "next_step_text", "steps", documents.next_step_document),
     (status, "findings_text", "problems", worst_finding),
     (plans.ProgressPrinter, "show", "events", event_document),
     (external_members, "start_text", "events", external_members.start_document),

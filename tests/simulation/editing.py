@@ -59,12 +59,15 @@ def advised_edits(problem):
 def edit_as_advised(user, results):
     """Makes the first edit that one of these outputs asks for. False if none changes the file."""
     problems = (each for result in reversed(results) for each in result.documents.problems)
-    for problem in problems:
-        for edit, argument in advised_edits(problem):
-            document = user.site.read()
-            edit(user, document, argument)
-            if document != user.site.read():
-                user.say(f"edits the cluster file: {edit.__name__} {argument}")
-                user.site.write(document)
-                return True
+    return any(edit_for(user, each) for each in problems)
+
+
+def edit_for(user, problem):
+    for edit, argument in advised_edits(problem):
+        document = user.site.read()
+        edit(user, document, argument)
+        if document != user.site.read():
+            user.say(f"edits the cluster file: {edit.__name__} {argument}")
+            user.site.write(document)
+            return True
     return False

@@ -9,7 +9,7 @@ from tests.simulation import actions, advice, fatal_changes, second_machine
 from tests.simulation.adopting import adopt_broken
 from tests.simulation.commands import CHANGING, LOOKING, WHEN_SHARED
 from tests.simulation.drawing import simpler
-from tests.simulation.editing import edit_as_advised
+from tests.simulation.editing import edit_as_advised, edit_for
 from tests.simulation.endings import EXCLUSIONS, QUESTIONS
 from tests.simulation.health import why_unhealthy
 from tests.simulation.user import Failure, User
@@ -18,6 +18,9 @@ MOST_COMMANDS = 25  # of the advice, at the end
 HEALTHY, FAILED = "healthy", "FAILED"
 # If one of these succeeds, it has achieved something without any step.
 WITHOUT_STEPS = ("pki import", "destroy")
+# These refusals ask whether a host is lost, a member shall leave, a loss is accepted, or which
+# history is right.
+ASKING = ("I18", "REF-003", "REF-043", "CLU-001", "CLU-002")
 VARYING = re.compile(r"etcd-\d+|\b[0-9a-f]{12,}\b|\d[\d.]*")
 
 
@@ -96,7 +99,29 @@ def act(user, action):
         user.type_literally(result.words)
     elif result.code > 0 and action.then == "advice":
         for words in followable(user, result)[:1]:
-            user.type_literally(words)
+            follow(user, words, result)
+
+
+def follow(user, words, adviser):
+    """Type a command. As the first suggestion of `adviser`, it may be refused only to ask."""
+    first = advice.advised(adviser)[:1] if adviser else []
+    if [filled_in(user, each) for each in first] != [words]:
+        return user.type_literally(words)
+    for step in adviser.documents.steps:
+        edit_for(user, step)
+    result = user.type_literally(words)
+    is_refused = result.code in (2, 3) and not result.events("planned")
+    user.counts["first suggestion", "refused" if is_refused else "accepted"] += 1
+    if is_refused and not is_question(user, result, adviser):
+        names = [advice.parse(each.words)[0] for each in (adviser, result)]
+        raise Failure(
+            "`{}` suggests `{}`, which is refused: ".format(*names) + result.error["what"]
+        )
+    return result
+
+
+def is_question(user, refusal, adviser):
+    return refusal.error.get("code") in ASKING
 
 
 def followable(user, result):
@@ -146,19 +171,22 @@ def settle(user, *, hosts_return=True):
         (name, *site.selection) for name in (("doctor",) if is_external else ("apply", "doctor"))
     ]
     waiting, tried, begun = [*user.unfinished, *first], set(), len(user.results)
+    adviser = None
     while len(user.results) - begun < MOST_COMMANDS:
         if not waiting and not edit_as_advised(user, user.results[begun:]):
             break
+        adviser = adviser if waiting else None
         waiting = waiting or list(first)
         words, before = waiting.pop(0), progress(user)
         if (words, before) in tried:
             continue
         tried.add((words, before))
-        result = user.type_literally(words)
+        result = follow(user, words, adviser)
         is_done = words == first[0] and result.code in (0, 1) and not why_unhealthy(user)
         if is_done and (is_external or user.type("plan --exit-code").code == 0):
             return
         suggested = followable(user, result) if result.code or words == first[-1] else []
+        adviser = result if suggested else None
         waiting = [*suggested, *(waiting if progress(user) == before else first)]
     results = user.results[begun:]
     problems = [problem for each in results for problem in each.documents.problems]

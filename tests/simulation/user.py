@@ -91,7 +91,8 @@ class User:
         self.results.append(result)
         self.counts[name, ending] += 1
         self.check(name, result)
-        if before is not None and (changed := before ^ self.snapshot()):
+        is_comparable = before is not None and result.code != KILLED  # its files were put back
+        if is_comparable and (changed := before ^ self.snapshot()):
             raise Failure(f"`{name}` only looks, and has changed {min(changed)[0]}")
         return result
 

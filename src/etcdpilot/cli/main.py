@@ -307,8 +307,9 @@ def run_command() -> int:
     except BrokenPipeError:
         code = PIPE_CLOSED
     except EtcdpilotError as error:
-        from etcdpilot.console.errors import show
+        from etcdpilot.console.errors import add_next_step, show
 
+        add_next_step(error, call)
         show(error, call)
         code = error.exit_code
     except Exception as error:

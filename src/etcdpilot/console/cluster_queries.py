@@ -53,12 +53,13 @@ async def judge_status(
 ) -> Status:
     from etcdpilot.workflows.context import cluster_context
     from etcdpilot.workflows.doctor import status_verdict
+    from etcdpilot.workflows.repair.advice import advised_status
 
     if isinstance(chosen, ExternalCluster):
         return await status_verdict.judged_external_cluster(chosen.config(), chosen.name, meanwhile)
     async with cluster_context.open_cluster(chosen.wanted, chosen.state) as context:
         external.log_in(context.connection)
-        return await status_verdict.judged_cluster(context, meanwhile)
+        return await advised_status(chosen, context, meanwhile)
 
 
 async def look_at_health(
@@ -104,9 +105,11 @@ def find_diagnosis(
     async def with_hosts(earlier: Diagnosis | None) -> Diagnosis:
         from etcdpilot.workflows.context import cluster_context
         from etcdpilot.workflows.doctor import diagnose
+        from etcdpilot.workflows.repair.advice import with_next_step
 
         async with cluster_context.open_cluster(chosen.wanted, chosen.state) as context:
             external.log_in(context.connection)
-            return await diagnose.diagnose_cluster(context, earlier, effort=effort, deep=deep)
+            found = await diagnose.diagnose_cluster(context, earlier, effort=effort, deep=deep)
+            return await with_next_step(chosen, context, found)
 
     return with_hosts

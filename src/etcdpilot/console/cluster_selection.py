@@ -48,7 +48,7 @@ def select_cluster(
 
         name, chosen = select_resource(file)
         select(Selection(name.as_file, names_hosts=False))
-        return chosen
+        return remembered(chosen)
     try:
         path = Path(file) if file else find_file()
     except NoClusterFile as missing:
@@ -81,7 +81,15 @@ def select_cluster(
     records = state_of(wanted, root)
     if unread(wanted):
         wanted = with_addresses(wanted, records.read(ADDRESSES))
-    return SelectedCluster(path, wanted, root, warnings)
+    return remembered(SelectedCluster(path, wanted, root, warnings))
+
+
+def remembered(cluster: SelectedCluster) -> SelectedCluster:
+    """Keep a cluster with hosts for the next step of an error."""
+    running = get_current_context(silent=True)
+    if running is not None and running.obj is not None and cluster.wanted.has_hosts:
+        running.obj["cluster"] = cluster
+    return cluster
 
 
 def resource_of(wanted: ClusterSpec) -> str:

@@ -11,8 +11,8 @@ from typing import Any, NoReturn
 import click
 
 from etcdpilot.console.advice import selection, shown
-from etcdpilot.console.documents import finding_document, line
-from etcdpilot.console.status import quorum_text
+from etcdpilot.console.documents import finding_document, line, next_step_document
+from etcdpilot.console.status import next_step_text, quorum_text
 from etcdpilot.console.text import clean, mark, more_about, wrapped
 from etcdpilot.model.advice import Remedy, rendered
 from etcdpilot.model.findings import Finding, Severity
@@ -33,6 +33,7 @@ COLOURS = {
 def diagnosis_document(diagnosis: Diagnosis, cluster: Selection | None = None) -> dict[str, Any]:
     return {
         "findings": [finding_document(finding, cluster) for finding in diagnosis.findings],
+        "next_step": next_step_document(diagnosis.next_step, cluster),
         "unchecked": [rendered(each, cluster or selection()) for each in diagnosis.unchecked],
         "auth_enabled": diagnosis.evidence.auth_enabled,
         "client_paths": [paths_document(x) for x in diagnosis.evidence.members if x.answers],
@@ -60,6 +61,8 @@ def diagnosis_text(diagnosis: Diagnosis) -> str:
         parts.append(
             "\n".join(["Not checked:", *(f"  {clean(shown(e))}" for e in diagnosis.unchecked)])
         )
+    if diagnosis.next_step:
+        parts.append(next_step_text(diagnosis.next_step))
     if diagnosis.findings:
         parts.append(more_about(tuple(dict.fromkeys(each.rule for each in diagnosis.findings))[:1]))
     return "\n\n".join(parts)

@@ -14,6 +14,7 @@ from etcdpilot.console.advice import selection, shown
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Remedy, remedy_fields, rendered
 from etcdpilot.model.codec import encode
+from etcdpilot.model.next_step import NextStep, Question, Repair
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.state.membership import Membership
 
@@ -55,11 +56,28 @@ def status_document(status: Status, cluster: Selection | None = None) -> dict[st
         },
         "members": [member_document(row) for row in status.members],
         "worst": finding_document(status.worst, cluster) if status.worst else None,
+        "next_step": next_step_document(status.next_step, cluster),
     } | (
         {"backups": backups_document(backups, cluster)}
         if backups is not None and has_backups
         else {}
     )
+
+
+def next_step_document(step: NextStep | None, cluster: Selection | None = None) -> Any:
+    if step is None:
+        return None
+    document = {
+        "kind": type(step).__name__.lower(),
+        "cause": fields_of(step.cause, "rule", "where", "what"),
+        **remedy_fields(step.remedy, cluster or selection()),
+    }
+    if isinstance(step, Repair):
+        document["loses"] = step.loses or None
+    if isinstance(step, Question):
+        document["topic"] = step.topic.value
+        document["answers"] = [next_step_document(each, cluster) for each in step.answers]
+    return document
 
 
 def finding_document(finding: Finding, cluster: Selection | None = None) -> dict[str, Any]:

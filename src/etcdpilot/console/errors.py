@@ -7,15 +7,21 @@ import json
 import os
 import re
 import sys
+from contextlib import suppress
+from typing import TYPE_CHECKING, cast
 
 import click
 
 from etcdpilot.console.advice import selection
 from etcdpilot.console.text import clean, indented, more_about, wrapped
 from etcdpilot.files.atomic_writes import NO_ROOM, no_room
-from etcdpilot.model.advice import Remedy, remedy_fields
+from etcdpilot.model.advice import Remedy, is_option, remedy_fields
 from etcdpilot.model.errors import EtcdpilotError, InternalError, Refused, SpecError
+from etcdpilot.model.next_step import first_repair
 from etcdpilot.model.selection import Selection
+
+if TYPE_CHECKING:
+    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 
 def show(error: EtcdpilotError, call: dict[str, object] | None = None) -> None:
@@ -39,6 +45,23 @@ def show(error: EtcdpilotError, call: dict[str, object] | None = None) -> None:
         click.echo(line, err=True)
     if error.promise:
         click.echo(f"  {more_about([error.promise])}", err=True)
+
+
+def add_next_step(error: EtcdpilotError, call: dict[str, object]) -> None:
+    """Look at the whole cluster if the error advises a repair. It knows only its own obstacle."""
+    cluster = call.get("cluster")
+    failed = selection(call).verb
+    advised = first_repair(error.advice)
+    if cluster is None or advised is None or failed in ("doctor", "status", "repair"):
+        return
+    if advised.verb == failed and any(map(is_option, advised.words)):
+        return  # it asks for a decision about the command that the user has chosen
+    import asyncio
+
+    from etcdpilot.workflows.repair.advice import advise
+
+    with suppress(EtcdpilotError, OSError, KeyboardInterrupt):  # the first error matters more
+        asyncio.run(advise(error, cast("SelectedCluster", cluster), failed))
 
 
 def show_in_json(what: str, exit_code: int) -> int:
@@ -100,6 +123,10 @@ def document(error: EtcdpilotError, cluster: Selection) -> dict[str, object]:
         "exit_code": error.exit_code,
         "facts": error.facts,
     }
+    if error.next_step is not None:
+        from etcdpilot.console.documents import next_step_document
+
+        found["next_step"] = next_step_document(error.next_step, cluster)
     if isinstance(error, Refused):
         found["code"] = error.code
     if isinstance(error, SpecError):

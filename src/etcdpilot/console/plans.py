@@ -7,6 +7,7 @@ import re
 import sys
 import time
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -17,6 +18,7 @@ from etcdpilot.console.status import quorum_text
 from etcdpilot.console.text import clean, indented, marked, more_about, terminal_width, wrapped
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.v2_api import ENABLE_V2
+from etcdpilot.model.next_step import first_repair
 from etcdpilot.model.plans.events import (
     Done,
     Event,
@@ -160,9 +162,10 @@ def warning_lines(plan: Plan) -> list[str]:
 
 def agreement_text(plan: Plan, *, details: bool) -> str:
     """The plan as it is shown before the question. If it is refused, only its refusals, without the
-    first one, which the error that follows shows."""
+    first one, which the error that follows shows. That also names the repair."""
     if plan.refusals:
-        return "\n".join(refusals_lines(plan.refusals[1:]))
+        others = (replace(x, remedy="") if first_repair(x.remedy) else x for x in plan.refusals[1:])
+        return "\n".join(refusals_lines(tuple(others)))
     return plan_text(plan, details=details)
 
 

@@ -7,6 +7,7 @@ from etcdpilot.console.text import clean, columns, mark, marked, wrapped
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding
+from etcdpilot.model.next_step import NextStep
 from etcdpilot.model.reports.backups import Backups
 from etcdpilot.model.reports.certificate_rows import is_of_expiry
 from etcdpilot.model.reports.health import Health
@@ -88,13 +89,20 @@ def findings_text(status: Status) -> str:
         return ""
     first, *others = status.findings
     urgent = [each for each in others if each.severity.is_bad or is_of_expiry(each)]
+    step = status.next_step
+    shows_own = first.remedy and step is None
     lines = [
         headline(first),
         wrapped("  ", clean(first.why)) if first.why else "",
-        wrapped("  To do: ", Remedy(first.remedy)) if first.remedy else "",
+        wrapped("  To do: ", Remedy(first.remedy)) if shows_own else "",
         *map(headline, urgent[:MOST_FINDINGS]),
+        next_step_text(step) if step else "",
     ]
     return "\n".join(filter(None, lines)) + (MORE if others else "")
+
+
+def next_step_text(step: NextStep) -> str:
+    return wrapped("Next step: ", step.remedy)
 
 
 def headline(finding: Finding) -> str:

@@ -7,11 +7,14 @@ running. InternalError: a bug in etcdpilot. Each says what happened, why, and wh
 
 from __future__ import annotations
 
-from typing import Any, ClassVar, Self
+from typing import TYPE_CHECKING, Any, ClassVar, Self
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy, cleaned
 from etcdpilot.model.sentences import clean
+
+if TYPE_CHECKING:
+    from etcdpilot.model.next_step import NextStep
 
 
 class EtcdpilotError(Exception):
@@ -20,6 +23,7 @@ class EtcdpilotError(Exception):
 
     exit_code: ClassVar[int] = 1
     promise = ""  # the code of the promise that is at stake, such as I2
+    next_step: NextStep | None = None  # if the cluster needs a repair
 
     def __init__(self, what: str, *, why: str = "", remedy: Advice = "") -> None:
         self.what, self.why, self.advice = clean(what), clean(why), cleaned(remedy)

@@ -8,6 +8,26 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.findings import Finding
 
+RESTORES = ("recover quorum", "recover data", "restore")
+# The commands that repair, least loss first.
+PURPOSES = {
+    "recover password": "Set a new password for root",
+    "pki renew": "Renew the certificates",
+    "apply": "Start what is down, and make the cluster match its file",
+    "up": "Start the members as they were",
+    "restart": "Restart what does not work",
+    "pki rescue": "Start the members with new certificates",
+    "pki rotate-ca": "Replace the CA",
+    "recover nospace": "Free space, and clear the alarm",
+    "defrag": "Free space",
+    "member update": "Correct the address of the member",
+    "member replace": "Replace the member. It copies the data from the others",
+    "member remove": "Remove the member. The others keep the data",
+    "recover quorum": "Rebuild the cluster from the members that have data",
+    "recover data": "Rebuild the cluster from what the databases and WALs hold",
+    "restore": "Restore the backup",
+}
+
 
 class Topic(Enum):
     """Names what only a person knows, or may decide. The values are in JSON."""
@@ -57,3 +77,14 @@ class Question:
 
 
 NextStep = Repair | Question | Task
+
+
+def first_repair(advice: Advice) -> Command | None:
+    """Return the first of our commands in this advice, if it is a repair."""
+    first = next((each for each in Remedy(advice).commands if each.ours), None)
+    return Command(words=first.words) if first and first.verb in PURPOSES else None
+
+
+def agrees(advice: Advice, step: NextStep) -> bool:
+    has_edits = set(step.remedy.edits) <= set(Remedy(advice).edits)
+    return has_edits and first_repair(advice) == first_repair(step.remedy)

@@ -313,10 +313,13 @@ class WatchedCluster:
 
     async def _diagnosis_of(self, context: ClusterContext) -> Diagnosis:
         from etcdpilot.workflows.doctor.diagnose import diagnose_cluster, diagnose_external_cluster
+        from etcdpilot.workflows.repair.advice import with_next_step
 
         if isinstance(self.chosen, ExternalCluster):
             return await diagnose_external_cluster(self.chosen.config(), self.name, self.diagnosis)
-        return await diagnose_cluster(context, self.diagnosis)
+        assert self.chosen is not None
+        diagnosis = await diagnose_cluster(context, self.diagnosis)
+        return await with_next_step(self.chosen, context, diagnosis)
 
     async def _report(self) -> None:
         from etcdpilot.workflows.pki import certificates

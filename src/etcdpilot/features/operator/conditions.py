@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from etcdpilot.features.operator.approval import Approval, ApprovalState
 from etcdpilot.model.advice import Advice, Command, Remedy, rendered
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
+from etcdpilot.model.next_step import NextStep, agrees, first_repair
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.spec.resources import APPROVE, ResourceName
 
@@ -56,6 +57,11 @@ class StatusProblem:
     def of_finding(cls, finding: Finding) -> StatusProblem:
         what = f"{finding.where}: {finding.what}"
         return cls("Unhealthy", what, finding.why, finding.remedy, finding.rule)
+
+    def in_line_with(self, step: NextStep | None) -> StatusProblem:
+        if step is None or first_repair(self.remedy) is None or agrees(self.remedy, step):
+            return self
+        return replace(self, remedy=step.remedy)
 
     def document(self, name: ResourceName) -> Document:
         texts = {"code": self.code, "what": self.what, "why": self.why, "remedy": self.remedy}

@@ -44,7 +44,7 @@ from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_ref
 from etcdpilot.workflows.commands import changes
 from etcdpilot.workflows.context import cluster_context
 from etcdpilot.workflows.context.resources import ETCD_CLUSTER, cluster_of, is_paused
-from etcdpilot.workflows.doctor import status_verdict
+from etcdpilot.workflows.repair.advice import advised_status
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
@@ -245,7 +245,7 @@ class Round:
                 require_no_refusals(plan)
                 if only_waits(plan) and (plan.steps or not self.is_new):
                     self.report.write({"setback": None})
-                    self.status = await status_verdict.judged_cluster(context, lambda status: None)
+                    self.status = await advised_status(cluster, context)
                     return
         await self.apply(change)
 
@@ -313,11 +313,13 @@ class Round:
         try:
             if self.status is None:
                 async with cluster_context.open_cluster(cluster.wanted, cluster.state) as context:
-                    self.status = await status_verdict.judged_cluster(context, lambda status: None)
+                    self.status = await advised_status(cluster, context)
         except EtcdpilotError as error:
             leave_alone(self.report, "Unknown", StatusProblem.of_error("CannotLook", error))
             return False
         status, identity = self.status, self.state.identity()
+        step = status.next_step
+        problems = [each.in_line_with(step) for each in problems]
         said = {each.what for each in problems}
         found = (*conditions.problems_of(status), *upkeep.left_to_people(cluster))
         problems += {each.what: each for each in found if each.what not in said}.values()
@@ -325,6 +327,7 @@ class Round:
         phase = "Degraded" if problems else "Waiting" if self.waits_for else "Healthy"
         fields = conditions.cluster_fields(status) | {
             "phase": "Paused" if progressing.reason == "Paused" else phase,
+            "nextStep": conditions.for_reader(step.remedy, self.report.name) if step else None,
             "toolsImage": self.image or None,
             "failedRequest": self.failed_request or None,
         }

@@ -15,6 +15,8 @@ from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.unreachable import NoAnswer
 
 if TYPE_CHECKING:
+    from etcdpilot.model.next_step import NextStep
+    from etcdpilot.model.reports.diagnosis import Diagnosis
     from etcdpilot.model.reports.evidence import Inquiry
     from etcdpilot.model.state.entrances import Entrance
     from etcdpilot.model.state.observation import EtcdObservation
@@ -87,6 +89,8 @@ class Status:
     returned: tuple[ReturnedMember, ...] = ()  # they answer with a former ID of this cluster
     inquiry: Inquiry | None = None  # what was seen of members that gave no status
     has_unseen_consumers: bool = False  # their certificates are on hosts that did not answer
+    diagnosis: Diagnosis | None = None  # if the answers gave cause for one
+    next_step: NextStep | None = None
 
     def judged_by(self, findings: Iterable[Finding]) -> Status:
         problems = tuple(each for each in findings if each.severity is not Severity.INFO)

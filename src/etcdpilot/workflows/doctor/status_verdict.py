@@ -124,6 +124,7 @@ async def diagnosed(
     if not status.healthy:
         meanwhile(status)
     try:
-        return status.judged_by((await diagnose()).findings)
+        diagnosis = await diagnose()
+        return replace(status.judged_by(diagnosis.findings), diagnosis=diagnosis)
     except EtcdpilotError as error:  # such as a damaged record that the members do not need
         return replace(status, undiagnosed=error.what)

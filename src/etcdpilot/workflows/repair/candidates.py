@@ -8,35 +8,15 @@ from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.next_step import Question, Repair, Task, Topic
+from etcdpilot.model.next_step import PURPOSES, RESTORES, Question, Repair, Task, Topic
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.steps.steps import StartMembers, WriteFiles
 from etcdpilot.planning.checks.data import lost_data, once_others_run
 
-RESTORES = (*RECOVERIES, "restore")
-# The least loss is first.
-PURPOSES = {
-    "recover password": "Set a new password for root",
-    "pki renew": "Renew the certificates",
-    "apply": "Start what is down, and make the cluster match its file",
-    "up": "Start the members as they were",
-    "restart": "Restart what does not work",
-    "pki rescue": "Start the members with new certificates",
-    "pki rotate-ca": "Replace the CA",
-    "recover nospace": "Free space, and clear the alarm",
-    "defrag": "Free space",
-    "member update": "Correct the address of the member",
-    "member replace": "Replace the member. It copies the data from the others",
-    "member remove": "Remove the member. The others keep the data",
-    "recover quorum": "Rebuild the cluster from the members that have data",
-    "recover data": "Rebuild the cluster from what the databases and WALs hold",
-    "restore": "Restore the backup",
-}
 LOSSES = {
     "recover quorum": "Writes that no remaining member has are lost.",
     "recover data": "Writes that cannot be read any more are lost.",

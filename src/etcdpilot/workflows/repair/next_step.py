@@ -8,12 +8,20 @@ person must remove the obstacle. There is no search over several steps: each beg
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.edits import SpecEdit, spec_edits
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.next_step import NextStep, Question, Repair, Task, Topic
+from etcdpilot.model.next_step import (
+    RESTORES,
+    NextStep,
+    Question,
+    Repair,
+    Task,
+    Topic,
+    agrees,
+)
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.histories import histories_of, names_in
 from etcdpilot.planning.commands.apply import voters_given_up
@@ -21,7 +29,7 @@ from etcdpilot.workflows.change.open_operations import binding_operations
 from etcdpilot.workflows.change.plan_loop import require_no_refusals
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
-from etcdpilot.workflows.repair.candidates import RESTORES, Situation, keeps_cluster
+from etcdpilot.workflows.repair.candidates import Situation, keeps_cluster
 from etcdpilot.workflows.repair.trials import Trials
 
 MOST_TRIALS = 8  # for the first choices, and again for the last resorts
@@ -51,7 +59,17 @@ async def next_step(
     step = step or await choice.best_of(situation.last_resorts())
     if step and not desired.exists and not operations:
         return Task(cause, Remedy(cause.remedy))  # to build a cluster is no repair
-    return step or choice.task()
+    return in_words_of_cause(step) if step else choice.task()
+
+
+def in_words_of_cause(step: Repair | Question) -> Repair | Question:
+    """Prefer the remedy of the finding if it says the same, because it has more details."""
+    remedy = Remedy(step.cause.remedy)
+    if not agrees(remedy, step) or remedy.edits:
+        return step
+    if isinstance(step, Question):
+        return replace(step, wording=remedy)
+    return replace(step, remedy=remedy)
 
 
 def question_about_histories(diagnosis: Diagnosis) -> Question | None:

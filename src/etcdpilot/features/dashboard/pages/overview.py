@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
@@ -31,6 +32,7 @@ from etcdpilot.features.dashboard.pieces import (
     with_code,
 )
 from etcdpilot.model.advice import Command, Remedy, rendered
+from etcdpilot.model.next_step import Question
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
@@ -125,7 +127,7 @@ def file_view(cluster: WatchedCluster) -> Html | None:
 
 
 def next_step(cluster: WatchedCluster, *, changes: bool) -> Html | None:
-    """The first command of the first finding. Its card has the conditions and the alternatives."""
+    """Show the first command of the next step. A finding has the conditions and alternatives."""
     if cluster.status is not None and cluster.status.is_missing and cluster.is_managed:
         build = Command("apply")
         plan = plan_button(Remedy(build), cluster) if changes else None
@@ -134,13 +136,17 @@ def next_step(cluster: WatchedCluster, *, changes: bool) -> Html | None:
     worst = next(iter(health.findings_of(cluster)), None)
     if worst is None or verdict(cluster).kind == "good":
         return None
+    step = cluster.present_diagnosis.next_step if cluster.present_diagnosis else None
+    if step is not None:
+        worst = replace(step.cause, remedy=step.remedy)
+    question = [step.text, " "] if isinstance(step, Question) else None
     link = tag("a", f"{worst.rule}: cause and advice", href="#findings")
     first = next(iter(Remedy(worst.remedy).commands), None)
     if first is None or not worst.severity.is_bad or cluster.present_diagnosis is None:
         return tag("div", tag("p", tag("a", "See the findings", href="#findings")), class_="next")
     plan = plan_button(Remedy(first), cluster) if changes else None
     box = command_box(first.line(cluster.selection))
-    return tag("div", tag("p", link), box, plan, class_="next")
+    return tag("div", tag("p", question, link), box, plan, class_="next")
 
 
 def numbers_view(cluster: WatchedCluster) -> Html:
