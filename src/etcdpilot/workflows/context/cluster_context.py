@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.state.locks import Holder
+    from etcdpilot.model.state.observation import Observation
     from etcdpilot.model.steps.steps import Step
     from etcdpilot.state.journal import Journal
 
@@ -60,6 +61,7 @@ class ClusterContext:
     taken_over: Holder | None = None  # whose expired lock, until the journal says so
     external_identity: Identity | None = None  # as its members report it
     automatic: bool = False  # the change was started by `upkeep run`
+    shared_look: Observation | None = None  # in place of a new one, for plans that are only tried
     left_hosts_asked: bool = False  # whether they are back, which is asked once
     installed: tuple[
         InstalledMember, ...

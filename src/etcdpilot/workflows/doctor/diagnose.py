@@ -290,7 +290,9 @@ async def diagnose_cluster(
     evidence = await with_managed_starts(evidence, context, earlier)
     if is_in_doubt(evidence):
         evidence = await with_copies(evidence, context.connection, context)
-    return diagnosis_of(await look_deeper(evidence, context.connection) if deep else evidence)
+    if deep:
+        evidence = await look_deeper(evidence, context.connection)
+    return replace(diagnosis_of(evidence), inputs=inputs)
 
 
 async def pods_of_members(wanted: ClusterSpec) -> PodsEvidence | None:
