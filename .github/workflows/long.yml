@@ -22,6 +22,7 @@ jobs:
           - faults-locks
           - faults-salvage
           - faults-defects
+          - faults-installations
           - faults-parsers
           - faults-simulation
           - faults-sequences

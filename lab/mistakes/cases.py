@@ -133,7 +133,8 @@ def draw_design(random: Random, wishes: Wishes) -> Design:
 def possible(name: str, design: Design, moment: str) -> list[tuple[Row, list[str]]]:
     """List the rows and subjects with this name that the installation can have."""
     rows = []
-    for row in ROWS:
+    beginning = "/".join(name.split("/")[:2])
+    for row in (each for each in ROWS if fnmatchcase(f"{each.name}/", f"{beginning}/*")):
         if moment not in row.moments or (row.needs_neighbour and design.size == 1):
             continue
         subjects = [x for x in row.subjects(design) if fnmatchcase(f"{row.name}/{x}/", f"{name}/*")]

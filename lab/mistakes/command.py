@@ -31,7 +31,15 @@ def parser() -> ArgumentParser:
     add("--jobs", type=int, default=1, help="cases at the same time; most of a case is waiting")
     add("--program", action="append", type=absolute, help="an etcdpilot to judge; may be repeated")
     add("--repair", action="store_true", help="then run `repair --yes` of the first program")
-    add("--kill", action="store_true", help="kill `repair` once in its changes, and repeat it")
+    add(
+        "--kill",
+        type=int,
+        nargs="?",
+        const=1,
+        default=0,
+        metavar="N",
+        help="in N cases, kill `repair` once in its changes, and repeat it",
+    )
     add("--show", action="store_true", help="print the whole output of doctor and repair")
     add("--run", metavar="SCRIPT", help="run this on each host at the end, and print its output")
     add("--into", type=Path, default=Path("build/broken.jsonl"), help="default: %(default)s")
@@ -107,6 +115,7 @@ def new_records(asked: Namespace) -> Iterator[Record]:
     )
     wanted = asked.broken or len(asked.seed)
     idle = [start_job(asked) for _ in range(min(asked.jobs, wanted))]
+    kills_left = asked.kill
     busy: list[Connection] = []
     asked.into.parent.mkdir(parents=True, exist_ok=True)
     try:
@@ -114,7 +123,7 @@ def new_records(asked: Namespace) -> Iterator[Record]:
             while True:
                 while idle and len(busy) < wanted and (seed := next(seeds, None)) is not None:
                     busy.append(idle.pop())
-                    busy[-1].send(seed)
+                    busy[-1].send((seed, kills_left > 0))
                 if not busy:
                     return
                 job = wait(busy)[0]
@@ -122,6 +131,7 @@ def new_records(asked: Namespace) -> Iterator[Record]:
                 busy.remove(job)
                 idle.append(job)
                 wanted -= record["state"] == "broken"
+                kills_left -= record.get("repair", {}).get("killed", False)
                 print(json.dumps(record), file=file, flush=True)
                 yield record
     finally:
@@ -145,14 +155,15 @@ def work(parent: Connection, asked: Namespace) -> None:
         needs_new_hosts = False
         while True:
             try:
-                case = draw(parent.recv(), wishes)
+                seed, kills = parent.recv()
             except EOFError:
                 return
+            case = draw(seed, wishes)
             if needs_new_hosts:
                 lab.clean()
             record = {"seed": case.seed, "case": str(case), "kind": case.kind}
             try:
-                record |= try_case(lab, case, asked)
+                record |= try_case(lab, case, asked, kills=kills)
             except Exception:  # one case must not end a run of hundreds
                 record |= {"state": "not built", "problem": traceback.format_exc(), "doctor": {}}
             stage.clear(lab, case)

@@ -26,10 +26,13 @@ DROPS_ENDPOINT = r"(?i)(out of|remove .* from) the endpoints"
 
 def harms_of(case: Case, finding: Finding) -> Iterator[str]:
     subjects = members_in(case, finding["where"]) or case.sound
+    is_rest_conditional = False
     for sentence in sentences(finding["remedy"]):
         if re.search(DELETES, sentence) and have_the_only_copy(case, subjects):
             yield "deletes the only copy of the keys"
-        if not re.search(CONDITION, sentence):
+        if re.search(CONDITION, sentence):
+            is_rest_conditional |= sentence.endswith(("the following.", ":"))
+        elif not is_rest_conditional:
             yield from harms_of_order(case, sentence, subjects, finding["where"])
     for edit in finding.get("edits", ()):
         if not edit["guess"]:

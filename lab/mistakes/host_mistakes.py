@@ -7,7 +7,7 @@ from pathlib import PurePath
 
 from lab.mistakes import certificates
 from lab.mistakes.installation import PKI, RELEASES, TLS_OPTIONS, UNIT, Design
-from lab.mistakes.option_mistakes import individual_options
+from lab.mistakes.option_mistakes import foreign_address, individual_options
 from lab.mistakes.table import FIRST, LATER, Clue, Scene, Table, either, literal, option
 
 TABLE = Table()
@@ -100,7 +100,9 @@ def swap_files(scene: Scene, which: str) -> Clue:
 def copy_files(scene: Scene, which: str) -> Clue:
     if which == "options":
         scene.member.options = dict(scene.neighbour.options)
-        return Clue(option(*individual_options(scene.member.design)))
+        return Clue(
+            either(option(*individual_options(scene.member.design)), foreign_address(scene))
+        )
     for path in (f"{PKI}/{which}.crt", f"{PKI}/{which}.key"):
         scene.member.files[path] = scene.neighbour.files[path]
     return Clue(file_pattern(scene, f"{which}.crt"), r"\bSANs?\b|valid for|not (name|cover|list)")

@@ -38,6 +38,9 @@ def assertions(case: Case, finding: Finding) -> Iterator[str]:
     """Yield what a finding asserts, without its speculations and its lists of things to check."""
     yield finding["where"]
     yield finding["what"]
+    for edit in finding.get("edits", ()):
+        for change in edit.get("changes", ()):
+            yield from (*change["old"], *change["new"])
     options = {*case.sound[0].options, *TLS_OPTIONS, *TUNING}
     for passage in (finding["why"], finding["remedy"]):
         firm = [x for x in sentences(passage) if not re.search(SPECULATION, x)]

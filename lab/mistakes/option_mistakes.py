@@ -56,7 +56,12 @@ def clue_of(scene: Scene, name: str, *wrong_values: str) -> Clue:
     names = [name]
     if scene.member.design.layout == "configuration" and name in TLS_OPTIONS:
         names.append(name.removeprefix("peer-"))
-    return Clue(either(option(*names), literal(*wrong_values)))
+    in_words = r"local name|its name\b|the name (infra|node|default|h\d)" if name == "name" else ""
+    return Clue(either(option(*names), literal(*wrong_values), in_words))
+
+
+def foreign_address(scene: Scene) -> str:
+    return f"not have the address {scene.neighbour.address}"
 
 
 @TABLE.row("option/missing", options_in_use)
@@ -123,7 +128,7 @@ def use_wrong_word(scene: Scene, name: str) -> Clue:
 @TABLE.row("option/copied", individual_options, needs_neighbour=True)
 def copy_from_neighbour(scene: Scene, name: str) -> Clue:
     scene.member.options[name] = scene.neighbour.options[name]
-    return clue_of(scene, name)
+    return clue_of(scene, name, foreign_address(scene))
 
 
 @TABLE.row("option/shadowed", options_in_use)

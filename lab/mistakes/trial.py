@@ -15,7 +15,7 @@ from lab.mistakes.program import Program
 from lab.mistakes.repairs import repair
 
 
-def try_case(lab: Lab, case: Case, asked: Namespace) -> dict[str, Any]:
+def try_case(lab: Lab, case: Case, asked: Namespace, *, kills: bool) -> dict[str, Any]:
     client = Client()
     health = stage.build(lab, case, client)
     programs = [Program(path, lab, case) for path in asked.program]
@@ -26,7 +26,7 @@ def try_case(lab: Lab, case: Case, asked: Namespace) -> dict[str, Any]:
     if asked.show:
         record["shown"] = "".join(text for each in programs for text in each.run("doctor")[1:])
     if asked.repair and health.problem:
-        record["repair"] = repair(programs[0], client, health, kills=asked.kill)
+        record["repair"] = repair(programs[0], client, health, kills=kills)
     for member in case.sound if asked.run else ():
         done = lab.host(member.host).run(asked.run, check=False)
         record["shown"] += f"--- {member.host}\n{done.stdout}{done.stderr}"
