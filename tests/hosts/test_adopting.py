@@ -6,10 +6,12 @@ from __future__ import annotations
 import re
 import shlex
 import shutil
+import signal
 from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
+import yaml
 
 from lab import Lab
 from lab.host import Host
@@ -20,6 +22,7 @@ from tests.hosts.foreign_layouts import (
     ALLBLUE,
     BY_HAND,
     CONF,
+    DEBIAN,
     KUBEADM,
     PATRONI,
     SERVICES,
@@ -247,3 +250,31 @@ def test_static_pods_are_moved_to_hosts_of_their_own_while_kubernetes_uses_them(
         # The files that are left on the host must be enough to start it again.
         host.kill("kube-apiserver")
     until(lambda: all(is_ready(host) for host in old), 120)
+
+
+@only_long
+def test_a_cluster_without_tls_gets_https_a_new_disk_and_the_restart_of_a_hung_member(
+    three_hosts: Lab, tmp_path: Path
+) -> None:
+    hosts = three_hosts.hosts
+    build(hosts, DEBIAN, ETCD[OLD])
+    site = adopted(Site(three_hosts, tmp_path / "site"), hosts)
+    site.ctl("put", "kept", "x")
+    document = yaml.safe_load(site.file.read_text()) | {"tls": {"mode": "mutual"}}
+    site.write(yaml.safe_dump(document))
+    site.run("pki", "client", "app")
+    site.run("apply", "--yes", timeout=300)
+    assert "http://" not in site.run("member", "list", "-o", "json").stdout
+
+    for host in hosts:
+        host.run("mkdir -p /mnt/ssd && mount -t tmpfs -o mode=755 ssd /mnt/ssd")
+    document["hosts"].setdefault("paths", {})["data"] = "/mnt/ssd/etcd"
+    site.write(yaml.safe_dump(document))
+    site.run("apply", "--yes", timeout=300)
+    assert all(host.output_of("ls /mnt/ssd/etcd").split() == ["member"] for host in hosts)
+
+    hosts[1].kill("etcd", signal.SIGSTOP)
+    site.run("apply", "--yes", timeout=300)
+    assert site.healthy() and site.ctl("get", "kept") == "kept\nx\n"
+    for host in hosts:
+        host.run("umount -l /mnt/ssd")
