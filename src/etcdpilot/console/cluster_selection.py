@@ -55,6 +55,7 @@ def select_cluster(
         if not closed_folder(LOCAL_FOLDER):
             from etcdpilot.console.instead import name_own_etcd
 
+            select(Selection())  # so that the advice repeats the arguments
             name_own_etcd(missing, get_current_context().command_path)
         raise
     wanted, warnings = read(path)

@@ -82,6 +82,7 @@ def newcomer(name: str, row: MemberRow, status: Status) -> Newcomer:
         other.client_urls[0],
         other.peer_urls[0],
         status.version or "",
+        status.shared_options,
     )
 
 

@@ -69,7 +69,7 @@ def instead_of(command: str, manager: Manager, *, has_file: bool) -> Remedy:
 
 def refuse_external(file: Path, access: ClientAccess | None, command_path: str) -> Refused:
     """`command_path` as click has it: "etcdpilot pki renew"."""
-    command = command_path.partition(" ")[2]
+    command = command_path.rpartition(" -m ")[2].partition(" ")[2]
     endpoints = [Endpoint.parse(each) for each in access.endpoints] if access else []
     manager = manager_of(members_at(endpoints, find_own_etcds()))
     return Refused(
@@ -107,7 +107,7 @@ def refuse_in_pods(command_path: str) -> None:
 def name_own_etcd(missing: SpecError, command_path: str) -> None:
     """If there is no cluster file, but something else runs an etcd here, the user means that one.
     A new cluster would not help."""
-    found, command = find_own_etcds(), command_path.partition(" ")[2]
+    found, command = find_own_etcds(), command_path.rpartition(" -m ")[2].partition(" ")[2]
     again = replace(Command.recorded(command), again=True)
     if not found:
         if command in REPAIRS:

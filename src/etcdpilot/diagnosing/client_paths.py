@@ -22,6 +22,12 @@ from etcdpilot.model.reports.evidence import ClusterEvidence, Consumer, MemberEv
 from etcdpilot.model.sentences import listed, quoted
 
 WHO = "etcdpilot and etcdctl use gRPC, which works. Patroni and APISIX use the gateway."
+OF_MEMBERS = (Obstacle.NOT_IN_SANS, Obstacle.NOT_WHITELISTED)  # every client meets these
+CURES = {
+    Obstacle.NOT_IN_SANS: "Issue its server certificate again, with {} among the SANs.",
+    Obstacle.NOT_WHITELISTED: "Add {} to `host-whitelist`, and restart the members one at a time.",
+    Obstacle.PROXIED: "Add {} to `NO_PROXY` and `no_proxy`. etcdpilot itself uses no proxy.",
+}
 
 
 def gateways_in(evidence: ClusterEvidence, state: GatewayState) -> dict[str, GatewayAnswer]:
@@ -241,7 +247,7 @@ def advertised_urls(evidence: ClusterEvidence) -> Iterator[Finding]:
                 "Clients that take their endpoints from the member list cannot use it, such as Patroni and "
                 "`etcdctl --cluster`.",
                 Remedy("Give it the URLs of the cluster file:", Command("apply"))
-                if evidence.managed
+                if evidence.managed and obstacle is not Obstacle.NOT_WHITELISTED
                 else correction(MemberUrl.parse(url), obstacle, member, listening),
             )
     if from_here:
@@ -257,9 +263,27 @@ def advertised_urls(evidence: ClusterEvidence) -> Iterator[Finding]:
         )
 
 
+def failing_names(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Only note what may work from the client's own machine, or may be meant so."""
+    for obstacle in Obstacle:
+        urls = [url for url, met in evidence.client_names if met is obstacle]
+        users = [x for x in evidence.consumers if set(urls).intersection(urls_in(*x.endpoints))]
+        if not urls or not (users or obstacle in CURES):
+            continue
+        cure = CURES.get(obstacle, "If this cluster is meant, correct the endpoint or DNS for {}.")
+        yield Finding(
+            "CONS-014",
+            Severity.WARNING if obstacle in OF_MEMBERS else Severity.INFO,
+            CLUSTER,
+            f"Clients may fail at {', '.join(quoted(str(x)) for x in urls)}: {obstacle.value}.",
+            " ".join(f"{x.program} on {x.where} has it in {x.file}." for x in users),
+            cure.format(",".join(dict.fromkeys(quoted(url.host) for url in urls))),
+        )
+
+
 def is_wrong(url: str, obstacle: Obstacle, used: str, listening: tuple[MemberUrl, ...]) -> bool:
     """A port is wrong only if its host is the member's own, and nothing forwards to the member."""
-    if obstacle in (Obstacle.OTHER_SCHEME, Obstacle.NOT_IN_SANS):
+    if obstacle in (Obstacle.OTHER_SCHEME, *OF_MEMBERS):
         return True
     advertised, is_direct = MemberUrl.parse(url), bool(set(urls_in(used)) & set(listening))
     at_its_host = [each for each in listening if each.host == advertised.host]
@@ -272,8 +296,8 @@ def correction(
 ) -> str:
     """The host stays: the one that etcdpilot has used may work only from here. So do the member's
     other URLs."""
-    if obstacle is Obstacle.NOT_IN_SANS:
-        return f"Issue its server certificate again, with {quoted(url.host)} among the SANs."
+    if obstacle in OF_MEMBERS:
+        return CURES[obstacle].format(quoted(url.host))
     at_its_host = (str(each) for each in listening if each.host == url.host)
     right = member.url if obstacle is Obstacle.OTHER_SCHEME else next(at_its_host)
     advertised = member.entry.client_urls if member.entry else (str(url),)
@@ -286,6 +310,7 @@ RULES = (
     gateway_off,
     gateway_broken,
     advertised_urls,
+    failing_names,
     common_name_refused,
     only_grpc,
     v2_api,

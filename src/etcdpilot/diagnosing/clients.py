@@ -3,15 +3,14 @@ read. A high number alone is no finding, because a large Kubernetes has many of 
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterator
 from datetime import timedelta
 from urllib.parse import urlsplit
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, metrics_of, quorum_of
+from etcdpilot.diagnosing.metrics import out_of_proportion, refused_requests
 from etcdpilot.diagnosing.thresholds import (
     LEAKED_LEASES,
-    MANY_DENIALS,
     MANY_WATCHERS,
     VERY_MANY_WATCHERS,
     WATCHERS_OF_A_CLIENT,
@@ -21,7 +20,6 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence, MemberMetrics
 from etcdpilot.model.reports.peers import RESERVED_FILES
-from etcdpilot.model.sentences import quoted
 from etcdpilot.model.units import briefly, plural, size
 
 
@@ -158,30 +156,6 @@ def too_many_connections(evidence: ClusterEvidence) -> Iterator[Finding]:
         )
 
 
-def denied_requests(evidence: ClusterEvidence) -> Iterator[Finding]:
-    """Only a note: the counters do not tell whether it still happens."""
-    denied: Counter[str] = Counter()
-    for metrics in metrics_of(evidence).values():
-        denied.update(dict(metrics.denied))
-    if denied.total() < MANY_DENIALS:
-        return
-    methods = ", ".join(f"{quoted(name)} {count}" for name, count in denied.most_common())
-    yield Finding(
-        "AUTH-006",
-        Severity.INFO,
-        CLUSTER,
-        f"Since the members started, they answered {denied.total()} requests with “permission denied”: {methods}.",
-        "A client uses keys or calls that its roles do not cover. A permission for the prefix `/app/` does not "
-        "cover the key `/app`.",
-        Remedy(
-            "Compare the keys that the client uses with the permissions of its user:",
-            Command("ctl -- user get USER --detail")
-            if evidence.managed
-            else Command.shell("etcdctl user get USER --detail", remark="# as root"),
-        ),
-    )
-
-
 def measured(evidence: ClusterEvidence) -> Iterator[tuple[MemberEvidence, MemberMetrics]]:
     metrics = metrics_of(evidence)
     return ((each, metrics[each.name]) for each in evidence.members if each.name in metrics)
@@ -198,4 +172,4 @@ def port_of(member: MemberEvidence) -> str:
     return port if port.isdecimal() else "2379"
 
 
-RULES = (leaked_watchers, slow_watchers, leaked_leases, denied_requests)
+RULES = (leaked_watchers, slow_watchers, leaked_leases, refused_requests, out_of_proportion)

@@ -15,6 +15,7 @@ from etcdpilot.rendering.process_options import command_line_options, running_op
 
 REMOVE = "Remove the option from the service or manifest of the member, then restart the member."
 DEFAULT_HEARTBEAT, DEFAULT_ELECTION = 100, 1000  # milliseconds
+SHARED = ("heartbeat-", "election-", "quota-", "auto-compaction-", "max-", "snapshot-count")
 
 
 def options_of(evidence: ClusterEvidence) -> dict[str, Mapping[str, str]]:
@@ -38,6 +39,14 @@ def with_files(evidence: ClusterEvidence) -> dict[str, Mapping[str, str]]:
     running = options_of(evidence)
     written = {x.name: {**x.options, **running.get(x.name, {})} for x in evidence.installed}
     return running | written
+
+
+def shared_options(evidence: ClusterEvidence) -> tuple[tuple[str, str], ...]:
+    """List the timers and limits that a new member needs to behave like the others."""
+    options = {name: x for each in with_files(evidence).values() for name, x in each.items()}
+    return tuple(
+        (name, x) for name, x in options.items() if name.startswith(SHARED) and x.isalnum()
+    )
 
 
 def is_on(options: Mapping[str, str], name: str) -> bool:

@@ -12,7 +12,7 @@ from etcdpilot.diagnosing.thresholds import (
     ENOUGH_SAMPLES,
     FILES_SHARE,
     MANY_ELECTIONS,
-    MANY_PENDING,
+    RECENT,
     RECOMMENDED_COMMIT,
     RECOMMENDED_SYNC,
     SLOW_COMMIT,
@@ -25,11 +25,12 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.evidence import ClusterEvidence, Histogram, MemberMetrics
+from etcdpilot.model.reports.evidence import ClusterEvidence, Elections, Histogram, MemberMetrics
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.units import milliseconds
+from etcdpilot.model.units import briefly, milliseconds, plural
 
 ONE_IN_A_HUNDRED = 0.99
+WITHOUT_TIMES = "For the times, search the members' logs for “elected leader”."
 
 
 def slow_disk(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -140,50 +141,49 @@ def has_many_elections(metrics: MemberMetrics, evidence: ClusterEvidence) -> boo
     """So many in the time that the member runs as etcd's own alert allows in a quarter of an hour,
     or more than one an hour."""
     ran = timedelta(seconds=max(1.0, evidence.now.timestamp() - metrics.started))
-    changes = metrics.leader_changes - 1  # the first leader is counted too
+    changes = leader_changes(metrics, evidence)
     if changes < MANY_ELECTIONS:
         return False
     return ran <= ELECTIONS_PERIOD or changes / (ran / timedelta(hours=1)) >= 1
 
 
+def leader_changes(metrics: MemberMetrics, evidence: ClusterEvidence) -> int:
+    """Count them without its first leader, and without known handovers."""
+    return metrics.leader_changes - 1 - (evidence.elections or Elections()).handovers
+
+
+def election_witness(evidence: ClusterEvidence) -> MemberMetrics | None:
+    """Find a member that saw many elections, or else one that no restart explains."""
+    by_age = sorted(metrics_of(evidence).values(), key=lambda each: each.started)
+    witnesses = [each for each in by_age if has_many_elections(each, evidence)] + by_age[-1:]
+    return next((each for each in witnesses if each.leader_changes > 1), None)
+
+
 def many_elections(evidence: ClusterEvidence) -> Iterator[Finding]:
-    found = {
-        name: metrics
-        for name, metrics in metrics_of(evidence).items()
-        if has_many_elections(metrics, evidence)
-    }
-    if not found:
+    if (witness := election_witness(evidence)) is None:
         return
-    name = max(found, key=lambda each: found[each].leader_changes)
-    hours = (evidence.now.timestamp() - found[name].started) / 3600
-    time = f"{hours:.0f} hours" if hours >= 2 else f"{hours * 60:.0f} minutes"
+    logged = evidence.elections or Elections()
+    times = [each for each in logged.times if each >= f"{evidence.now - RECENT:%F %T}"]
+    ran = timedelta(seconds=max(1.0, evidence.now.timestamp() - witness.started))
+    changes = leader_changes(witness, evidence)
+    if not times and changes < ran / RECENT:
+        return
+    is_certain = logged.is_certain and len(times) >= changes
+    is_frequent = logged.is_certain and len(times) >= MANY_ELECTIONS
+    counted = (
+        f"The leader changed {plural(changes, 'time')} in {briefly(ran)}. " if changes > 0 else ""
+    )
+    when = f"The logs show elections at {listed(tuple(times[-5:]))}." if times else WITHOUT_TIMES
     yield Finding(
         "CLU-012",
-        Severity.WARNING,
+        Severity.WARNING if is_frequent or has_many_elections(witness, evidence) else Severity.INFO,
         CLUSTER,
-        f"The leader changed {found[name].leader_changes - 1} times in {time}, as {name} counted.",
-        "During an election, etcd accepts no writes. Clients such as Patroni may fail over.",
-        "Restarts, failures and planned moves of the leader count too. If they do not explain it, look for slow disks, "
-        "a slow network, and machines without enough processor time.",
+        counted + when,
+        "During an election, etcd accepts no writes. Clients such as Patroni may fail over."
+        + ("" if is_certain else " Planned handovers may be among these changes."),
+        "Look for pauses of the leader's machine: snapshots, live migration, swapping, a stalled disk or network. "
+        "If they cannot be avoided, set `election-timeout` above their length on all members.",
     )
-
-
-def pending_proposals(evidence: ClusterEvidence) -> Iterator[Finding]:
-    waiting = {
-        name: each.proposals_pending
-        for name, each in metrics_of(evidence).items()
-        if each.proposals_pending >= MANY_PENDING
-    }
-    if waiting:
-        numbers = ", ".join(f"{name} {number}" for name, number in waiting.items())
-        yield Finding(
-            "CLU-020",
-            Severity.WARNING,
-            listed(tuple(waiting)),
-            f"Writes wait to be committed: {numbers}.",
-            "The cluster gets more writes than its disks and its network can handle.",
-            "Find the client that writes so much, or give the members faster disks.",
-        )
 
 
 def different_clocks(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -227,7 +227,6 @@ RULES = (
     slow_leader,
     slow_network,
     many_elections,
-    pending_proposals,
     different_clocks,
     few_files,
 )

@@ -22,6 +22,7 @@ SLOWER_THAN_BEST = 4  # times that the leader's disk is slower than that of the 
 
 STALL = 1.0  # seconds: etcd's default election timeout
 MANY_ELECTIONS = 4
+RECENT = timedelta(days=7)  # older elections are not reported
 ELECTIONS_PERIOD = timedelta(minutes=15)  # etcd's own alert: four elections within this time
 MANY_PENDING = 100  # proposals that wait; etcd refuses more from 5000 on
 
@@ -42,6 +43,7 @@ MANY_WATCHERS, VERY_MANY_WATCHERS = 10_000, 100_000
 WATCHERS_OF_A_CLIENT = 100  # on average; so many are normal, however few keys there are
 LEAKED_LEASES = 5000  # without a key
 MANY_DENIALS = 10  # requests that got “permission denied”; fewer may be typing errors
+MANY_REFUSALS, REFUSED_SHARE = 100, 0.05  # of the requests with one method
 MUCH_HISTORY = 3  # old revisions for each key
 
 CLOCK_ERROR = 2.0  # seconds; etcd complains from 1 s on, but hosts answer in whole seconds

@@ -69,6 +69,7 @@ def data_seen(
         snapshot_index=max(snapshots, default=0),
         blank=found == [0] and is_blank(head),
         lacks_wal="member" in entries and not has_wal,
+        log_files=len(names),
     )
 
 

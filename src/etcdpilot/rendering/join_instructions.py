@@ -21,6 +21,7 @@ class Newcomer:
     client_url: str
     other_peer_url: str
     version: str
+    shared_options: tuple[tuple[str, str], ...] = ()
 
     @property
     def own_client_url(self) -> str:
@@ -54,6 +55,7 @@ def options(new: Newcomer) -> Iterator[tuple[str, str]]:
     yield "listen-peer-urls", listening(new.peer_url)
     yield "advertise-client-urls", new.own_client_url
     yield "listen-client-urls", listening(new.own_client_url)
+    yield from new.shared_options
 
 
 def listening(url: str) -> str:

@@ -37,11 +37,12 @@ def test_a_frozen_majority_is_restarted(cluster):
 @pytest.mark.parametrize("members", [1, pytest.param(3, marks=only_long)])
 def test_a_higher_quota_ends_the_alarm_also_after_an_interruption(cluster, members):
     cluster.begin_with(members, "--no-tls")
+    for number in range(4):
+        cluster.run("kv", "put", f"/{number}", "x" * 100_000)
     cluster.edit("etcd:\n", "etcd:\n  options: {quota-backend-bytes: 100000}\n")
     cluster.run("apply", "--yes")
-    writes = (cluster.run("kv", "put", f"/{n}", "x" * 20_000, code=None) for n in range(20))
-    assert "recover nospace" in next(each.err for each in writes if each.code)
-    said = cluster.run("recover", "nospace", "--yes", code=None).err
+    assert "recover nospace" in cluster.run("kv", "put", "/more", "x", code=None).err
+    said = cluster.run("recover", "nospace", "--yes", code=6).err
     cluster.edit("100000", re.search(r"`(\d+MiB)`", said)[1])
     steps = cluster.run("plan", "-o", "json").document["steps"]
     assert cluster.run_and_kill(f"before:{len(steps)}", "apply", "--yes").code == KILLED

@@ -241,7 +241,7 @@ FAULTS: dict[str, Fault] = {
         "m2",
     ),
     "a role lacks a prefix": (
-        cluster_evidence(member(2, metrics={"denied": (("Range", 20),)})),
+        cluster_evidence(member(2, metrics={"refused": ((("PermissionDenied", "Range"), 90),)})),
         "AUTH-006",
         "cluster",
     ),
@@ -353,7 +353,7 @@ FAULTS: dict[str, Fault] = {
         cluster_evidence(
             member(
                 1,
-                metrics={"wal_fsync": slow(0.5), "heartbeat_failures": 90, "leader_changes": 300},
+                metrics={"wal_fsync": slow(0.5), "leader_changes": 300},
             )
         ),
         "DISK-002",
@@ -404,7 +404,7 @@ FAULTS: dict[str, Fault] = {
         "cluster",
     ),
     "more writes than the cluster can handle": (
-        cluster_evidence(member(1, metrics={"proposals_pending": 900})),
+        cluster_evidence(member(1, metrics={"totals": (("etcd_server_proposals_pending", 900),)})),
         "CLU-020",
         "m1",
     ),
@@ -922,6 +922,7 @@ def test_every_rule_is_tested_with_a_fault() -> None:
     texts = "".join(path.read_text() for path in files if path.name != "machines.py")
     rules = set(re.findall(r'"([A-Z]{3,4}-\d{3})"', texts)) - {NOT_SHOWN}
     rules -= {"TLS-003", "TLS-004"}  # found by the checks of certificates, and only looked up here
+    rules -= {"CONS-012", "CONS-013", "CONS-014"}  # test_metrics.py, and with real members
     rules -= {"TOOL-005"}  # needs two machines: tests/simulation/test_outdated_machines.py
     found = {each.rule for evidence, _, _ in FAULTS.values() for each in diagnose(evidence)}
     assert rules - found == set()

@@ -87,6 +87,24 @@ CONSUMER_CODES: dict[str, Explanation] = {
         "Nothing renews its client certificate, or tells it about new members.",
         "Add its host to `consumers`, and run " + Command("apply") + ".",
     ),
+    "CONS-012": Explanation(
+        "Requests of clients fail",
+        "Since the members started, at least 10 requests of one method, and one a day, have failed with one gRPC code.",
+        "A client fails, although the cluster answers. The counters do not tell whether it still does.",
+        "Look up the error from the client's log: " + Command("explain MESSAGE") + ".",
+    ),
+    "CONS-013": Explanation(
+        "A member's load is out of proportion",
+        "Its data and its clients do not explain its memory, goroutines, connections, WAL files or delays.",
+        "The member gets slow, or runs out of memory or disk space.",
+        "The finding names the option, or what to look for in the clients.",
+    ),
+    "CONS-014": Explanation(
+        "A name that clients use does not work",
+        "It does not resolve, leads elsewhere, is missing from the SANs or `host-whitelist`, or goes through a proxy.",
+        "These clients fail, although etcdpilot reaches the cluster.",
+        "Correct the endpoint, DNS, the certificate, the option or `NO_PROXY`.",
+    ),
     "AUTH-006": Explanation(
         "Clients get “permission denied”",
         "The metrics count at least 10 such answers since the members started. They name the call, but neither the "

@@ -55,6 +55,9 @@ class Obstacle(Enum):
     OTHER_SCHEME = "that port uses the other scheme"
     NOT_IN_SANS = "its host is not in the SANs of the certificate"
     OTHER_SERVER = "something else answers there"
+    OTHER_CLUSTER = "it leads to another cluster"
+    NOT_WHITELISTED = "`host-whitelist` lacks its host, so etcd refuses HTTP requests"
+    PROXIED = "the proxy variables of this shell send other clients to a proxy"
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,13 +20,14 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from collections.abc import Collection
     from datetime import datetime
 
+    from etcdpilot.model.addresses import MemberUrl
     from etcdpilot.model.etcd.answers import Alarm, MemberEntry, MemberStatus
     from etcdpilot.model.etcd.comparison import Digest
     from etcdpilot.model.etcd.v2_api import V2Store
     from etcdpilot.model.findings import Finding
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.reports.backups import Backups
-    from etcdpilot.model.reports.client_paths import GatewayAnswer
+    from etcdpilot.model.reports.client_paths import GatewayAnswer, Obstacle
     from etcdpilot.model.reports.contents import Contents
     from etcdpilot.model.reports.handshakes import Handshake
     from etcdpilot.model.reports.health import Proof
@@ -95,15 +96,14 @@ class MemberMetrics:
     round_trips: tuple[tuple[str, Histogram], ...] = ()  # by hex ID of the other member
     connected: tuple[tuple[str, bool], ...] = ()  # by hex ID of the other member
     leader_changes: int = 0
-    heartbeat_failures: int = 0
-    proposals_pending: int = 0
     quota: int | None = None  # bytes
     open_files: int | None = None
     most_files: int | None = None
     memory: int | None = None  # bytes in use
     processor: float = 0.0  # seconds of processor time
     requests: tuple[tuple[str, int], ...] = ()  # by method of gRPC
-    denied: tuple[tuple[str, int], ...] = ()  # those of them that got “permission denied”
+    refused: tuple[tuple[tuple[str, str], int], ...] = ()  # by code and method of gRPC
+    totals: tuple[tuple[str, float], ...] = ()  # by the name of the metric, over all its labels
     compacted_revision: int | None = None
     keys: int | None = None  # also deleted ones, until they are compacted
     watchers: int | None = None
@@ -130,6 +130,13 @@ class MemberMetrics:
     @property
     def has_watch_backlog(self) -> bool:
         return self.slow_watchers > 0 and max(self.slow_watchers, self.pending_events) >= BACKLOG
+
+
+@dataclass(frozen=True, slots=True)
+class Elections:
+    times: tuple[str, ...] = ()  # as logged, of those that are not known as handovers
+    handovers: int = 0
+    is_certain: bool = False  # enough logs were read to know every handover
 
 
 @dataclass(frozen=True, slots=True)
@@ -299,6 +306,8 @@ class ClusterEvidence:
     shown_manager: Manager | None = None  # what the command lines of members point to
     pods: PodsEvidence | None = None  # if the members run in pods
     copies: tuple[DataCopy, ...] = ()  # only if their histories were compared
+    elections: Elections | None = None  # only if logs were searched for them
+    client_names: tuple[tuple[MemberUrl, Obstacle | None], ...] = ()
 
     @property
     def manager(self) -> Manager:
@@ -322,6 +331,11 @@ class ClusterEvidence:
         if host is None and self.pods and (pod := self.pods.of(member)):
             return pod.condition.has_process
         return host.observed.value.runs if host and isinstance(host.observed, Known) else None
+
+    def log_files(self, member: str) -> int:
+        if (host := self.host(member)) and isinstance(host.observed, Known):
+            return host.observed.value.data.log_files
+        return 0
 
     def host(self, member: str) -> HostEvidence | None:
         return next((each for each in self.hosts if each.name == member), None)

@@ -89,6 +89,7 @@ class Status:
     returned: tuple[ReturnedMember, ...] = ()  # they answer with a former ID of this cluster
     inquiry: Inquiry | None = None  # what was seen of members that gave no status
     has_unseen_consumers: bool = False  # their certificates are on hosts that did not answer
+    shared_options: tuple[tuple[str, str], ...] = ()  # for a member that waits to be started
     diagnosis: Diagnosis | None = None  # if the answers gave cause for one
     next_step: NextStep | None = None
 

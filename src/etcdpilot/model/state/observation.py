@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import field, replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
@@ -99,6 +99,7 @@ class DataObservation:
     snapshot_index: int = 0  # of its newest raft snapshot, from which a start reads the log
     blank: bool = False  # its log has no entry and no vote
     lacks_wal: bool = False  # it has the folder `member`, but no WAL file
+    log_files: int = field(default=0, compare=False)  # of its WAL and its raft snapshots
 
     @property
     def has_files(self) -> bool:

@@ -5,16 +5,22 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
+import re
 import socket
 import ssl
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Set
+from contextlib import suppress
+from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING
 
+from etcdpilot.etcd.dialer import DETOURS
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.http_session import HttpResponse, HttpSession, NotHttp, get
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.etcd.v2_api import v2_store_at
-from etcdpilot.model.addresses import MemberUrl, is_own_machine
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.addresses import MemberUrl, is_address, is_own_machine
 from etcdpilot.model.etcd.gateway import REFUSES_COMMON_NAMES, gateway_prefix
 from etcdpilot.model.etcd.peer_urls import options_contradict, other_peer_url, urls_in
 from etcdpilot.model.etcd.v2_api import REMOVED, V2Store
@@ -29,8 +35,9 @@ from etcdpilot.model.reports.client_paths import (
     Obstacle,
     PeerPorts,
 )
+from etcdpilot.model.state.installed import THIS_MACHINE
 from etcdpilot.model.state.locks import printable
-from etcdpilot.observing.probes.pages import within_time
+from etcdpilot.observing.probes.pages import context_of, within_time
 from etcdpilot.rendering.process_options import command_line_options
 
 if TYPE_CHECKING:
@@ -44,6 +51,8 @@ WANTS_LOGIN = ("etcdserver: user name is empty", "etcdserver: permission denied"
 CANNOT_DIAL = "while dialing"  # the words of gRPC for a failure before the handshake
 HOST_MISMATCH = (62, 64)  # of OpenSSL's X509_V_ERR_…
 CERTIFICATE_SECONDS = 2.0
+MISDIRECTED = 421
+SERVER_ID = re.compile(r'etcd_server_id\{server_id="(\w+)')
 
 
 # The gateway and the v2 API
@@ -116,13 +125,14 @@ async def addresses_of(
     context: ssl.SSLContext | None,
     knock: Knock,
     within: float,
+    ids: Set[str],
 ) -> Addresses:
     """Usually nothing is left to try. Behind a tunnel, this machine is not where clients are."""
     if way is None or way.behind or member.entry is None or not member.answers:
         return Addresses()
     urls = other_client_urls(member, way)
     ports, *obstacles = await asyncio.gather(
-        peer_ports(member, knock), *(obstacle_at(url, way, context, within) for url in urls)
+        peer_ports(member, knock), *(obstacle_at(url, way, context, within, ids) for url in urls)
     )
     assert ports is None or isinstance(ports, PeerPorts)
     tried = zip(urls, obstacles, strict=True)
@@ -144,14 +154,20 @@ def other_client_urls(member: MemberEvidence, way: Endpoint) -> tuple[MemberUrl,
 
 
 async def obstacle_at(
-    url: MemberUrl, used: Endpoint, context: ssl.SSLContext | None, within: float
+    url: MemberUrl,
+    used: Endpoint | None,
+    context: ssl.SSLContext | None,
+    within: float,
+    ids: Set[str],
 ) -> Obstacle | None:
     """None also if it only wants other certificates than ours, or serves only gRPC."""
-    if (url.host, url.port) == (used.host, used.port):
+    if used and (url.host, url.port) == (used.host, used.port):
         return None if await has_scheme(url, within) else Obstacle.OTHER_SCHEME
     try:
         async with asyncio.timeout(within):
-            answer = await get(Endpoint.parse(str(url)), "/version", context)
+            answer = page = await get(Endpoint.parse(str(url)), "/version", context)
+            if used is None or not is_address(url.host):
+                page = await get(Endpoint.parse(str(url)), "/metrics", context)
     except socket.gaierror:
         return Obstacle.UNKNOWN_NAME
     except ConnectionRefusedError:
@@ -162,6 +178,10 @@ async def obstacle_at(
         return None
     except OSError:
         return Obstacle.SILENT
+    if answer.status == MISDIRECTED:
+        return Obstacle.NOT_WHITELISTED
+    if ids and (own_id := SERVER_ID.search(page.body)) and own_id[1] not in ids:
+        return Obstacle.OTHER_CLUSTER
     return None if "etcdserver" in fields_of(answer) else Obstacle.OTHER_SERVER
 
 
@@ -226,3 +246,46 @@ async def answers_without_certificate(member: MemberEvidence) -> bool:
     asking = get(Endpoint.parse(member.url), "/version", anonymous_context())
     answer = await within_time(asking, "/version", scaled(CERTIFICATE_SECONDS))
     return isinstance(answer, Known) and answer.value.status == 200
+
+
+# Other names of the members
+
+
+async def try_names(
+    evidence: ClusterEvidence, connection: ClusterConnection
+) -> dict[MemberUrl, Obstacle | None]:
+    """Return the obstacle at each URL. Behind a tunnel, this machine is not where clients are."""
+    answering = urls_in(*(each.url for each in evidence.members if each.answers))
+    if not answering or any(each.behind for each in connection.endpoints.values()):
+        return {}
+    ids = {as_hex(each.entry.id) for each in evidence.members if each.entry}
+    urls = tuple(dict.fromkeys(untried_urls(evidence)))
+    tries = (obstacle_at(url, None, context_of(connection), scaled(1.0), ids) for url in urls)
+    proxied = {url: Obstacle.PROXIED for url in answering if not DETOURS and is_proxied(url)}
+    return proxied | dict(zip(urls, await asyncio.gather(*tries), strict=True))
+
+
+def untried_urls(evidence: ClusterEvidence) -> Iterator[MemberUrl]:
+    tried: set[MemberUrl] = set()
+    for member in evidence.members:
+        tried.update(urls_in(member.url, *(member.entry.client_urls if member.entry else ())))
+        if member.answers and isinstance(member.gateway, Unknown):
+            yield from urls_in(member.url)
+    for consumer in evidence.consumers:
+        urls = [url for url in urls_in(*consumer.endpoints) if url not in tried]
+        yield from (x for x in urls if consumer.where == THIS_MACHINE or not is_own_machine(x.host))
+
+
+def is_proxied(url: MemberUrl) -> bool:
+    """Follow Go's rules. gRPC takes HTTPS_PROXY also for http."""
+    variables = {name.lower(): value for name, value in os.environ.items() if value}
+    if url.is_loopback or not {"https_proxy", f"{url.scheme}_proxy"} & variables.keys():
+        return False
+    for entry in variables.get("no_proxy", "").lower().replace(",", " ").split():
+        name = entry.removesuffix(f":{url.port}").lstrip("*.")
+        if entry == "*" or f".{url.host.lower()}".endswith(f".{name}"):
+            return False
+        with suppress(ValueError):
+            if ip_address(url.host) in ip_network(name, strict=False):
+                return False
+    return True

@@ -156,11 +156,12 @@ async def look_within(
     now = datetime.now(UTC)
     way_of = partial(own_way, ways=ways)
     silent = [each for each in members if each.signs.answer is None]
+    ids = {as_hex(each.entry.id) for each in members if each.entry}
     members, hashes, lists, addresses = await asyncio.gather(
         Inquirer(connection, roster, way_of, within).explain(silent, members),
         hashes_of(connection.client(), members, ways, effort, alarms),
         asyncio.gather(*(own_list(x, way_of(x), connection) for x in members)),
-        asyncio.gather(*(addresses_of(x, way_of(x), context, knock, within) for x in members)),
+        asyncio.gather(*(addresses_of(x, way_of(x), context, knock, within, ids) for x in members)),
     )
     members = await with_peer_listeners(members, ways, connection)
     members = [with_connections(each, way_of(each)) for each in members]

@@ -8,12 +8,15 @@ from collections import defaultdict
 from collections.abc import Mapping
 from datetime import datetime
 
+from etcdpilot.model.etcd.metrics import METRICS
 from etcdpilot.model.etcd.versions import PATTERN as RELEASE
 from etcdpilot.model.reports.evidence import Histogram, MemberMetrics
 from etcdpilot.model.state.locks import printable
 from etcdpilot.observing.probes.listeners import MONTHS
 
 HAS_LEADER = "etcd_server_has_leader"
+HANDLED = "grpc_server_handled_total"
+WANTED = tuple(METRICS["read"].split())
 HEX_ID = re.compile("[0-9a-f]{1,16}")
 NOBODY = "0"  # etcd counts what it received before it knew from whom under this ID
 
@@ -46,12 +49,12 @@ def read_metrics(body: str) -> MemberMetrics:
     values: dict[str, float] = {}
     series: dict[str, dict[str, float]] = defaultdict(dict)
     for line in body.splitlines():
-        if not line.startswith(WANTED):
+        if not line.startswith(WANTED) or (line.startswith(HANDLED) and line.endswith(" 0")):
             continue
         name, _, value = line.rpartition(" ")
         name, brace, labels = name.partition("{")
         number = float(value)
-        if name.startswith(WATCH_GAUGES):
+        if name.endswith(("_watcher_total", "_watch_stream_total", "_pending_events_total")):
             number = max(number, 0)  # etcd can count them down too often
         if not -1 <= number <= 2**64:
             raise ValueError(f"{name} is {value}, which makes no sense")
@@ -76,8 +79,6 @@ def read_metrics(body: str) -> MemberMetrics:
             if label(labels, "Remote") != NOBODY
         ),
         leader_changes=int(values.get("etcd_server_leader_changes_seen_total", 0)),
-        heartbeat_failures=int(values.get("etcd_server_heartbeat_send_failures_total", 0)),
-        proposals_pending=int(values.get("etcd_server_proposals_pending", 0)),
         quota=whole(values, "etcd_server_quota_backend_bytes"),
         open_files=whole(values, "process_open_fds"),
         most_files=whole(values, "process_max_fds"),
@@ -88,11 +89,12 @@ def read_metrics(body: str) -> MemberMetrics:
             for labels, value in series["grpc_server_msg_received_total"].items()
             if 'grpc_service="etcdserverpb.' in labels
         ),
-        denied=tuple(
-            (label(labels, "grpc_method"), int(value))
-            for labels, value in series["grpc_server_handled_total"].items()
-            if value > 0
+        refused=tuple(
+            ((printable(label(labels, "grpc_code")), label(labels, "grpc_method")), int(value))
+            for labels, value in series[HANDLED].items()
+            if 'grpc_code="OK"' not in labels
         ),
+        totals=(*values.items(), *((name, sum(each.values())) for name, each in series.items())),
         member_id=only_label(series["etcd_server_id"], "server_id", HEX_ID),
         version=only_label(series["etcd_server_version"], "server_version", RELEASE),
         has_leader=values[HAS_LEADER] > 0 if HAS_LEADER in values else None,
@@ -113,42 +115,6 @@ def read_metrics(body: str) -> MemberMetrics:
             - values.get("etcd_debugging_lease_revoked_total", 0)
         ),
     )
-
-
-WATCH_GAUGES = (
-    "etcd_debugging_mvcc_watcher_total",
-    "etcd_debugging_mvcc_watch_stream_total",
-    "etcd_debugging_mvcc_slow_watcher_total",
-    "etcd_debugging_mvcc_pending_events_total",
-)
-WANTED = (
-    *WATCH_GAUGES,
-    "etcd_debugging_mvcc_keys_total",
-    "etcd_debugging_lease_granted_total",
-    "etcd_debugging_lease_revoked_total",
-    HAS_LEADER,
-    "etcd_server_id",
-    "etcd_server_version",
-    "etcd_server_proposals_committed_total",
-    "process_start_time_seconds",
-    "process_resident_memory_bytes",
-    "process_cpu_seconds_total",
-    "process_open_fds",
-    "process_max_fds",
-    "etcd_disk_wal_fsync_duration_seconds_",
-    "etcd_disk_backend_commit_duration_seconds_",
-    "etcd_network_peer_round_trip_time_seconds_bucket",
-    "etcd_network_active_peers",
-    "etcd_network_peer_received_bytes_total",
-    "etcd_server_is_leader",
-    "etcd_server_leader_changes_seen_total",
-    "etcd_server_heartbeat_send_failures_total",
-    "etcd_server_proposals_pending",
-    "etcd_server_quota_backend_bytes",
-    "etcd_debugging_mvcc_compact_revision",
-    "grpc_server_msg_received_total",
-    'grpc_server_handled_total{grpc_code="PermissionDenied"',
-)
 
 
 def whole(values: Mapping[str, float], name: str) -> int | None:

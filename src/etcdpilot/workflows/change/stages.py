@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import partial
 
+from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.cluster import FileText
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
@@ -66,6 +67,13 @@ async def run_external_stage(stage: Stage) -> ChangeOutcome:
     first, last = await follow_plans(stage, after_agreement)
     forget_removed(context)
     status = await final_status(stage, last)
+    if status is not None and any(row.state == "added" for row in status.members):
+        from etcdpilot.diagnosing.options import shared_options
+        from etcdpilot.observing.members.evidence import look_at_members
+
+        evidence = await look_at_members(context.connection, effort=Effort.NONE)
+        evidence = replace(evidence, installed=context.installed)
+        status = replace(status, shared_options=shared_options(evidence))
     return ChangeOutcome(context.wanted, first, last, len(context.done), status)
 
 

@@ -6,7 +6,9 @@ import asyncio
 import posixpath
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from typing import Any
 
 from etcdpilot.applying.ca_signer import read as read_signer_file
 from etcdpilot.applying.certificates import new_operator
@@ -66,7 +68,8 @@ async def fill_state(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHost
     if wanted.version is not None:  # of the running members, which `adopt` has found
         runs = {each.name: LastRun(wanted.version, each.paths.data) for each in wanted.members}
         state.assume(LAST_RUNS, dict(sorted(runs.items())))
-    state.assume(MACHINES, tuple(map(document_of, wanted.members)))
+    members = map(with_http, wanted.members) if creates_first_ca(wanted) else wanted.members
+    state.assume(MACHINES, tuple(map(document_of, members)))
     newest = (await read_generations(wanted, hosts)).newest_of({wanted.adopted.cluster_id})
     if newest is not None and not newest.has_passwords:  # all else was just read from the hosts
         state.assume(GENERATION, newest)
@@ -123,6 +126,13 @@ def creates_first_ca(wanted: ClusterSpec) -> bool:
     assert wanted.adopted is not None
     names_ca = wanted.adopted.ca_key or wanted.adopted.ca_key_lost
     return wanted.encrypted and wanted.tls.issuer.creates_authorities and not names_ca
+
+
+def with_http(member: MemberSpec) -> MemberSpec:
+    lists: dict[str, Any] = {}
+    for key in (name for name in member.__match_args__ if name.endswith("_urls")):
+        lists[key] = tuple(url.replace("https:", "http:") for url in getattr(member, key))
+    return replace(member, **lists)
 
 
 def missing_ca_key(wanted: ClusterSpec) -> SpecError:

@@ -14,6 +14,7 @@ from etcdpilot.diagnosing.cluster_state import quorum_of, standing
 from etcdpilot.diagnosing.data import different_data, different_revisions
 from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import diagnose
+from etcdpilot.diagnosing.speed import election_witness
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
@@ -39,7 +40,7 @@ from etcdpilot.observing.installed.consumers import (
     is_here,
     probes_in,
 )
-from etcdpilot.observing.members.client_paths import admission_of
+from etcdpilot.observing.members.client_paths import admission_of, try_names
 from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.members.external import require_permission
 from etcdpilot.observing.members.membership import first_inquiry, known_members, membership
@@ -85,7 +86,7 @@ async def diagnose_external_cluster(
     deep: bool = False,
 ) -> Diagnosis:
     """Of a cluster that is known by its endpoints."""
-    known = with_recent_certificates(earlier)
+    known = known_before = with_recent_certificates(earlier)
     room = asyncio.ensure_future(room_on_hosts(config.installed))
     pods = asyncio.ensure_future(config.pods()) if config.pods else None
     async with open_endpoints(config) as connection:
@@ -124,6 +125,7 @@ async def diagnose_external_cluster(
         consumers=tuple(x for place, each in files.items() for x in consumers_in(place, each)),
         probes=tuple(x for at, each in files.items() if here or hosts for x in probes_in(at, each)),
     )
+    evidence = await with_names_and_elections(evidence, known_before, connection)
     evidence = await with_installed_starts(evidence, earlier)
     if is_in_doubt(evidence):
         async with open_endpoints(config) as connection:
@@ -131,6 +133,22 @@ async def diagnose_external_cluster(
     found = diagnosis_of(evidence)
     unread = (f"the host {host}: {why}" for host, why in config.unread_hosts)
     return replace(found, unchecked=(*unread, *found.unchecked))
+
+
+async def with_names_and_elections(
+    evidence: ClusterEvidence,
+    known: ClusterEvidence | None,
+    connection: ClusterConnection,
+    context: ClusterContext | None = None,
+) -> ClusterEvidence:
+    """Repeated looks do this as seldom as they read the certificates."""
+    if known is not None:
+        return replace(evidence, client_names=known.client_names, elections=known.elections)
+    if (context or evidence.installed) and election_witness(evidence):
+        from etcdpilot.workflows.doctor.elections import read_elections
+
+        evidence = replace(evidence, elections=await read_elections(evidence, context))
+    return replace(evidence, client_names=tuple((await try_names(evidence, connection)).items()))
 
 
 def members_here(evidence: ClusterEvidence) -> list[MemberEvidence]:
@@ -287,6 +305,7 @@ async def diagnose_cluster(
         unseen_certificates=unseen,
         pods=await pods,
     )
+    evidence = await with_names_and_elections(evidence, known, context.connection, context)
     evidence = await with_managed_starts(evidence, context, earlier)
     if is_in_doubt(evidence):
         evidence = await with_copies(evidence, context.connection, context)

@@ -1,0 +1,50 @@
+"""Reads from the members' logs when leaders were elected, and which of them were handovers."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+
+from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.reports.evidence import ClusterEvidence, Elections
+from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.doctor.logs import installed_reader, reader_of
+
+LINES, SECONDS = 5000, 3.0
+ELECTED = re.compile(
+    r"(\d{4}[-/]\d\d[-/]\d\d)[T ]([\d:]{8}).{0,200}?raft\.node: \w+ "
+    r"(?:elected leader|changed leader from \w+ to) \w+ at term (\d{1,20})"
+)
+HANDOVER = re.compile(r"\[term (\d{1,20})\] (?:starts to transfer leader|received MsgTimeoutNow)")
+
+
+async def read_elections(evidence: ClusterEvidence, context: ClusterContext | None) -> Elections:
+    async def log_of(name: str) -> str:
+        with suppress(EtcdpilotError, TimeoutError):
+            log = (
+                reader_of(context, name) if context else installed_reader(evidence.installed, name)
+            )
+            return await asyncio.wait_for(log.tail(LINES), scaled(SECONDS))
+        return ""
+
+    logs = await asyncio.gather(*(log_of(each.name) for each in evidence.members if each.is_voter))
+    return parse_elections(logs)
+
+
+def parse_elections(logs: Sequence[str]) -> Elections:
+    """Read each log from the member's last start on, without the first leader that it found."""
+    times: dict[int, str] = {}
+    for log in logs:
+        _, start, run = log.rpartition("newRaft ")
+        seen = ELECTED.findall(run)
+        for day, clock, term in seen:
+            if not start or term != seen[0][2]:
+                time = f"{day.replace('/', '-')} {clock}"
+                times[int(term)] = min(time, times.get(int(term), time))
+    planned = {int(term) + 1 for log in logs for term in HANDOVER.findall(log)}
+    others = tuple(times[term] for term in sorted(times.keys() - planned))
+    # A handover is logged by both of its members, so one log may be missing.
+    return Elections(others, len(times) - len(others), is_certain=logs.count("") <= 1)
