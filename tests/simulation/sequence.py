@@ -112,16 +112,12 @@ def follow(user, words, adviser):
     result = user.type_literally(words)
     is_refused = result.code in (2, 3) and not result.events("planned")
     user.counts["first suggestion", "refused" if is_refused else "accepted"] += 1
-    if is_refused and not is_question(user, result, adviser):
+    if is_refused and result.error.get("code") not in ASKING:
         names = [advice.parse(each.words)[0] for each in (adviser, result)]
         raise Failure(
             "`{}` suggests `{}`, which is refused: ".format(*names) + result.error["what"]
         )
     return result
-
-
-def is_question(user, refusal, adviser):
-    return refusal.error.get("code") in ASKING
 
 
 def followable(user, result):

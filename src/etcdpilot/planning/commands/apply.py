@@ -71,7 +71,6 @@ from etcdpilot.planning.converge.returned import (
     returned_refusals,
     returned_warnings,
     set_aside_steps,
-    with_way_to_stop_returned,
 )
 from etcdpilot.planning.converge.schedule import with_member_schedules
 from etcdpilot.planning.converge.users import user_refusals, user_warnings, with_users
@@ -101,7 +100,7 @@ def converging_plan(inputs: PlanningInput, waived: frozenset[str]) -> Plan:
     a new look, and not from a guess.
     """
     if refused := plan_if_refused(inputs, waived):
-        return with_way_to_stop_returned(refused, inputs)
+        return refused
     if preliminary := preliminary_plan(inputs):
         return preliminary
 
@@ -117,8 +116,7 @@ def converging_plan(inputs: PlanningInput, waived: frozenset[str]) -> Plan:
         planned = before_other_removals(on_members, inputs) or planned
     planned = repair_first(planned, inputs)
     planned = before_member_list(planned, inputs)
-    planned = with_differences(planned, inputs, steps)
-    return with_way_to_stop_returned(planned, inputs)
+    return with_differences(planned, inputs, steps)
 
 
 def plan_if_refused(inputs: PlanningInput, waived: frozenset[str]) -> Plan | None:

@@ -30,7 +30,6 @@ from etcdpilot.planning.converge.returned import (
     returned_names,
     returned_warnings,
     set_aside_steps,
-    with_way_to_stop_returned,
 )
 from etcdpilot.planning.converge.schedule import with_member_schedules
 from etcdpilot.planning.converge.services import start_steps
@@ -54,8 +53,7 @@ def upkeep_plan(inputs: PlanningInput) -> Plan:
     steps = (*steps, *control_plane_steps(inputs, steps))
     warnings = (*rejoin_warnings(inputs), *unseen_warnings(inputs), *lost_warnings(inputs))
     refusals = (*expired_authority_refusals(inputs), *data_refusals(inputs, formed=True))
-    found = plan_of(inputs, with_member_schedules(inputs, steps), refusals, warnings)
-    return with_way_to_stop_returned(found, inputs)
+    return plan_of(inputs, with_member_schedules(inputs, steps), refusals, warnings)
 
 
 def renewal_on_nodes_plan(inputs: PlanningInput, *, everything: bool) -> Plan:

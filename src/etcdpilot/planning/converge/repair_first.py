@@ -9,10 +9,10 @@ further. Nothing is gained by a join before that, because etcd adds no member wh
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import replace
 
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.member_refs import MemberRole, plain_name, role_of
 from etcdpilot.model.plans.plans import Plan, PlanningInput
@@ -24,7 +24,6 @@ from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.data import lost_data
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.checks.last_runs import running_releases
-from etcdpilot.planning.checks.proof import broken_promise
 from etcdpilot.planning.checks.versions import version_refusals
 from etcdpilot.planning.converge.encryption import (
     PeerScheme,
@@ -40,7 +39,7 @@ REPAIR_FIRST = "These steps only deal with members that are down or missing. The
 
 
 def repair_first(refused: Plan, inputs: PlanningInput) -> Plan:
-    """The part of a refused plan that repairs, or else the refusal with the ways to a repair."""
+    """The part of a refused plan that repairs, or else the refusal with the edit that allows it."""
     if not (refused.refusals and inputs.has_formed and inputs.observed.membership.quorum.holds):
         return refused
     # An alarm stops all other changes, and NOSPACE is not repaired while a member is down.
@@ -49,15 +48,12 @@ def repair_first(refused: Plan, inputs: PlanningInput) -> Plan:
         if not (repair := plan_of(inputs, steps, warnings=warnings)).refusals:
             return replace(repair, continues=True)
     first, *others = refused.refusals
-    ways = [*ways_to_replace(refused, inputs)]
     waiting = members_to_repair(inputs)
-    if waiting and (present := settings_to_take_back(inputs)):
-        ways.append(way_to_take_back(waiting, present, inputs))
-        all_present = first.facts.get("present", {}) | present
-        first = replace(first, facts=first.facts | {"present": all_present})
-    if not ways:
+    if not (waiting and (present := settings_to_take_back(inputs))):
         return refused
-    return replace(refused, refusals=(replace(first, remedy=Remedy(first.remedy, *ways)), *others))
+    remedy = Remedy(first.remedy, way_to_take_back(waiting, present, inputs))
+    facts = first.facts | {"present": first.facts.get("present", {}) | present}
+    return replace(refused, refusals=(replace(first, remedy=remedy, facts=facts), *others))
 
 
 def before_other_removals(steps: Iterable[Step], inputs: PlanningInput) -> Plan | None:
@@ -117,19 +113,6 @@ def removals(inputs: PlanningInput) -> tuple[Step, ...]:
         name for name in leaving_down(inputs) if may_join or role_of(name) is not MemberRole.RETIRED
     )
     return tuple(step for name in leaving for step in leave(name, inputs))
-
-
-def ways_to_replace(refused: Plan, inputs: PlanningInput) -> Iterator[Advice]:
-    """If a step is unsafe without the lost members: starting them is not possible."""
-    lost = lost_members(inputs)
-    unsafe = next(filter(None, map(broken_promise, refused.steps)), None)
-    if not lost or unsafe is None or unsafe.code == "I8":  # which says so itself
-        return
-    is_gone = lost[0] in inputs.observed.unreachable
-    yield Remedy(
-        f"If {lost[0]} is lost for good, replace it. The other changes follow afterwards:",
-        Command("member replace {}", lost[0]).plus("HOST" if is_gone else ""),
-    )
 
 
 def members_to_repair(inputs: PlanningInput) -> tuple[str, ...]:

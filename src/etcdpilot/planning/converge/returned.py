@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import DataObservation, HostObservation
@@ -86,22 +86,3 @@ def returned_warnings(inputs: PlanningInput) -> Iterator[str]:
             f"cluster has accepted since then are not in {inputs.wanted.name}. They are only in the data that is "
             f"{platform_of(inputs.wanted).wording.data_is_kept_in_place}."
         )
-
-
-def with_way_to_stop_returned(plan: Plan, inputs: PlanningInput) -> Plan:
-    """If the plan is refused for another reason, the old cluster must not run on until then."""
-    if not plan.refusals:
-        return plan
-    first, *others = plan.refusals
-    first = replace(first, remedy=Remedy(first.remedy, *ways_to_stop(inputs)))
-    return replace(plan, refusals=(first, *others))
-
-
-def ways_to_stop(inputs: PlanningInput) -> Iterator[Advice]:
-    for name in returned_names(inputs):
-        machine, host = inputs.wanted.machine(name), inputs.observed.reachable[name]
-        if host.runs:
-            yield Remedy(
-                f"{name} runs with the data {BEFORE}. To stop it now, run on {machine.host}:",
-                platform_of(inputs.wanted).stop_command(machine, host),
-            )

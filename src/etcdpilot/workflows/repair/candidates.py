@@ -14,8 +14,11 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
+from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.model.steps.steps import StartMembers, WriteFiles
 from etcdpilot.planning.checks.data import lost_data, once_others_run
+from etcdpilot.planning.converge.returned import returned_names
+from etcdpilot.platforms.registry import platform_of
 
 LOSSES = {
     "recover quorum": "Writes that no remaining member has are lost.",
@@ -90,6 +93,17 @@ class Situation:
         start = next((each for each in steps if isinstance(each, StartMembers)), None)
         is_in_vain = start is not None and set(start.members) <= failing & self.members.voters
         return bool(steps) and self.can_have_quorum and not is_in_vain
+
+    def stops_of_returned(self) -> Remedy:
+        """Say how to stop the members from before a restore, which may accept writes."""
+        wanted = self.inputs.wanted
+        lines: list[str | Command] = []
+        for name in returned_names(self.inputs):
+            machine = wanted.machine(name)
+            if (host := self.inputs.observed.reachable[name]).runs:
+                lines.append(f"{name} runs with the data {BEFORE}. Stop it on {machine.host}:")
+                lines.append(platform_of(wanted).stop_command(machine, host))
+        return Remedy(*lines)
 
     def cause_of(self, command: Command) -> Finding:
         advising = (x for x in self.faults if command in Remedy(x.remedy).commands)

@@ -59,7 +59,11 @@ async def next_step(
     step = step or await choice.best_of(situation.last_resorts())
     if step and not desired.exists and not operations:
         return Task(cause, Remedy(cause.remedy))  # to build a cluster is no repair
-    return in_words_of_cause(step) if step else choice.task()
+    chosen = in_words_of_cause(step) if step else choice.task()
+    stops = situation.stops_of_returned()
+    if stops and not isinstance(chosen, Repair):  # they must not run on while a person decides
+        return Task(cause, Remedy(stops, chosen.remedy))
+    return chosen
 
 
 def in_words_of_cause(step: Repair | Question) -> Repair | Question:
