@@ -22,6 +22,14 @@ def advised(result):
     return list(dict.fromkeys(tuple(words) for program, *words in lines if program == "etcdpilot"))
 
 
+def first_suggestion(result):
+    """Return the words of the first command of the next step, or else of the output."""
+    steps = result.documents.steps
+    if steps and all(each["inline"] for each in steps[0]["commands"]):
+        return ()
+    return next(iter(advised(result)), ())
+
+
 def unprinted(result):
     """List the commands that the JSON of a problem has, and its text lacks."""
     commands = (each for problem in result.documents.problems for each in problem["commands"])

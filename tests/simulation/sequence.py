@@ -21,6 +21,7 @@ WITHOUT_STEPS = ("pki import", "destroy")
 # These refusals ask whether a host is lost, a member shall leave, a loss is accepted, or which
 # history is right.
 ASKING = ("I18", "REF-003", "REF-043", "CLU-001", "CLU-002")
+FOR_NEW_HOST = ("REF-025", "REF-026")  # Who signs the certificates for the host that was named?
 VARYING = re.compile(r"etcd-\d+|\b[0-9a-f]{12,}\b|\d[\d.]*")
 
 
@@ -104,15 +105,17 @@ def act(user, action):
 
 def follow(user, words, adviser):
     """Type a command. As the first suggestion of `adviser`, it may be refused only to ask."""
-    first = advice.advised(adviser)[:1] if adviser else []
-    if [filled_in(user, each) for each in first] != [words]:
+    first = advice.first_suggestion(adviser) if adviser else ()
+    if not first or filled_in(user, first) != words:
         return user.type_literally(words)
     for step in adviser.documents.steps:
         edit_for(user, step)
     result = user.type_literally(words)
-    is_refused = result.code in (2, 3) and not result.events("planned")
+    is_refused = result.code in (2, 3) and result.error and not result.events("planned")
     user.counts["first suggestion", "refused" if is_refused else "accepted"] += 1
-    if is_refused and result.error.get("code") not in ASKING:
+    code = result.error.get("code")
+    asks_for_certificates = "HOST" in first and code in FOR_NEW_HOST
+    if is_refused and code not in ASKING and not asks_for_certificates:
         names = [advice.parse(each.words)[0] for each in (adviser, result)]
         raise Failure(
             "`{}` suggests `{}`, which is refused: ".format(*names) + result.error["what"]

@@ -15,9 +15,9 @@ import click
 from etcdpilot.console.advice import selection
 from etcdpilot.console.text import clean, indented, more_about, wrapped
 from etcdpilot.files.atomic_writes import NO_ROOM, no_room
-from etcdpilot.model.advice import Remedy, is_option, remedy_fields
-from etcdpilot.model.errors import EtcdpilotError, InternalError, Refused, SpecError
-from etcdpilot.model.next_step import first_repair
+from etcdpilot.model.advice import Command, Remedy, is_option, remedy_fields
+from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, InternalError, Refused, SpecError
+from etcdpilot.model.next_step import PURPOSES, first_repair
 from etcdpilot.model.selection import Selection
 
 if TYPE_CHECKING:
@@ -50,11 +50,15 @@ def show(error: EtcdpilotError, call: dict[str, object] | None = None) -> None:
 def add_next_step(error: EtcdpilotError, call: dict[str, object]) -> None:
     """Look at the whole cluster if the error advises a repair. It knows only its own obstacle."""
     cluster = call.get("cluster")
-    failed = selection(call).verb
+    typed = selection(call)
+    failed = Command.recorded(typed.verb).plus("{}", typed.arguments)
     advised = first_repair(error.advice)
-    if cluster is None or advised is None or failed in ("doctor", "status", "repair"):
+    is_failed_repair = isinstance(error, ClusterFailed) and failed.verb in PURPOSES
+    if cluster is None or failed.verb in ("doctor", "status", "repair"):
         return
-    if advised.verb == failed and any(map(is_option, advised.words)):
+    if not (advised or is_failed_repair):
+        return
+    if advised and advised.verb == failed.verb and any(map(is_option, advised.words)):
         return  # it asks for a decision about the command that the user has chosen
     import asyncio
 

@@ -6,7 +6,7 @@ import os
 import re
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -162,11 +162,15 @@ def warning_lines(plan: Plan) -> list[str]:
 
 def agreement_text(plan: Plan, *, details: bool) -> str:
     """The plan as it is shown before the question. If it is refused, only its refusals, without the
-    first one, which the error that follows shows. That also names the repair."""
+    first one, which the error that follows shows."""
     if plan.refusals:
-        others = (replace(x, remedy="") if first_repair(x.remedy) else x for x in plan.refusals[1:])
-        return "\n".join(refusals_lines(tuple(others)))
+        return "\n".join(refusals_lines(without_repairs(plan.refusals[1:])))
     return plan_text(plan, details=details)
+
+
+def without_repairs(refusals: Iterable[Refusal]) -> tuple[Refusal, ...]:
+    """Leave the choice of a repair to the first refusal, which has the next step."""
+    return tuple(replace(x, remedy="") if first_repair(x.remedy) else x for x in refusals)
 
 
 def change_lines(change: FileChange) -> list[str]:

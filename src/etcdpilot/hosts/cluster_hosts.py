@@ -30,14 +30,27 @@ class ClusterHosts:
     def __init__(self, wanted: ClusterSpec, connect: Connect) -> None:
         self.wanted, self._connect = wanted, connect
         self._hosts: dict[str, asyncio.Task[Host]] = {}
+        self.failed_logins: dict[tuple[str, int], str] = {}  # why, by host and port
+        self.given_up: dict[tuple[str, int], str] = {}  # those that are not waited for again
         self.tunnels: dict[str, int] = {}  # local ports by member, for those that need a tunnel
         # Confirms the lock, on platforms whose members cannot do that themselves.
         self.before_change: Callable[[], Awaitable[None]] | None = None
 
     async def host(self, name: str) -> Host:
         if name not in self._hosts:
-            self._hosts[name] = asyncio.ensure_future(self._connect(self.wanted.machine(name)))
+            self._hosts[name] = asyncio.ensure_future(self._log_in(self.wanted.machine(name)))
         return await asyncio.shield(self._hosts[name])
+
+    async def _log_in(self, member: MemberSpec) -> Host:
+        address = (member.host, member.ssh.port)
+        if address in self.given_up:
+            raise HostFailed(member.name, self.given_up[address])
+        self.failed_logins.pop(address, None)
+        try:
+            return await self._connect(member)
+        except HostFailed as error:
+            self.failed_logins[address] = f"{error.what} {error.why}"
+            raise
 
     async def reach(self, name: str) -> None:
         """HostFailed unless a member could start at this place. Kubernetes finds one for a pod."""

@@ -28,6 +28,7 @@ class EtcdpilotError(Exception):
     def __init__(self, what: str, *, why: str = "", remedy: Advice = "") -> None:
         self.what, self.why, self.advice = clean(what), clean(why), cleaned(remedy)
         self.facts: dict[str, Any] = {}
+        self.failed_logins: dict[tuple[str, int], str] = {}  # why, by host and port
         super().__init__(self.what)
 
     def with_facts(self, **facts: Any) -> Self:

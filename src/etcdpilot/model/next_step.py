@@ -9,7 +9,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.findings import Finding
 
 RESTORES = ("recover quorum", "recover data", "restore")
-# The commands that repair, least loss first.
+# The commands that repair.
 PURPOSES = {
     "recover password": "Set a new password for root",
     "pki renew": "Renew the certificates",

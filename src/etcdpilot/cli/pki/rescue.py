@@ -13,6 +13,7 @@ from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, YES, Invoca
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.steps.consumer_steps import UpdateConsumer
+from etcdpilot.model.steps.steps import StopMembers
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
@@ -50,7 +51,9 @@ def rescue(call: Invocation, new_ca: bool, meant: str | None) -> None:
     chosen = call.select_cluster()
 
     def ask(context: ClusterContext, plan: Plan) -> None:
-        if all(isinstance(each.step, UpdateConsumer) for each in plan.steps):
+        stops = any(isinstance(each.step, StopMembers) for each in plan.steps)
+        only_consumers = all(isinstance(each.step, UpdateConsumer) for each in plan.steps)
+        if only_consumers or not (stops or certificates.is_lost(context)):
             confirm_steps(yes=call.yes or meant == context.wanted.name)(context, plan)
             return
         ask_for_rescue(context, lost=certificates.is_lost(context), yes=call.yes, meant=meant)

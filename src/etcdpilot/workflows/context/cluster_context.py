@@ -164,6 +164,7 @@ async def open_through(
         yield context
     except EtcdpilotError as error:
         error.advice = Remedy(wanted.manager.corrected(error.advice))
+        error.failed_logins = hosts.failed_logins
         raise
     finally:
         await context.connection.close()

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.model.advice import Remedy
+from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.next_step import RESTORES, NextStep, Task, agrees, first_repair
+from etcdpilot.model.next_step import RESTORES, NextStep, Repair, Task, agrees, first_repair
+from etcdpilot.workflows.change.status import status_of_cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext, open_cluster
 from etcdpilot.workflows.context.cluster_file import read_file
 from etcdpilot.workflows.doctor.status_verdict import Meanwhile, judged_cluster
@@ -17,6 +21,8 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.diagnosis import Diagnosis
     from etcdpilot.model.reports.status import Status
     from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+
+GLANCE_SECONDS = 0.5  # in which a healthy cluster gives its status
 
 
 async def with_next_step(
@@ -39,7 +45,7 @@ def in_line_with(step: NextStep, finding: Finding, first: Finding) -> Finding:
     if finding in (first, step.cause):
         return replace(finding, remedy=step.remedy)
     if own.verb in RESTORES:
-        return replace(finding, remedy="See the next step.")
+        return replace(finding, remedy=f"First follow the finding {first.rule} of {first.where}.")
     return replace(
         finding, remedy=Remedy("Only if this remains after the next step:", finding.remedy)
     )
@@ -57,22 +63,39 @@ async def advised_status(
     return status
 
 
-async def advise(error: EtcdpilotError, cluster: SelectedCluster, failed: str) -> None:
+async def advise(error: EtcdpilotError, cluster: SelectedCluster, failed: Command) -> None:
     """Give the next step to an error of the command `failed`. Raises what a diagnosis raises."""
+    step = await step_after(error, cluster)
+    if step is None:
+        return
+    if not agrees(error.advice, step):
+        if repeats(first_repair(step.remedy), failed):
+            return  # the command has found out more than its trial
+        kept = None if first_repair(error.advice) else error.advice
+        cause = f"{step.cause.where}: {step.cause.what}" if isinstance(step, Repair) else None
+        error.advice = Remedy(kept, cause, "Next step: " + step.remedy)
+    error.next_step = step
+
+
+def repeats(chosen: Command | None, failed: Command) -> bool:
+    if chosen is None:
+        return False
+    is_recovery_again = chosen.verb != "restore" and {chosen.verb, failed.verb} <= set(RESTORES)
+    return is_recovery_again or chosen.words[:3] == failed.words[:3]
+
+
+async def step_after(error: EtcdpilotError, cluster: SelectedCluster) -> NextStep | None:
     from etcdpilot.model.etcd.comparison import Effort
-    from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 
     wanted, _ = read_file(cluster.file)  # the command may have edited it
     async with open_cluster(wanted, cluster.state) as context:
+        with suppress(TimeoutError):
+            status = await asyncio.wait_for(status_of_cluster(context), scaled(GLANCE_SECONDS))
+            if status.healthy or status.is_missing:
+                return None
+        from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
+        from etcdpilot.workflows.repair.next_step import next_step
+
+        context.hosts.given_up = error.failed_logins
         diagnosis = await diagnose_cluster(context, effort=Effort.NONE)
-        diagnosis = await with_next_step(replace(cluster, wanted=wanted), context, diagnosis)
-    step = diagnosis.next_step
-    if step is None or (isinstance(step, Task) and diagnosis.quorum.is_complete):
-        return
-    if not agrees(error.advice, step):
-        chosen = first_repair(step.remedy)
-        is_repeated = chosen is not None and chosen.verb in RESTORES
-        if is_repeated and failed in RESTORES:
-            return  # it has read the data, and the trial has not
-        error.advice = Remedy(f"{step.cause.where}: {step.cause.what}", step.remedy)
-    error.next_step = step
+        return await next_step(replace(cluster, wanted=wanted), context, diagnosis)

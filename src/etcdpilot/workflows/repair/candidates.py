@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.model.advice import Command, Remedy
@@ -11,10 +12,12 @@ from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import PURPOSES, RESTORES, Question, Repair, Task, Topic
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.returned import BEFORE
+from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.model.steps.steps import StartMembers, WriteFiles
 from etcdpilot.planning.checks.data import lost_data, once_others_run
 from etcdpilot.planning.converge.returned import returned_names
@@ -25,6 +28,8 @@ LOSSES = {
     "recover data": "Writes that cannot be read any more are lost.",
     "restore": "Writes since the backup are lost.",
 }
+DISCARDING = ("member replace", "member remove")
+PASSING = (StartFault.KILLED, StartFault.UNKNOWN)  # another start may succeed
 NEW_CA = "Every client needs a new certificate."
 
 
@@ -62,14 +67,17 @@ class Situation:
         if self.members.quorum.holds:
             spoiled = sorted(self.spoiled & self.inputs.wanted.names)
             commands += [Command("member replace {}", name) for name in spoiled]
-        yield from sorted(filter(keeps_cluster, commands), key=rank)
+        yield from sorted(filter(keeps_cluster, commands), key=lambda each: each.verb in DISCARDING)
 
     def last_resorts(self) -> Iterator[Command]:
         """Yield the repairs that give up a member, or the cluster."""
+        abilities = self.inputs.wanted.abilities
         if self.members.quorum.holds:
             for name in sorted({*self.gone, *self.spoiled} & self.inputs.wanted.names):
-                if not self.inputs.wanted.abilities.needs_host:
+                if not abilities.needs_host:
                     yield Command("member replace {}", name)
+                elif name in self.gone and not abilities.follows_manager:
+                    yield Command("member replace {} HOST", name)
                 yield Command("member remove {}", name)
         elif not self.can_have_quorum:
             recover = Command("recover data") if self.damaged else Command("recover quorum")
@@ -85,11 +93,14 @@ class Situation:
     def is_helped_by(self, command: Command, plan: Plan) -> bool:
         """Tell whether a plan does more than to start members that are known to fail."""
         if command.verb not in ("apply", "up"):
-            return bool(plan.steps) or command.verb == "member remove"
+            return bool(plan.steps) or command.verb in DISCARDING
         steps = [each.step for each in plan.steps]
         rewritten = {name for x in steps if isinstance(x, WriteFiles) for name in x.hosts}
-        failing = {each.name for each in self.failed} - rewritten
+        failing = {x.name for x in self.failed if x.faults[0].fault not in PASSING} - rewritten
         failing |= {*self.damaged, *self.gone}
+        joins = (each for each in plan.steps if isinstance(each.step, AddLearner))
+        if any(each.relies_on.voters & {*self.gone, *self.spoiled} for each in joins):
+            return False  # etcd adds no member while a voter is down
         start = next((each for each in steps if isinstance(each, StartMembers)), None)
         is_in_vain = start is not None and set(start.members) <= failing & self.members.voters
         return bool(steps) and self.can_have_quorum and not is_in_vain
@@ -133,21 +144,14 @@ class Situation:
             return Question(cause, Topic.CONSENT, text, (repair,))
         return repair
 
-    def question_about_hosts(self, gone: tuple[str, ...], repair: Repair) -> Question:
-        abilities = self.inputs.wanted.abilities
-        answers: list[Repair | Task] = [
-            Task(repair.cause, Remedy("If not, start the machine. That loses nothing."))
-        ]
-        if self.members.quorum.holds and abilities.needs_host and abilities.retires_in_file:
-            move = Command("member replace {} HOST", gone[0])
-            answers.append(Repair(repair.cause, Remedy("Name another host:", move), move))
-        text = f"Is the {abilities.machine} of {listed(gone)} gone for good?"
-        return Question(repair.cause, Topic.LOST_HOST, text, (*answers, repair))
+    def question_about_hosts(self, gone: tuple[str, ...], step: Repair | Task) -> Question:
+        machine = self.inputs.wanted.abilities.machine
+        subject = f"Is the {machine}" if len(gone) == 1 else f"Are the {machine}s"
+        text = f"{subject} of {listed(gone)} gone for good?"
+        waiting = Task(step.cause, Remedy("No: Start what is down. That loses nothing."))
+        giving_up = replace(step, remedy="Yes: " + step.remedy)
+        return Question(step.cause, Topic.LOST_HOST, text, (waiting, giving_up))
 
 
 def keeps_cluster(command: Command) -> bool:
     return command.verb in PURPOSES and command.verb not in RESTORES and not command.placeholders
-
-
-def rank(command: Command) -> int:
-    return list(PURPOSES).index(command.verb)

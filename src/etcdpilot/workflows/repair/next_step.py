@@ -54,9 +54,14 @@ async def next_step(
         return question
     operations = tuple(binding_operations(context.state, inputs.observed.membership))
     situation = Situation(diagnosis, inputs, operations)
+    if inputs.wanted.names <= set(situation.gone) and desired.exists:
+        remedy = Remedy(
+            "Write other hosts into the cluster file, and run " + Command("restore latest") + "."
+        )
+        return situation.question_about_hosts(situation.gone, Task(cause, remedy))
     choice = Choice(situation, Trials(cluster, context, inputs, situation.damaged), tried)
     step = await choice.best_of(situation.first_choices())
-    step = step or await choice.best_of(situation.last_resorts())
+    step = step or await choice.best_of(situation.last_resorts(), asks_at_once=True)
     if step and not desired.exists and not operations:
         return Task(cause, Remedy(cause.remedy))  # to build a cluster is no repair
     chosen = in_words_of_cause(step) if step else choice.task()
@@ -101,8 +106,13 @@ class Choice:
     seen: set[Candidate] = field(default_factory=set)
     refused: dict[Command, EtcdpilotError] = field(default_factory=dict)
 
-    async def best_of(self, commands: Iterable[Command]) -> Repair | Question | None:
+    async def best_of(
+        self, commands: Iterable[Command], *, asks_at_once: bool = False
+    ) -> Repair | Question | None:
         waiting: list[Candidate] = [(Command(words=each.words), ()) for each in commands]
+        for fault in self.situation.faults:
+            if edits := spec_edits(fault.remedy):
+                waiting.append((Command("apply"), edits))
         question = None
         limit = len(self.seen) + MOST_TRIALS
         while waiting and len(self.seen) < limit:
@@ -119,7 +129,7 @@ class Choice:
                 if more := spec_edits(error.advice):
                     waiting.append((command, (*edits, *more)))
                 continue
-            if isinstance(step, Repair):
+            if isinstance(step, Repair) or (step and asks_at_once):
                 return step
             question = question or step
         return question

@@ -10,10 +10,15 @@ from collections.abc import Collection, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
 
-from etcdpilot.model.advice import Command
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import SpecEdit
+from etcdpilot.model.errors import Refused
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.reports.survivors import RECOVERIES
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.abilities import LockPlace
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.restore_record import Restore, RestoreSource, identity_of
 from etcdpilot.planning.commands.recover_quorum import majority_refusal, quorum_refusals
 from etcdpilot.planning.commands.restore import restore_plan
@@ -27,6 +32,7 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext, open_thr
 from etcdpilot.workflows.context.cluster_file import interpret
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
+WITHOUT_NEW_HOST = ("I2", "I8", "I18")  # refusals that end when the successor can join
 ANY_TOKEN = "trial"
 ANY_DATA = RestoreSource("", "the data", size=0, sha256="", revision=0, keys_hash=None)
 
@@ -44,6 +50,11 @@ class Trials:
         context = replace(self.context, state=state, shared_look=self.inputs.observed)
         if command.verb in RECOVERIES or command.words[:2] == ("restore", "latest"):
             return await self.plan_without_data(command, context)
+        moving = str(command.arguments[0]) if command.placeholders else ""
+        if entry := self.inputs.entries.get(moving):
+            edits = (*edits, SpecEdit("retire", as_hex(entry.id), moving))
+        if moving:  # its new host is not known yet, so it is planned with the one that is gone
+            command = Command("member promote")
         async with AsyncExitStack() as stack:
             stack.callback(setattr, context.hosts, "wanted", context.hosts.wanted)
             change = await stack.enter_async_context(open_change(command, self.cluster))
@@ -52,8 +63,21 @@ class Trials:
             if change.edit is not None:
                 edited = open_through(context.hosts, file.wanted, state, ())
                 context = await stack.enter_async_context(edited)
+            self.require_lock(context.wanted, change.lost, moving)
             context.waived = change.waived
-            return await plan_if_allowed(context, change)
+            plan = await plan_if_allowed(context, change)
+        refusals = (x for x in plan.refusals if not (moving and x.code in WITHOUT_NEW_HOST))
+        return replace(plan, refusals=tuple(refusals))
+
+    def require_lock(self, wanted: ClusterSpec, lost: frozenset[str], moving: str) -> None:
+        """Raise Refused if too few hosts answer for a lock on most of them."""
+        voters = dict(self.inputs.recorded.member_ids).keys()
+        names = (wanted.names | (voters & wanted.former_names)) - lost
+        missing = (self.inputs.observed.unreachable.keys() & names) - {moving}
+        if wanted.abilities.lock is LockPlace.HOSTS and 2 * len(missing) >= len(names):
+            edits = [SpecEdit("", None, name, is_guess=True) for name in sorted(missing - voters)]
+            remedy = Remedy(f"Start those of {listed(tuple(sorted(missing)))}.", edits=edits)
+            raise Refused("Too few hosts can be reached.", remedy=remedy, code="I18")
 
     async def plan_without_data(self, command: Command, context: ClusterContext) -> Plan:
         """Plan a recovery or a restore, but neither copy the members' data nor fetch a backup."""
