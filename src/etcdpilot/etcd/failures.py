@@ -126,8 +126,8 @@ def _rejected(call: str, last: Failure) -> Rejected:
             call, what, last, remedy="Read the present state, and continue from its revision."
         )
     if "database space exceeded" in last.text:
-        remedy = "Free space, and end the alarm NOSPACE: " + Command("recover nospace")
-        return OutOfSpace(call, what, last, remedy=remedy)
+        advice = "Free space, and end the alarm NOSPACE: " + Command("recover nospace")
+        return OutOfSpace(call, what, last, remedy=advice)
     if _says(last, TEMPORARY):
         return NotYet(
             call, what, last, remedy="Wait until every member is up and in contact, then try again."
