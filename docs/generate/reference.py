@@ -14,6 +14,7 @@ from docs.generate.input_limits import INNER_LIMITS, INPUT_LIMITS
 from docs.generate.markdown import code, escape, table
 from docs.generate.python_reference import python_page
 from docs.generate.texts import EXIT_CODES, TROUBLESHOOTING, VARIABLES
+from etcdpilot.catalog.entry import Entry, MessageKind, entries
 from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.schema_document import json_schema
 from etcdpilot.features.lint.command import PATIENCE
@@ -22,9 +23,13 @@ from etcdpilot.model.codes.diagnosis_codes import DIAGNOSES
 from etcdpilot.model.codes.lint_codes import LINT_FINDINGS
 from etcdpilot.model.codes.refusal_codes import REFUSALS
 from etcdpilot.model.inputs import INPUT_KINDS
-from etcdpilot.observing.starts.causes import CAUSES
 
 Schema = dict[str, Any]
+MESSAGE_KINDS = {
+    MessageKind.FAILURE: "A member does not work",
+    MessageKind.WARNING: "Warnings",
+    MessageKind.CLIENT: "Errors of clients",
+}
 
 
 def write_reference(folder: Path) -> None:
@@ -273,26 +278,18 @@ def code_text(name: str, found: Explanation) -> str:
 
 
 def troubleshooting_page() -> str:
-    """Every cause that etcdpilot finds in the log of a member that does not start."""
-    rows: dict[str, list[str]] = {}
-    for cause in CAUSES:
-        lines = [code(line) for line in log_lines(cause.pattern)]
-        rows.setdefault(escape(str(cause.todo)), []).extend(lines)
-    found = [("<br>".join(dict.fromkeys(lines)), todo) for todo, lines in rows.items()]
-    return f"{TROUBLESHOOTING}\n\n{table(('etcd logs', 'What to do'), found)}\n"
+    """List the catalogue, with one row for each piece of advice."""
+    sections = [TROUBLESHOOTING]
+    for kind, title in MESSAGE_KINDS.items():
+        by_advice: dict[str, list[str]] = {}
+        for entry in entries().values():
+            if entry.kind is kind:
+                by_advice.setdefault(escape(str(entry.todo)), []).append(message_line(entry))
+        rows = [("<br>".join(lines), todo) for todo, lines in by_advice.items()]
+        sections += [f"## {title}", table(("Message", "What to do"), rows)]
+    return "\n\n".join(sections) + "\n"
 
 
-def log_lines(pattern: str) -> list[str]:
-    """The texts that a pattern finds in a log, in a form that people can read: one for each
-    alternative."""
-    text = re.sub(r"\(\?:[^()]*\|\$\)$", "", pattern)
-    text = re.sub(r"\(\?:([^|)]*)\|[^)]*\)", r"\1", text)
-    alternatives = re.split(r"\|(?![^(]*\))", text)
-    return [readable(each) for each in alternatives]
-
-
-def readable(expression: str) -> str:
-    text = re.sub(r"\\\\\?", "", expression)
-    text = re.sub(r"(?<!\\)\((?:[^()\\]|\\.)*\)|\.\*|\\S\+\??", "…", text)
-    text = re.sub(r"-\+…", "-…", text).replace("……", "… ")
-    return re.sub(r"\\(.)", r"\1", text).strip().removesuffix(":")
+def message_line(entry: Entry) -> str:
+    phrase = re.sub(r"\{…?\}", "…", entry.ranked_phrases[0][1]).strip("$: ")
+    return f"{code(phrase)}: {escape(entry.meaning.format('…', '…'))}"

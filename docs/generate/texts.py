@@ -96,5 +96,5 @@ TROUBLESHOOTING = """# Messages in etcd's log
 
 In an outage, [start with `doctor`](../guide/outage.md). For a code such as `[I2]`, see [Codes in messages](codes.md).
 
-If a member does not start, `etcdpilot apply` looks for these lines in its log, and names the cause. To read the log yourself,
-run `etcdpilot logs MEMBER`."""
+This page has one wording of each message. `etcdpilot explain "MESSAGE"` knows those of etcd 3.4 to 3.7, and also
+the internal and the harmless ones."""

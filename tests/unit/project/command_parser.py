@@ -12,8 +12,9 @@ from pathlib import Path
 import click
 
 import etcdpilot
+from etcdpilot.catalog.entry import entries
 from etcdpilot.cli.main import main
-from etcdpilot.model.advice import Command, ShellSyntax
+from etcdpilot.model.advice import Command, Remedy, ShellSyntax
 from etcdpilot.model.selection import Selection
 
 SOURCE = Path(etcdpilot.__file__).parent
@@ -83,6 +84,8 @@ def suggested() -> dict[Command, str]:
             for call in calls:
                 if is_whole(call, calls):
                     found |= dict.fromkeys(commands_of(call, scope), f"{path}:{call.lineno}")
+    for entry in entries().values():
+        found |= dict.fromkeys(Remedy(entry.todo, entry.with_file).commands, entry.id)
     return found
 
 

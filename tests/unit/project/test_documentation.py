@@ -17,7 +17,6 @@ from docs.generate.reference import (
     all_commands,
     codes_page,
     documented_options,
-    log_lines,
     section_name,
     section_places,
     table,
@@ -32,7 +31,6 @@ from etcdpilot.etcd.other_names import CLIENT
 from etcdpilot.model import errors
 from etcdpilot.model.codes.codes import EXPLANATIONS, PROMISES
 from etcdpilot.model.spec.resources import ResourceName
-from etcdpilot.observing.starts.causes import CAUSES, cause_in
 from tests.command_blocks import blocks_of, sections_of
 from tests.paths import ROOT
 from tests.unit.project.command_parser import problem
@@ -242,11 +240,6 @@ def test_every_test_that_checks_a_promise_exists() -> None:
     tests = "\n".join(path.read_text() for path in (ROOT / "tests").rglob("*.py"))
     named = re.findall(r"`(test_\w+)`", (ROOT / "docs/contributing/promises.md").read_text())
     assert named and [name for name in named if f"def {name}(" not in tests] == []
-
-
-def test_every_log_line_on_the_troubleshooting_page_is_recognised() -> None:
-    lines = [line for cause in CAUSES for line in log_lines(cause.pattern)]
-    assert [line for line in lines if not cause_in([f"{line}: x"])] == []
 
 
 def test_a_table_is_written_as_markdown() -> None:

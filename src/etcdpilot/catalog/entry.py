@@ -1,0 +1,110 @@
+"""Reads the entries of the catalogue.
+
+In a file, `[CURE]` has what its entries `[CURE.ID]` share. The keys are the fields of `Entry`, and
+three lists of phrases, one on each line. If a line has several phrases, the first one wins:
+
+1. `always`: the message decides, whatever error follows it.
+2. `phrases`: the message or its error.
+3. `fallback`: a message that counts only if its error says nothing better.
+
+A phrase consists of whole words, in either case. `…` is any text, `{}` a word to keep, `{…}` a text
+to keep, and `$` the end. In advice, `etcdpilot …` in backticks is a `Command`.
+"""
+
+from __future__ import annotations
+
+import re
+import tomllib
+from collections.abc import Mapping
+from enum import Enum, auto
+from functools import cache
+from pkgutil import get_data
+from typing import Any
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.reports.starts import StartFault
+
+FILES = "load clients discovery tls host membership options data peers systemd internal harmless"
+RANKS = ("always", "phrases", "fallback")
+COMMAND = re.compile(r"`etcdpilot ([^`]+)`")
+
+
+class MessageKind(Enum):
+    """The more urgent ones come first."""
+
+    FAILURE = auto()  # it ends a member, or keeps it from working
+    INTERNAL = auto()  # one of etcd's checks of itself
+    GENERIC = auto()  # it names a step, and only the error after it has the cause
+    WARNING = auto()
+    CLIENT = auto()
+    HARMLESS = auto()
+
+
+class Outlook(Enum):
+    LASTS = auto()
+    PASSES = auto()  # the member waits for another program, and continues by itself
+    DEPENDS_ON_DNS = auto()  # it lasts, unless the name is new
+    HIDES_ANOTHER = auto()  # a handshake failed; certificates or other logs may tell why
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    id: str
+    cure: str
+    kind: MessageKind
+    ranked_phrases: tuple[tuple[int, str], ...]
+    meaning: str  # without a full stop; "it" is the member, and {0} the first text that was kept
+    todo: Advice  # right for any cluster
+    with_file: Advice  # for a cluster with a cluster file; by default `todo`
+    options: tuple[str, ...]
+    follows: tuple[str, ...]  # the entries, cures or kinds of which it can be a consequence
+    fault: StartFault
+    outlook: Outlook
+    until: str = ""  # the entry whose line shows that this one is over
+    grpc_code: str = ""
+    quotes_line: bool = False  # the meaning needs the line beside it
+    at_info: bool = False  # etcd logs it at the level `info`
+
+    def can_follow(self, cause: Entry) -> bool:
+        names = {cause.id, cause.cure, cause.kind.name.lower()}
+        return cause.id != self.id and not names.isdisjoint(self.follows)
+
+
+@cache
+def entries() -> Mapping[str, Entry]:
+    """Return all entries by their ID, in the order in which they are tried."""
+    return {each.id: each for name in FILES.split() for each in read_entries(name)}
+
+
+def read_entries(name: str) -> list[Entry]:
+    text = get_data(__package__, f"entries/{name}.toml") or b""
+    result = []
+    for cure, table in tomllib.loads(text.decode()).items():
+        shared = {key: value for key, value in table.items() if not isinstance(value, dict)}
+        result += [parse_entry(x, cure, shared | table[x]) for x in table if x not in shared]
+    return result
+
+
+def parse_entry(name: str, cure: str, keys: dict[str, Any]) -> Entry:
+    lists = [keys.pop(rank, "").splitlines() for rank in RANKS]
+    todo = keys.pop("todo")
+    return Entry(
+        id=name,
+        cure=cure,
+        kind=MessageKind[keys.pop("kind", "failure").upper()],
+        ranked_phrases=tuple((rank, x) for rank, phrases in enumerate(lists) for x in phrases),
+        todo=parse_advice(todo),
+        with_file=parse_advice(keys.pop("with_file", todo)),
+        options=tuple(keys.pop("options", "").split()),
+        follows=tuple(keys.pop("follows", "").split()),
+        fault=StartFault[keys.pop("fault", "other").upper()],
+        outlook=Outlook[keys.pop("outlook", "lasts").upper()],
+        **keys,
+    )
+
+
+def parse_advice(text: str) -> Advice:
+    parts = COMMAND.split(text)
+    parts[1::2] = map(Command, parts[1::2])
+    return Remedy(tuple(parts)) if len(parts) > 1 else text

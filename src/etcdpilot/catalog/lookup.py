@@ -1,0 +1,76 @@
+"""Finds the entry for a message."""
+
+from __future__ import annotations
+
+import re
+from functools import cache, lru_cache
+
+from etcdpilot.catalog.entry import RANKS, Entry, entries
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.etcd.etcd_options import option
+
+LONGEST = 4000  # characters of a message that are searched
+WORD = re.compile(r"[a-z]+")
+SYNTAX = {r"\{\}": r'([^\s"]{1,255})', r"\{…\}": r"(.{1,1000}?)", r"\$": "$", '"': r'\\*"'}
+
+
+@dataclass(frozen=True, slots=True)
+class Match:
+    entry: Entry
+    values: tuple[str, ...]  # what the message names, such as an option or an address
+    is_fallback: bool
+
+    @property
+    def sentence(self) -> str:
+        return self.entry.meaning.format(*self.values)
+
+    @property
+    def options(self) -> tuple[str, ...]:
+        """The options that the message names, and then those of its entry."""
+        names = (x.removeprefix("ETCD_").lower().replace("_", "-") for x in self.values)
+        return tuple(dict.fromkeys((*filter(option, names), *self.entry.options)))
+
+
+def recognise(message: str) -> Match | None:
+    """Look up a message together with its error, such as `discovery failed: invalid database`."""
+    return _best_match(message[:LONGEST])
+
+
+@lru_cache(maxsize=512)
+def _best_match(message: str) -> Match | None:
+    words = set(WORD.findall(message.lower()))
+    index = _phrases_by_word()
+    candidates = [
+        candidate
+        for word in words & index.keys()
+        for needed, candidate in index[word]
+        if needed <= words
+    ]
+    for rank, _, phrase, name in sorted(candidates):
+        if found := _pattern(phrase).match(message):
+            values = tuple(each.rstrip("\\") for each in found.groups())
+            return Match(entries()[name], values, RANKS[rank] == "fallback")
+    return None
+
+
+Index = dict[str, list[tuple[set[str], tuple[int, int, str, str]]]]
+
+
+@cache
+def _phrases_by_word() -> Index:
+    """File each phrase under its longest word, so that a message is compared with only a few."""
+    index: Index = {}
+    phrases = ((x.id, *each) for x in entries().values() for each in x.ranked_phrases)
+    for place, (name, rank, phrase) in enumerate(phrases):
+        words = WORD.findall(phrase.lower())
+        index.setdefault(max(words, key=len), []).append((set(words), (rank, place, phrase, name)))
+    return index
+
+
+@cache
+def _pattern(phrase: str) -> re.Pattern[str]:
+    """Compile a phrase. Its gaps are atomic, so that no line can make the search slow."""
+    expression = re.escape(phrase)
+    for sign, meaning in SYNTAX.items():
+        expression = expression.replace(sign, meaning)
+    return re.compile("".join(f"(?>.*?{x})" for x in expression.split("…")), re.I | re.S)
