@@ -49,7 +49,7 @@ def show(error: EtcdpilotError, call: dict[str, object] | None = None) -> None:
 
 def add_next_step(error: EtcdpilotError, call: dict[str, object]) -> None:
     """Look at the whole cluster if the error advises a repair. It knows only its own obstacle."""
-    cluster = call.get("cluster")
+    cluster = cast("SelectedCluster | None", call.get("cluster"))
     typed = selection(call)
     failed = Command.recorded(typed.verb).plus("{}", typed.arguments)
     advised = first_repair(error.advice)
@@ -58,14 +58,15 @@ def add_next_step(error: EtcdpilotError, call: dict[str, object]) -> None:
         return
     if not (advised or is_failed_repair):
         return
-    if advised and advised.verb == failed.verb and any(map(is_option, advised.words)):
+    asks = advised and advised.verb == failed.verb and any(map(is_option, advised.words))
+    if advised and asks and not cluster.wanted.names <= set(advised.values_of("--lost")):
         return  # it asks for a decision about the command that the user has chosen
     import asyncio
 
     from etcdpilot.workflows.repair.advice import advise
 
     with suppress(EtcdpilotError, OSError, KeyboardInterrupt):  # the first error matters more
-        asyncio.run(advise(error, cast("SelectedCluster", cluster), failed))
+        asyncio.run(advise(error, cluster, failed))
 
 
 def show_in_json(what: str, exit_code: int) -> int:

@@ -20,6 +20,7 @@ from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.model.steps.steps import StartMembers, WriteFiles
 from etcdpilot.planning.checks.data import lost_data, once_others_run
+from etcdpilot.planning.commands.up import is_housekeeping
 from etcdpilot.planning.converge.returned import returned_names
 from etcdpilot.platforms.registry import platform_of
 
@@ -94,6 +95,8 @@ class Situation:
         """Tell whether a plan does more than to start members that are known to fail."""
         if command.verb not in ("apply", "up"):
             return bool(plan.steps) or command.verb in DISCARDING
+        if self.inputs.wanted.names.intersection(self.gone) and is_housekeeping(plan):
+            return False
         steps = [each.step for each in plan.steps]
         rewritten = {name for x in steps if isinstance(x, WriteFiles) for name in x.hosts}
         failing = {x.name for x in self.failed if x.faults[0].fault not in PASSING} - rewritten

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace
 
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.edits import SpecEdit, spec_edits
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.next_step import (
@@ -50,14 +50,15 @@ async def next_step(
     desired = diagnosis.evidence.desired
     if inputs is None or desired is None or desired.outdated or desired.being_destroyed:
         return Task(cause, Remedy(cause.remedy))
+    if desired.state_problem:
+        what, _, advice = desired.state_problem
+        return Task(cause, Remedy(what, advice))
     if not desired.restoring and (question := question_about_histories(diagnosis)):
         return question
     operations = tuple(binding_operations(context.state, inputs.observed.membership))
     situation = Situation(diagnosis, inputs, operations)
     if inputs.wanted.names <= set(situation.gone) and desired.exists:
-        remedy = Remedy(
-            "Write other hosts into the cluster file, and run " + Command("restore latest") + "."
-        )
+        remedy = Remedy(f"Write other hosts into the cluster file, then use {mention('restore')}.")
         return situation.question_about_hosts(situation.gone, Task(cause, remedy))
     choice = Choice(situation, Trials(cluster, context, inputs, situation.damaged), tried)
     step = await choice.best_of(situation.first_choices())
@@ -142,8 +143,12 @@ class Choice:
         require_no_refusals(plan)
         if not (edits or self.situation.is_helped_by(command, plan)):
             return None
+        leaving = voters_given_up(plan)
+        if command.verb == "member remove" and set(leaving) - set(command.arguments):
+            edits = (*edits, SpecEdit("", None, str(command.arguments[0]), is_guess=True))
+            command = Command("apply")  # only this can confirm several removals
         if command.verb == "apply":
-            command = command.option("--allow-removal", *voters_given_up(plan))
+            command = command.option("--allow-removal", *leaving)
         return self.situation.step_for(command, edits)
 
     def task(self) -> Task:
