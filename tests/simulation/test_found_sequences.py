@@ -126,7 +126,7 @@ def test_the_only_member_is_replaced_after_its_successor_has_lost_its_data(begin
 def test_a_check_of_writes_that_fails_at_a_stopped_member_says_how_to_start_it(begin):
     user = begin()
     fault(user, "stop", 0)
-    assert ("up",) in followable(user, user.type("recover nospace"))
+    assert ("apply",) in followable(user, user.type("recover nospace"))
 
 
 def test_of_two_lost_members_of_an_external_cluster_one_leaves_before_the_other_is_replaced(begin):

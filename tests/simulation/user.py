@@ -137,7 +137,7 @@ class User:
 
     def check(self, name, result):
         self.check_promises()
-        if result.code == INTERNAL_ERROR:
+        if result.code == INTERNAL_ERROR or "The traceback is in" in result.text:
             path = re.search(r"traceback is in (\S+);", result.text)[1]
             with open(path) as file:
                 lines = file.read().splitlines()

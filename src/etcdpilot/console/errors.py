@@ -7,7 +7,6 @@ import json
 import os
 import re
 import sys
-from contextlib import suppress
 from typing import TYPE_CHECKING, cast
 
 import click
@@ -65,8 +64,12 @@ def add_next_step(error: EtcdpilotError, call: dict[str, object]) -> None:
 
     from etcdpilot.workflows.repair.advice import advise
 
-    with suppress(EtcdpilotError, OSError, KeyboardInterrupt):  # the first error matters more
+    try:
         asyncio.run(advise(error, cluster, failed))
+    except (EtcdpilotError, KeyboardInterrupt):
+        return  # the first error matters more
+    except Exception as bug:
+        error.advice = Remedy(error.advice, unforeseen(bug).whole)
 
 
 def show_in_json(what: str, exit_code: int) -> int:

@@ -246,7 +246,7 @@ def prepare(
     absent = state is MemberState.ABSENT
     why = "a new member takes its place"
     if host.data.has_files and (absent or not has_own_data(member.name, host, inputs)):
-        if host.is_up:
+        if host.is_up or host.is_stopping:  # a pod on a silent node never ends by itself
             yield DisableService(member.name, because=why)
         yield set_aside(inputs.wanted, member.name, why)
     elif absent and host.is_up and inputs.wanted.adopted:  # its own unit has no guard

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.next_step import RESTORES, NextStep, Repair, Task, agrees, first_repair
 from etcdpilot.workflows.change.status import status_of_cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext, open_cluster
@@ -69,7 +69,7 @@ async def advise(error: EtcdpilotError, cluster: SelectedCluster, failed: Comman
     if step is None:
         return
     if not agrees(error.advice, step):
-        if repeats(first_repair(step.remedy), failed):
+        if repeats(first_repair(step.remedy), failed) and not step.remedy.edits:
             return  # the command has found out more than its trial
         kept = None if first_repair(error.advice) else error.advice
         cause = f"{step.cause.where}: {step.cause.what}" if isinstance(step, Repair) else None
@@ -91,7 +91,7 @@ async def step_after(error: EtcdpilotError, cluster: SelectedCluster) -> NextSte
     async with open_cluster(wanted, cluster.state) as context:
         with suppress(TimeoutError):
             status = await asyncio.wait_for(status_of_cluster(context), scaled(GLANCE_SECONDS))
-            if status.healthy or status.is_missing:
+            if status.healthy or (status.is_missing and not isinstance(error, Refused)):
                 return None
         from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
         from etcdpilot.workflows.repair.next_step import next_step

@@ -104,6 +104,8 @@ class Situation:
         joins = (each for each in plan.steps if isinstance(each.step, AddLearner))
         if any(each.relies_on.voters & {*self.gone, *self.spoiled} for each in joins):
             return False  # etcd adds no member while a voter is down
+        if command.verb == "up":  # it would only wait for these
+            failing |= {name for name, host in self.inputs.observed.reachable.items() if host.runs}
         start = next((each for each in steps if isinstance(each, StartMembers)), None)
         is_in_vain = start is not None and set(start.members) <= failing & self.members.voters
         return bool(steps) and self.can_have_quorum and not is_in_vain

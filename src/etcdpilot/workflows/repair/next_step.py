@@ -21,6 +21,7 @@ from etcdpilot.model.next_step import (
     Task,
     Topic,
     agrees,
+    first_repair,
 )
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.histories import histories_of, names_in
@@ -58,11 +59,15 @@ async def next_step(
     operations = tuple(binding_operations(context.state, inputs.observed.membership))
     situation = Situation(diagnosis, inputs, operations)
     if inputs.wanted.names <= set(situation.gone) and desired.exists:
-        remedy = Remedy(f"Write other hosts into the cluster file, then use {mention('restore')}.")
-        return situation.question_about_hosts(situation.gone, Task(cause, remedy))
+        remedy = Remedy(f"Write new members into the cluster file, then use {mention('restore')}.")
+        question = situation.question_about_hosts(situation.gone, Task(cause, remedy))
+        if len(situation.gone) == 1 and not operations:
+            return replace(question, wording=cause.remedy)
+        return question
     choice = Choice(situation, Trials(cluster, context, inputs, situation.damaged), tried)
     step = await choice.best_of(situation.first_choices())
-    step = step or await choice.best_of(situation.last_resorts(), asks_at_once=True)
+    if step is None or (isinstance(step, Question) and situation.gone and diagnosis.quorum.holds):
+        step = await choice.best_of(situation.last_resorts(), asks_at_once=True) or step
     if step and not desired.exists and not operations:
         return Task(cause, Remedy(cause.remedy))  # to build a cluster is no repair
     chosen = in_words_of_cause(step) if step else choice.task()
@@ -155,7 +160,7 @@ class Choice:
         """Return the first advice that does not begin with a refused command."""
         faults = self.situation.faults
         for command, error in self.refused.items():
-            if self.is_open(error.advice):
+            if self.is_open(error.advice) or first_repair(error.advice) == command:
                 return Task(self.situation.cause_of(command), Remedy(error.what, error.advice))
         cause = next((each for each in faults if self.is_open(each.remedy)), faults[0])
         return Task(cause, Remedy(cause.remedy))

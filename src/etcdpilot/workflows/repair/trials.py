@@ -14,6 +14,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.errors import Refused
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.model.sentences import listed
@@ -48,6 +49,10 @@ class Trials:
         """Return the first plan of a command. Raises what the command would raise before that."""
         state = self.context.state.draft()
         context = replace(self.context, state=state, shared_look=self.inputs.observed)
+        statuses = self.inputs.observed.etcd.statuses
+        answering = {name for name, status in statuses if isinstance(status, Known)}
+        if not answering <= context.connection.endpoints.keys():
+            context.shared_look = None  # plans have other names for these members
         if command.verb in RECOVERIES or command.words[:2] == ("restore", "latest"):
             return await self.plan_without_data(command, context)
         moving = str(command.arguments[0]) if command.placeholders else ""
