@@ -37,6 +37,7 @@ from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.observing import clock
 from etcdpilot.observing.installed import adoptable_members, consumers, own_machine
 from etcdpilot.observing.probes import handshake, listeners
+from etcdpilot.observing.starts import stored_data
 from etcdpilot.pki import certificate_parser
 from etcdpilot.releases import local_binaries, timeouts
 from etcdpilot.rendering import marker, process_options
@@ -106,7 +107,12 @@ def of_etcdpilot(stage):
     async def start_evidence(host, member):
         return start_evidence_of(host.machine, adoptable_members.question_of(member))
 
+    async def read_stored(wanted, name, hosts):
+        machine = (await hosts.host(name)).machine
+        return start_evidence_of(machine, wanted.member(name).paths).data.value
+
     return {
+        stored_data.stored_data: read_stored,
         ssh.SshHost: type("SshHost", (MemoryHost,), {"__init__": on_network(stage, MemoryHost)}),
         connections.Connection: lambda *given: MemoryConnection(stage.network, *given),
         api_factory.open_api: lambda *_: stage.kube,

@@ -68,7 +68,7 @@ def require_none_returned(old: Hosts, stopping: Collection[str] = ()) -> None:
 async def require_no_quorum(restore: Restore, context: StepContext) -> None:
     """Before a recovery stops the survivors."""
     logs = restore.source.old_logs
-    is_old = logs is not None and logs.cluster_id == context.recorded.cluster_id
+    is_old = logs is not None and logs.ends_with_quorum_of(context.recorded.cluster_id)
     if is_old and (await context.membership()).quorum.holds:
         raise outdated(f"{context.wanted.name} has quorum again.")
 
@@ -81,7 +81,10 @@ async def require_no_newer_writes(hosts: Hosts, restore: Restore, context: StepC
         return
     ahead: dict[str, LogEnd] = {}
     for name, host in hosts.items():
-        if not host.data.has_member or host.data.cluster_id != logs.cluster_id:
+        is_source = (
+            name in logs.history if logs.history else host.data.cluster_id == logs.cluster_id
+        )
+        if not (is_source and host.data.has_member) or host.data.cluster_id == restore.cluster_id:
             continue
         try:
             log = await end_of_log(context.driver(name), recovery_folder(context.state) / name)

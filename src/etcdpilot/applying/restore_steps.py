@@ -34,7 +34,7 @@ from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.libs.snapshot.revision_bump import write_raised
 from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import ClusterFailed, Refused
+from etcdpilot.model.errors import ClusterFailed, HostFailed, Refused
 from etcdpilot.model.etcd.comparison import is_quick_to_hash
 from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.knowledge import Known
@@ -161,8 +161,13 @@ async def start_restored(step: StartMembers, context: StepContext) -> AsyncItera
     await require_no_newer_writes(hosts, restore, context)
     if restore.source.old_logs is not None:
         note_restore(context.state, restore.with_logs(None))
-    async for on in start(step, context):
-        yield on
+    try:
+        async for on in start(step, context):
+            yield on
+    except (ClusterFailed, HostFailed):
+        # No member has old data any more, so all other repairs are safe, and one may be needed.
+        note_restore(context.state, record(context).moved_on())
+        raise
 
 
 async def place(step: ActivateRestoredData, context: StepContext) -> None:

@@ -92,6 +92,7 @@ def adopted_section(cluster: AdoptedCluster) -> dict[str, Any]:
         "ca-key-file" if cluster.ca_key_here else "ca-key": cluster.ca_key,
         "ca-key-lost": cluster.ca_key_lost,
         "user": cluster.user,
+        "separate": list(cluster.separate),
     }
     return {key: value for key, value in section.items() if value}
 

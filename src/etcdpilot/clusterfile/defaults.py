@@ -125,6 +125,7 @@ def fill_adopted(
         ca_key_lost=adopted.ca_key_lost is True,
         member_ids=tuple((name, plain_hex(x)) for name, x in (adopted.member_ids or {}).items()),
         user=adopted.user or "",
+        separate=tuple(adopted.separate or ()),
         client_certificates=tls is None or tls.client_certificates is not False,
     )
 

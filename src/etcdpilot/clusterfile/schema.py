@@ -460,6 +460,9 @@ class AdoptedSection(Section):
     member_ids: dict[Name, MemberId] | None = optional(
         "The IDs of its voters, by name. They are needed if no member answers before the first change."
     )
+    separate: list[MemberId] | None = optional(
+        "The cluster IDs of members that were separate clusters. `recover quorum` joins them."
+    )
     user: Word | None = optional(
         "etcd user with the role root, as whom etcdpilot logs in with a password. The first change reads the "
         "password from $ETCDPILOT_PASSWORD, and keeps it in the state directory."

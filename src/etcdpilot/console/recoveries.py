@@ -90,13 +90,15 @@ def survivors_text(gathering: SurvivorCollector, chosen: Survivor | None) -> str
             str(each.source.revision),
             "all" if each.certain is None else str(each.certain),
             str(each.doubtful),
-            compared(each, chosen),
+            "set aside" if each in gathering.given_up.values() else compared(each, chosen),
         )
         for each in found
     ]
     notes = [f"{name}: {each}." for name, damage in gathering.damage.items() for each in damage]
     notes += [f"{each.name}: its log was applied to {each.base}." for each in found if each.base]
     notes += [f"{name}: {why}" for name, why in gathering.failed.items()]
+    for path, each in gathering.given_up.items():
+        notes.append(f"{each.name}: its keys are not merged. They will be saved in {path}")
     if chosen is not None and chosen.note:
         notes.append(f"{chosen.name}: {chosen.note}")
     if chosen is not None and chosen.name in gathering.damage and not chosen.are_values_checked:
@@ -109,7 +111,7 @@ def survivors_text(gathering: SurvivorCollector, chosen: Survivor | None) -> str
             lines.append(
                 f"The data of {chosen.name} has every write that is in the WALs of the members."
             )
-    elif chosen is not None:
+    elif chosen is not None and gathering.old.id:
         lines.append(
             f"Writes that were acknowledged after raft index {chosen.index} but did not reach {chosen.name} are lost. "
             f"It is not possible to find out how many. If you have a backup with a revision above {chosen.source.revision}, "

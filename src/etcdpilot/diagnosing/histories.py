@@ -99,8 +99,10 @@ def split_finding(histories: Sequence[History], evidence: ClusterEvidence) -> Fi
 def keeping(kept: History, histories: Sequence[History], evidence: ClusterEvidence) -> Remedy:
     others = [copy for each in histories if each is not kept for copy in each]
     title = f"To keep the data of {names_in(kept)}:"
-    if evidence.managed and not (kept[0].leader and len(kept) > len(others)):
-        return Remedy(title, restoring(kept[0]))
+    refusals = evidence.desired.plan.refusals if evidence.desired else ()
+    can_replace = kept[0].leader and all(each.code != "CLU-002" for each in refusals)
+    if evidence.managed and not (can_replace and len(kept) > len(others)):
+        return Remedy(title, Command("recover quorum --member {}", kept[0].name))
     steps = Remedy(title, *(giving_up(each, evidence) for each in others))
     if evidence.managed:
         return Remedy(steps, *(Command("member replace {}", each.name) for each in others))
@@ -127,20 +129,6 @@ def giving_up(copy: DataCopy, evidence: ClusterEvidence) -> Remedy:
         f"On {place.host or 'this machine'}, {task}:",
         copy.stop,
         *(Command.shell("mv -T {} {}", x, f"{x}.{evidence.now:%Y%m%d-%H%M%S}") for x in folders),
-    )
-
-
-def restoring(copy: DataCopy) -> Remedy:
-    restore = Command("restore chosen.db --of-another-cluster")
-    if copy.url or copy.place is None:
-        return Remedy(Command("backup save chosen.db --member {}", copy.name), restore)
-    save = Command("recover data {} --out chosen.db", copy.place.data, selects=False)
-    return Remedy(
-        f"Run the first command on {copy.place.host}, and copy its file here:"
-        if copy.place.host
-        else "",
-        save.option("--wal-dir", copy.place.options.get("wal-dir")),
-        restore,
     )
 
 

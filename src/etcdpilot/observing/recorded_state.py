@@ -183,7 +183,7 @@ def open_connection(
     connection = ClusterConnection(
         {**own, **near},
         credentials(state),
-        maybe_plain=plain_before,
+        maybe_plain=plain_before if wanted.encrypted else [*plain_before, *wanted.former_names],
         former_ids=former_ids(state),
         avoided=may_have_missed_a_restore(state, own),
     )
@@ -199,7 +199,7 @@ def open_connection(
         if root_passwords(state):
             connection.log_in_as(ROOT, partial(root_passwords, state))
         else:
-            connection.lacks_password = bool(wanted.auth and wanted.auth.enabled)
+            connection.lacks_password = wanted.auth is not None
     return connection
 
 

@@ -25,6 +25,7 @@ def belongs_to(wanted: ClusterSpec, etcd: InstalledEtcd, recorded: RecordedState
             etcd.marker.value, recorded
         )
     known = {recorded.cluster_id, *(former.cluster_id for former in recorded.former)}
+    known.update(wanted.adopted.separate if wanted.adopted else ())
     return recorded.formed and (etcd.cluster_id in known - {""} or has_lost_its_data(wanted, etcd))
 
 

@@ -383,6 +383,7 @@ def start_evidence_of(machine, asked):
             member_id=f"{data.member_id:x}",
             cluster_id=f"{data.cluster_id:x}",
             applied=data.store.index,
+            version="{}.{}".format(*data.store.line),
             stored=tuple(
                 MemberEntry(x.id, x.name, x.peer_urls, x.client_urls, x.is_learner) for x in members
             ),

@@ -31,6 +31,9 @@ def quorum(
     """Rebuild the cluster if its quorum is lost for good. Compares the data of all
     remaining members, and uses the newest.
 
+    This also repairs members that all have new addresses, and joins separate clusters: --member
+    chooses whose data stays.
+
     Do not restart running members before this. If members are only stopped, start them with `apply`
     instead.
     """

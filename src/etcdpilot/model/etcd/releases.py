@@ -9,7 +9,7 @@ Upgrades to a bad release are refused. Releases that are newer than this table m
 from __future__ import annotations
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.etcd.versions import PATTERN, Version
 
 Line = tuple[int, int]
 NEVER = 10_000  # as `fixed`: the line ended with this bug
@@ -194,6 +194,16 @@ def recommended(version: Version) -> Version | None:
 def without_flaws(version: Version) -> Version:
     """The nearest recommended release, from this line on, that has no known bug."""
     return min(each for each in RECOMMENDED.values() if each >= version and not flaws_of(each))
+
+
+def fits_data(release: str, needed: str) -> bool:
+    """Tell whether a release can start with data of the minor release `needed`, such as 3.5.
+
+    True if one is not known. Data says 3.0 until all members have started once.
+    """
+    if not all(map(PATTERN.fullmatch, (release, f"{needed}.0"))) or needed == "3.0":
+        return True
+    return Version.parse(release).minor - Version.parse(f"{needed}.0").minor in (0, 1)
 
 
 def newest_of(line: Line) -> Version | None:

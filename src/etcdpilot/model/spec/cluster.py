@@ -281,6 +281,7 @@ class Adopted:
     member_ids: tuple[tuple[str, str], ...] = ()  # of the voters that `adopt` found: name, hex ID
     user: str = ""  # of etcd, as whom etcdpilot logs in with a password
     client_certificates: bool = True  # False: with TLS, clients need none
+    separate: tuple[str, ...] = ()  # the cluster IDs, if its members were separate clusters
     ca_key_lost: bool = False
 
 

@@ -90,3 +90,4 @@ class AdoptedCluster:
     ca_key_lost: bool = False  # and the certificates have expired, so a new CA is needed
     user: str = ""  # of etcd, if etcdpilot must log in with a password
     etcd_dir: str = ""
+    separate: tuple[str, ...] = ()  # the cluster IDs, if the members are separate clusters

@@ -39,6 +39,11 @@ class OldLogs:
     used: LogEnd  # the end of that data
     seen: tuple[tuple[str, LogEnd], ...]  # by member, all logs that could be read
     ahead: tuple[tuple[str, LogEnd], ...] = ()  # those that went further at a later look
+    history: tuple[str, ...] = ()  # of separate clusters: the members of the one that was chosen
+
+    def ends_with_quorum_of(self, cluster_id: str) -> bool:
+        """Tell whether the recovery is needless once this cluster has a quorum."""
+        return self.cluster_id == cluster_id and not self.history
 
     def is_overtaken_by(self, log: LogEnd) -> bool:
         return all(log.goes_beyond(each) for each in (self.used, *dict(self.seen).values()))

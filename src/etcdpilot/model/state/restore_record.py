@@ -128,7 +128,7 @@ class Restore:
     member_ids: tuple[tuple[str, str], ...]  # of the members it begins with
     bump: int  # added to the revision; 0 to keep it
     lost: tuple[str, ...] = ()  # members whose machines were confirmed to be gone
-    started: bool = False  # every member answered as the new cluster
+    started: bool = False  # every member has the new data, and has answered or failed to start
     done: bool = False
     kept: tuple[tuple[str, str], ...] = ()  # by member, where its data from before is now
     v2_before: str = ""  # path of an export of the v2 keys that the old cluster had at its end

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.etcd.releases import fits_data
 from etcdpilot.model.knowledge import Absent, Known
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
@@ -95,7 +96,18 @@ def cannot_start_as_found(inputs: PlanningInput, name: str) -> bool:
         for old in wanted.before
     )
     as_found = is_as_found(wanted, inputs.observed.reachable[name])
-    return as_found and (moves_alone or has_missed_a_rescue(inputs, name))
+    host = inputs.observed.reachable[name]
+    binaries = [each.version for each in host.etcds if each.member_id == host.data.member_id]
+    has_wrong_binary = any(must_give_way(inputs, name, each) for each in binaries)
+    return as_found and (moves_alone or has_wrong_binary or has_missed_a_rescue(inputs, name))
+
+
+def must_give_way(inputs: PlanningInput, name: str, release: str) -> bool:
+    """Tell whether the data of a member rejects this release, and is of that in the cluster file."""
+    data = dict(inputs.observed.stored).get(name)
+    if data is None or fits_data(release, data.version):
+        return False
+    return str(inputs.wanted.version).startswith(f"{data.version}.")
 
 
 def has_missed_a_rescue(inputs: PlanningInput, name: str) -> bool:

@@ -13,10 +13,10 @@ from etcdpilot.model.state.generations import AppliedFile, Authorship, SettingCh
 
 MOST_CHANGES, MOST_KEYS = 50, 500  # that are remembered: the record must fit into a Secret
 # These say nothing about the age of a file. They may differ between machines, and `retire` comes
-# and goes with a replacement.
+# and goes with a replacement. `etcd.options` itself is a key only if it is empty.
 INCIDENTAL = re.compile(
     r"(hosts|members\[.*\])\.ssh\b.*|hosts\.kubernetes\.(kubeconfig|context)|etcd\.source\b.*"
-    r"|members\[.*\]\.retire"
+    r"|members\[.*\]\.retire|etcd\.options"
 )
 
 

@@ -39,6 +39,7 @@ from etcdpilot.planning.checks.proof import (
     quorum_refusals,
     stopped_majority_refusals,
 )
+from etcdpilot.planning.checks.scattered import separate_cluster_refusals
 from etcdpilot.planning.checks.suspects import suspect_refusals
 from etcdpilot.planning.checks.systems import NEEDING, system_refusals
 from etcdpilot.planning.checks.versions import processor_refusals
@@ -46,6 +47,7 @@ from etcdpilot.planning.checks.versions import processor_refusals
 Steps = tuple[Step, ...]
 CheckName = Literal[
     "ownership",
+    "one cluster",
     "login",
     "proxy",
     "hosts",
@@ -81,6 +83,7 @@ class GeneralCheck:
 # all other refusals would be guesses, so the plan has none.
 PREMISES = (
     GeneralCheck("ownership", EVERY_PLAN, lambda inputs, _: ownership_refusals(inputs)),
+    GeneralCheck("one cluster", EVERY_PLAN, lambda inputs, _: separate_cluster_refusals(inputs)),
     GeneralCheck("login", EVERY_PLAN, login_refusals),
     GeneralCheck("proxy", EVERY_PLAN, proxy_refusals),
     GeneralCheck("hosts", EVERY_PLAN, unreachable_host_refusals),

@@ -20,12 +20,20 @@ from etcdpilot.model.spec.files import FileSpec
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation, Observation
-from etcdpilot.planning.checks.adopted import is_as_found
+from etcdpilot.planning.checks.adopted import is_as_found, must_give_way
 from etcdpilot.platforms.member_files import wanted_files
 from etcdpilot.platforms.registry import platform_of
 
 
 def last_run_of(inputs: PlanningInput, name: str) -> LastRun | None:
+    """Return the recorded run. A release that the data rejects cannot have been its last one."""
+    run = recorded_run(inputs, name)
+    if run and inputs.wanted.version and must_give_way(inputs, name, str(run.release)):
+        return replace(run, release=inputs.wanted.version)
+    return run
+
+
+def recorded_run(inputs: PlanningInput, name: str) -> LastRun | None:
     """From the record on its host, the state directory, or the installed programs. None if
     unknown."""
     host = inputs.observed.reachable.get(name)

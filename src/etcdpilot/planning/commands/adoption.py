@@ -85,6 +85,7 @@ class FoundIdentity:
     cluster_id: str
     members: tuple[AdoptedMember, ...]
     doubt: str = ""  # what could not be read
+    separate: tuple[str, ...] = ()  # the cluster IDs, if the members are separate clusters
 
     @property
     def voters(self) -> tuple[AdoptedMember, ...]:
@@ -108,6 +109,27 @@ def identify(
     read = [AdoptedMember(entry_of(x, entries, readings), x.member, x) for x in readings]
     others = [each for each in entries if each not in (one.entry for one in read)]
     return FoundIdentity(cluster, (*read, *unread_members(others, read, missing)), doubt)
+
+
+def identify_separate(
+    readings: Sequence[MemberReading], live: Sequence[MemberEntry]
+) -> FoundIdentity | None:
+    """Describe separate clusters, if an `initial-cluster` says that exactly these hosts are one."""
+    ids = tuple(sorted({each.cluster_id for each in readings} - {""}))
+    if not ids or (len(ids) == 1 and not standing_alone(readings, live)):
+        return None
+    peers = sorted((each.member.name, each.member.peer_urls) for each in readings)
+    for entry in (*live, *(x for each in readings for x in each.data.stored)):
+        if not any(
+            as_hex(entry.id) == x.member_id or entry.is_at(x.member.peer_urls) for x in readings
+        ):
+            return None  # a member on another host would go on with its cluster
+    for reading in readings:
+        meant = {each.name: each for each in first_members(reading.member)}
+        if sorted((name, each.peer_urls) for name, each in meant.items()) == peers:
+            members = (AdoptedMember(meant[x.member.name], x.member, x) for x in readings)
+            return FoundIdentity(ids[0], tuple(members), separate=ids)
+    return None
 
 
 def adopt_only(readings: Sequence[MemberReading], remark: str = "") -> Command:
@@ -157,7 +179,9 @@ def require_no_copies(readings: Sequence[MemberReading]) -> None:
             )
 
 
-def require_no_split(readings: Sequence[MemberReading], live: Sequence[MemberEntry]) -> None:
+def standing_alone(
+    readings: Sequence[MemberReading], live: Sequence[MemberEntry]
+) -> list[MemberReading]:
     """A member may have missed changes, but never that it is not alone any more. The cluster ID
     stays the same with --force-new-cluster, and if the member that began the cluster begins again
     without its data. That it answers says nothing then: it has a quorum by itself."""
@@ -167,7 +191,12 @@ def require_no_split(readings: Sequence[MemberReading], live: Sequence[MemberEnt
         for each in listing
         if [as_hex(x.id) for x in each.data.stored or live] == [each.member_id]
     ]
-    if not alone or len(listing) == 1:
+    return alone if len(listing) > 1 else []
+
+
+def require_no_split(readings: Sequence[MemberReading], live: Sequence[MemberEntry]) -> None:
+    alone = standing_alone(readings, live)
+    if not alone:
         return
     others = [each for each in readings if each is not alone[0]]
     raise Refused(

@@ -4,20 +4,27 @@ of them loses nothing."""
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from datetime import datetime
 from enum import Enum, auto
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.addresses import MemberUrl, bracketed, is_address
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.etcd.releases import fits_data
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.found import AdoptedCluster
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.state.used_certificates import UsedCertificate
-from etcdpilot.planning.commands.adoption import AdoptedMember, FoundIdentity, MemberReading
+from etcdpilot.planning.commands.adoption import (
+    AdoptedMember,
+    FoundIdentity,
+    MemberReading,
+    substituted,
+)
 
 
 class Condition(Enum):
@@ -26,6 +33,7 @@ class Condition(Enum):
     STOPPED = auto()
     CRASHES = auto()  # for another reason than its data
     MOVED = auto()  # its machine has another address now
+    UNLISTED = auto()  # its options have another peer URL than the member list
     DAMAGED = auto()
     EMPTY = auto()
     MISSING = auto()  # its host
@@ -65,6 +73,13 @@ def judged(adopted: AdoptedMember) -> tuple[Condition, str]:
         return Condition.EMPTY, f"has no data in {adopted.member.data}"
     if data.member_id and data.member_id != as_hex(adopted.entry.id):
         return Condition.EMPTY, f"has the data of a former member, {data.member_id}"
+    if not adopted.entry.is_at(adopted.member.peer_urls) and len(data.stored) > 1:
+        return (
+            Condition.UNLISTED,
+            f"the member list has its old peer URL {adopted.entry.peer_urls[0]}",
+        )
+    if not fits_data(reading.release, data.version):
+        return Condition.STOPPED, f"has etcd {reading.release}, but its data needs {data.version}"
     if crash is not None and has_moved(adopted, crash):
         return Condition.MOVED, f"does not start: its machine has no address {address_of(adopted)}"
     if crash is not None:
@@ -86,6 +101,26 @@ def has_moved(adopted: AdoptedMember, crash: Crash) -> bool:
     return "cannot assign requested address" in crash.line and old != new
 
 
+def at_new_addresses(found: FoundIdentity) -> FoundIdentity:
+    """If most machines have lost the addresses in their options, use those of their logins."""
+    moved = [each for each in found.members if judged(each)[0] is Condition.MOVED]
+    if len(moved) < 2 or 2 * len(moved) <= len(found.members):
+        return found
+    return replace(found, members=tuple(at_login(x) if x in moved else x for x in found.members))
+
+
+def at_login(adopted: AdoptedMember) -> AdoptedMember:
+    member = adopted.member
+    addresses = {bracketed(address_of(adopted)): bracketed(member.login.host)}
+    options = dict(member.options)
+    for name in [each for each in options if each.endswith("-urls")]:
+        options[name] = substituted(options[name], addresses)
+        is_changed = options[name] != member.options[name]
+        if is_changed and name.startswith("listen-") and not is_address(member.login.host):
+            options[name] = str(replace(MemberUrl.parse(member.urls(name)[0]), host="0.0.0.0"))
+    return replace(adopted, member=replace(member, options=options))
+
+
 def crash_of(reading: MemberReading) -> Crash | None:
     """A member that was killed starts again."""
     log = reading.start.log if reading.start else None
@@ -105,9 +140,14 @@ def next_steps(
     on_nodes: bool = False,
 ) -> Remedy:
     """Empty if all members work. `on_nodes`: kubeadm renews the certificates, and keeps its CA."""
+    if cluster.separate:
+        choice = (
+            "The members are separate clusters. Compare their keys, and choose the data to keep:"
+        )
+        return Remedy(choice, Command("recover quorum"))
     voters = [each for each in members if each.is_voter]
-    able = (Condition.WORKS, Condition.WAITS, Condition.STOPPED, Condition.CRASHES, Condition.MOVED)
-    can_work = Quorum(len(voters), sum(each.condition in able for each in voters)).holds
+    unable = named(voters, *WITHOUT_DATA, Condition.MISSING, Condition.UNLISTED)
+    can_work = Quorum(len(voters), len(voters) - len(unable)).holds
     needs_new_ca = cluster.ca_key_lost or any(each.purpose is None for each in expired)
     needs_new_ca = needs_new_ca and not on_nodes
     steps = (
@@ -132,7 +172,7 @@ def with_quorum(
             "Give it the new address:",
             Command("member update {} {}", members[0].name, members[0].host),
         )
-    elif crashing := named(members, Condition.CRASHES, Condition.MOVED):
+    elif crashing := named(members, Condition.CRASHES, Condition.MOVED, Condition.UNLISTED):
         yield Remedy(f"To see what keeps {listed(crashing)} from starting:", Command("doctor"))
     elif (stopped := named(members, Condition.STOPPED)) and not named(members, *WITHOUT_DATA):
         yield Remedy(f"Start {listed(stopped)}:", Command("apply"))
@@ -164,7 +204,9 @@ def without_quorum(members: Sequence[MemberCondition], *, new_ca: bool) -> Itera
     is_damaged = bool(named(members, Condition.DAMAGED))
     recover = Command("recover data") if is_damaged else Command("recover quorum")
     yield Remedy(
-        "Too few members have sound data for a quorum. Continue with what is left:",
+        "The members cannot find each other. Rebuild the cluster at their new addresses:"
+        if named(members, Condition.UNLISTED)
+        else "Too few members have sound data for a quorum. Continue with what is left:",
         recover.option("--lost", *missing),
         "Or, if you have a newer backup:",
         restore,

@@ -30,6 +30,7 @@ from etcdpilot.planning.checks.lifetimes import (
     untrusted_refusals,
 )
 from etcdpilot.planning.checks.ownership import unreachable_refusals, unseen_warnings
+from etcdpilot.planning.checks.scattered import new_address_refusals
 from etcdpilot.planning.checks.sources import source_refusals, source_warnings
 from etcdpilot.planning.checks.versions import version_refusals
 from etcdpilot.planning.commands.up import (
@@ -158,6 +159,8 @@ def preliminary_plan(inputs: PlanningInput) -> Plan | None:
         starting = start_plan(at_old_addresses(inputs))
         if starting.steps:
             return replace(starting, warnings=(*starting.warnings, STARTS_FIRST), continues=True)
+    if refusals := tuple(new_address_refusals(inputs)):
+        return plan_of(inputs, refusals=refusals)
     return None
 
 

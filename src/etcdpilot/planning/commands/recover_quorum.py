@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.reports.survivors import RECOVER_DATA
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.planning.checks.data import lost_data
+from etcdpilot.planning.checks.scattered import moved_members
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,12 +49,35 @@ def find_survivors(inputs: PlanningInput, lost: tuple[str, ...]) -> Survivors:
 
 def old_members(inputs: PlanningInput, cluster_id: str, lost: tuple[str, ...]) -> Survivors:
     """After a recovery has switched to the new identity: those that still have the old data."""
+    return survivors_among(inputs, with_data(inputs, cluster_id), lost)
+
+
+def survivors_among(
+    inputs: PlanningInput, names: Iterable[str], lost: tuple[str, ...]
+) -> Survivors:
     hosts = inputs.observed.reachable
-    names = [name for name in with_data(inputs, cluster_id) if name not in lost]
+    names = [x for x in names if x in hosts and hosts[x].data.has_files and x not in lost]
     return Survivors(
         tuple(name for name in names if hosts[name].runs),
         tuple(name for name in names if not hosts[name].runs),
     )
+
+
+def raft_group(inputs: PlanningInput, name: str) -> tuple[str, ...]:
+    """Name this member, and those that follow the same leader now: they have its history."""
+    statuses = {
+        x: each.value for x, each in inputs.observed.etcd.statuses if isinstance(each, Known)
+    }
+    own = statuses.get(name)
+    if own is None or not own.leader:
+        return (name,)
+    peers = (
+        peer
+        for peer, status in statuses.items()
+        if (status.cluster_id, status.leader) == (own.cluster_id, own.leader)
+        and status.member_id != own.member_id
+    )
+    return (name, *peers)
 
 
 def left_out_with_data(
@@ -139,9 +164,9 @@ def still_has_quorum(inputs: PlanningInput) -> Refusal:
 def majority_refusal(
     inputs: PlanningInput, verb: str, lost: tuple[str, ...], damaged: Collection[str]
 ) -> Refusal | None:
-    """If enough members can start with their data. `damaged`: those that cannot."""
+    """Refuse if enough members can start with their data and meet. The `damaged` cannot start."""
     voters, hosts = voters_of(inputs), inputs.observed.reachable
-    able = voters - lost_data(inputs).keys() - set(damaged)
+    able = voters - lost_data(inputs).keys() - {*damaged, *moved_members(inputs)}
     have = [
         name
         for name in find_survivors(inputs, lost).members

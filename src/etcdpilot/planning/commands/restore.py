@@ -71,6 +71,7 @@ from etcdpilot.planning.checks.nodes import (
     expired_on_nodes,
     renewal_steps,
 )
+from etcdpilot.planning.checks.scattered import moved_members
 from etcdpilot.planning.checks.v2_api import serving_v2
 from etcdpilot.planning.commands.recover_quorum import nothing_to_recover
 from etcdpilot.planning.converge.members import is_used_again, needs_binary
@@ -123,9 +124,12 @@ def restore_plan(before: PlanningInput, restore: Restore) -> Plan:
     )
     # Markers with the old and the new identity both belong to this cluster.
     formed = replace(inputs, recorded=replace(inputs.recorded, formed=True))
+    without: OptOuts = {
+        "stopped majority": "The user has asked to replace the running cluster.",
+        "one cluster": "The user has chosen the data that all members get.",
+    }
     if refusals := tuple(refused(inputs)):
-        return plan_of(formed, refusals=refusals)
-    without: OptOuts = {"stopped majority": "The user has asked to replace the running cluster."}
+        return plan_of(formed, refusals=refusals, without=without)
     if not inputs.begun:
         without = {**without, "login": "The users of the old cluster are replaced, too."}
     return plan_of(formed, restore_steps(inputs), warnings=warnings(inputs), without=without)
@@ -260,7 +264,10 @@ def outdated_recovery_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
     restore, logs = inputs.restore, inputs.restore.source.old_logs
     if logs is None:
         return
-    if logs.cluster_id == inputs.recorded.cluster_id and inputs.observed.membership.quorum.holds:
+    if (
+        logs.ends_with_quorum_of(inputs.recorded.cluster_id)
+        and inputs.observed.membership.quorum.holds
+    ):
         yield nothing_to_recover(inputs)
     elif logs.ahead:
         yield Refusal(
@@ -299,7 +306,7 @@ def data_of_others(inputs: RestoreInput) -> Iterator[Refusal]:
         *(each.cluster_id for each in inputs.recorded.former),
     }
     if inputs.wanted.adopted:  # no marker yet, and a damaged WAL does not tell its cluster
-        known.add("")
+        known |= {"", *inputs.wanted.adopted.separate}
     for name in inputs.restore.members:
         host = inputs.observed.reachable.get(name)
         if host is None:
@@ -329,8 +336,9 @@ def snapshot_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
     if source.auth_enabled and not may_log_in:
         yield Refusal(
             f"{source.name} was taken with etcd's auth enabled, but {inputs.wanted.name} has no TLS.",
-            "The restored cluster could not be checked, because etcdpilot uses a certificate to log in as root.",
-            "Restore it into a cluster with TLS.",
+            "The restored cluster could not be checked: etcdpilot has no certificate or password of root.",
+            "Write the password that root had then into passwords/root in the state directory, with mode 0600. "
+            "Or restore it into a cluster with TLS.",
             "REF-028",
         )
 
@@ -368,7 +376,8 @@ def warnings(inputs: RestoreInput) -> Iterator[Advice]:
     if inputs.begun and source.old_logs is None:
         yield from returned_warnings(inputs)
     yield from auth_warnings(inputs)
-    yield from earlier_host_warnings(inputs.wanted)
+    if not any(moved_members(inputs)):  # these have brought their data along
+        yield from earlier_host_warnings(inputs.wanted)
     if not restore.bump:
         yield (
             f"The revision is not raised: the cluster continues at revision {source.revision}. A client that has "

@@ -9,9 +9,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.reports.histories import histories_of
 from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.observing.members.users import ask_whether_enabled
 from etcdpilot.observing.restore_source import Terms, judged_source
+from etcdpilot.planning.checks.scattered import separate_cluster_refusals
+from etcdpilot.planning.commands.recover_quorum import majority_refusal, raft_group
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import (
     begun,
@@ -27,13 +30,15 @@ from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.backup.revisions import present_floor
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.interface import Agreement, Change, Goal, Planner
+from etcdpilot.workflows.change.separate_histories import evidence_for_plan
 
 if TYPE_CHECKING:
     from etcdpilot.backups.plain_snapshot import BackupInput
     from etcdpilot.libs.snapshot.values import Manifest
     from etcdpilot.model.moments import PastMoment
-    from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.plans.plans import Plan, PlanningInput
     from etcdpilot.model.reports.survivors import Survivor
+    from etcdpilot.model.state.old_logs import OldLogs
     from etcdpilot.model.state.restore_record import Restore, RestoreSource
     from etcdpilot.workflows.backup.survivors import SurvivorCollector
     from etcdpilot.workflows.change.interface import Dialog
@@ -142,40 +147,85 @@ class QuorumRecovery:
 
     async def collect(
         self, context: ClusterContext, earlier: RestoreSource | None
-    ) -> RestoreSource:
+    ) -> RestoreSource | None:
+        """Return the data to restore, or None if the members of this recovery only have to start."""
         logs = earlier.old_logs if earlier else None
         self.needs_copies = begun(context.state) is not None
         inputs = await restore_plans.look_at_cluster(context)
-        self.gathering = restore_plans.look_for_survivors(context, inputs, self.options, logs)
+        separate = logs.history if logs else await separate_members(context, inputs, self.member)
+        self.gathering = restore_plans.look_for_survivors(
+            context, inputs, self.options, logs, separate
+        )
         self.gathering.base = self.base
         self.gathering.open_store = lambda: store_of(context.wanted, context.state.root)
         async for doing in self.gathering.gather():
             self.report(doing)
         if earlier is not None:
             self.gathering.include(earlier)
+        named = self.member or (logs.member if logs and separate else None)
+        history: tuple[str, ...] = ()
         try:
-            restore_plans.require_no_majority(self.gathering, inputs, self.options, logs)
-            chosen = restore_plans.chosen_of(self.gathering, self.member)
+            if separate and named is None and self.gathering.found:
+                raise restore_plans.choice_refusal(self.gathering.found, self.options)
+            if self.only_has_to_start(self.gathering, inputs, logs):
+                return None
+            chosen = restore_plans.chosen_of(self.gathering, named)
         except EtcdpilotError:
             self.show(self.gathering, None)
             raise
+        if separate:
+            history = logs.history if logs else raft_group(inputs, chosen.name)
+            chosen = self.gathering.keep_only(history)
+            named = chosen.name
         self.show(self.gathering, chosen)
         newer = dict(logs.ahead) if logs else {}
-        lost = restore_plans.accepted_loss(self.gathering, chosen, self.member, self.options, newer)
+        lost = restore_plans.accepted_loss(self.gathering, chosen, named, self.options, newer)
         old_id = logs.cluster_id if logs else context.identity.cluster_id
-        return replace(
-            chosen.source, accepted_loss=lost, old_logs=self.gathering.old_logs(old_id, chosen)
-        )
+        old_logs = replace(self.gathering.old_logs(old_id, chosen), history=history)
+        return replace(chosen.source, accepted_loss=lost, old_logs=old_logs)
+
+    def only_has_to_start(
+        self, gathering: SurvivorCollector, inputs: PlanningInput, earlier: OldLogs | None
+    ) -> bool:
+        """Refuse if the cluster can get its quorum back, unless a recovery has failed to start it."""
+        lost = restore_plans.still_lost(inputs, self.options, earlier)
+        refusal = majority_refusal(inputs, self.options.verb, lost, gathering.damage)
+        if refusal is None or gathering.old.id != inputs.recorded.cluster_id:
+            return False
+        before = unfinished(gathering.state)
+        if before is None or not before.started or before.verb not in RECOVERIES:
+            raise refusal.error
+        return True
 
     def record(self, context: LockedContext) -> None:
         assert self.restore is not None
         self.needs_copies = True
+        if self.gathering is not None:
+            self.gathering.save_given_up()
         note_restore(context.state, self.restore)
 
     def discard_copies(self) -> None:
         """Deletes the copies of the members' data if the recovery was declined or called off."""
         if self.gathering is not None and not self.needs_copies:
             self.gathering.discard()
+
+
+async def separate_members(
+    context: ClusterContext, inputs: PlanningInput, named: str | None
+) -> tuple[str, ...]:
+    """Name all members if they have separate histories, and none otherwise."""
+    names = tuple(each.name for each in context.wanted.members)
+    has_quorum = inputs.observed.membership.quorum.holds
+    before = unfinished(context.state)
+    logs = before.source.old_logs if before else None
+    were_stopped = logs is not None and logs.history and not has_quorum
+    if were_stopped or any(separate_cluster_refusals(inputs)):
+        return names
+    if not (named or inputs.entries):
+        return ()
+    reachable = [name for name in names if name in inputs.observed.reachable]
+    evidence = await evidence_for_plan(context, reachable)
+    return names if len(histories_of(evidence.copies)) > 1 else ()
 
 
 def continued(options: RestoreOptions, state: StateFolder) -> RestoreOptions:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
+from etcdpilot.drivers.registry import driver_of
 from etcdpilot.hosts.local import LocalHost
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy
@@ -30,6 +31,7 @@ from etcdpilot.model.state.restore_record import (
     identity_of,
 )
 from etcdpilot.model.steps.restore_steps import PrepareData
+from etcdpilot.model.units import plural
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.keys.snapshot_comparison import Comparison, compared
 from etcdpilot.observing.recorded_state import remember
@@ -39,12 +41,13 @@ from etcdpilot.observing.restore_source import (
     known_clusters,
     require_unchanged,
 )
+from etcdpilot.observing.starts.failed_starts import damage_of
 from etcdpilot.planning.commands.recover_quorum import (
     find_survivors,
     left_out_with_data,
-    majority_refusal,
     old_members,
     quorum_refusals,
+    survivors_among,
     voters_of,
 )
 from etcdpilot.planning.commands.restore import restore_plan
@@ -87,6 +90,8 @@ async def settle_above_all_revisions(
     fit any more: the cluster may have gone on, or have started with it under another identity."""
     await assume_started_if_changed(context)
     restore = settle(context, source, options)
+    if source is not None and await is_beyond_repair(context, restore):
+        return new_restore(context, source, options.verb, restore.lost)
     if source is not None or restore.started or not restore.bump:
         return restore
     raises, before = not options.keep_revisions, restore.source
@@ -110,6 +115,23 @@ async def settle_above_all_revisions(
     )
 
 
+async def is_beyond_repair(context: ClusterContext, restore: Restore) -> bool:
+    """Tell whether too much of the restored data is damaged or gone for a quorum."""
+    if not has_switched(context.state, restore):
+        return False
+    observed = (await look_at_cluster(context)).observed
+    if observed.membership.quorum.holds:
+        return False
+    spoiled = 0
+    for name in sorted(observed.reachable.keys() & restore.members):
+        driver = driver_of(context.wanted, name, context.hosts)
+        if observed.reachable[name].data.cluster_id == restore.cluster_id:
+            spoiled += bool(await damage_of(driver.run_script, driver.start_question()))
+        elif restore.started:  # before that, it may only wait for its data
+            spoiled += 1
+    return 2 * spoiled >= len(restore.members)
+
+
 async def assume_started_if_changed(context: ClusterContext) -> None:
     """Another machine may have finished the restore, with a copy of these records, and have changed
     the members since. Restoring the new members would undo writes, or stop the cluster."""
@@ -126,7 +148,9 @@ async def assume_started_if_changed(context: ClusterContext) -> None:
         if isinstance(status, Known)
     }
     own = set(dict(restore.member_ids).values())
-    if any(stored - own) or (answering == {restore.cluster_id} and listed and listed != own):
+    has_lost_host = bool(inputs.observed.unreachable.keys() & restore.members)
+    has_changed = listed and (listed != own or has_lost_host)
+    if any(stored - own) or (answering == {restore.cluster_id} and has_changed):
         started = OpenOperation.of_restore(restore.moved_on())
         updated = (started if each.restore else each for each in context.state.operations())
         context.state.assume(OPERATIONS, tuple(updated))
@@ -180,9 +204,16 @@ def settle(
             if source.old_logs is not None:
                 moved = replace(moved, old_logs=source.old_logs, accepted_loss=source.accepted_loss)
             return replace(before, source=moved)
+    return new_restore(context, source, options.verb, lost)
+
+
+def new_restore(
+    context: ClusterContext, source: RestoreSource, verb: str, lost: tuple[str, ...]
+) -> Restore:
+    before = unfinished(context.state)
     token = f"{context.wanted.name}-{next_nonce()}"
-    cluster, ids = identity_of(members, token)
-    new = Restore(options.verb, source, token, cluster, ids, source.bump, lost)
+    cluster, ids = identity_of(staying(context.wanted, lost), token)
+    new = Restore(verb, source, token, cluster, ids, source.bump, lost)
     return replace(new, kept=before.kept, v2_before=before.v2_before) if before else new
 
 
@@ -244,14 +275,19 @@ def look_for_survivors(
     inputs: PlanningInput,
     options: RestoreOptions,
     earlier: OldLogs | None = None,
+    separate: Collection[str] = (),
 ) -> SurvivorCollector:
     """The members whose data can be used. Refused if the cluster has a quorum.
 
     `earlier`: of a recovery that begins again. A member whose log has gone on is not lost.
+    `separate`: members of separate clusters, whose data counts whatever its IDs are.
     """
     lost = still_lost(inputs, options, earlier)
     old = OldCluster(earlier.cluster_id if earlier else inputs.recorded.cluster_id)
-    if old.id != inputs.recorded.cluster_id:
+    if separate:
+        old = OldCluster()
+        found = survivors_among(inputs, separate, lost)
+    elif old.id != inputs.recorded.cluster_id:
         found = old_members(inputs, old.id, lost)
     elif refusals := tuple(quorum_refusals(inputs, options.verb, lost)):
         raise refusals[0].error
@@ -278,19 +314,6 @@ def still_lost(
 ) -> tuple[str, ...]:
     ahead = dict(earlier.ahead).keys() & inputs.observed.reachable if earlier else set()
     return tuple(name for name in options.lost if name not in ahead)
-
-
-def require_no_majority(
-    gathering: SurvivorCollector,
-    inputs: PlanningInput,
-    options: RestoreOptions,
-    earlier: OldLogs | None,
-) -> None:
-    """Refused if the old cluster can get its quorum back. Only the data itself tells that."""
-    lost = still_lost(inputs, options, earlier)
-    refusal = majority_refusal(inputs, options.verb, lost, gathering.damage)
-    if refusal is not None and gathering.old.id == inputs.recorded.cluster_id:
-        raise refusal.error
 
 
 def chosen_of(gathering: SurvivorCollector, named: str | None) -> Survivor:
@@ -326,8 +349,8 @@ def accepted_loss(
     has accepted that. Whoever names a member has decided against the logs of the others. Of a
     member that is left out as damaged, only the entries that were found count. The logs of
     `newer` always count: they have gone on since the user has decided."""
-    if named is None:
-        require_one_history(gathering, chosen, options)
+    if named is None and (apart := gathering.apart_from(chosen)):
+        raise choice_refusal((chosen, *apart), options)
     ahead = {name: log for name, log in gathering.logs_left_out.items() if log.goes_beyond(chosen)}
     logs = {
         name: log
@@ -378,19 +401,14 @@ def accepted_loss(
     )
 
 
-def require_one_history(
-    gathering: SurvivorCollector, chosen: Survivor, options: RestoreOptions
-) -> None:
+def choice_refusal(choices: Collection[Survivor], options: RestoreOptions) -> Refused:
     """Refuse to choose between separate histories: the longer one need not be the right one."""
-    choices = (chosen, *gathering.apart_from(chosen))
-    if len(choices) == 1:
-        return
     summaries = (
-        f"{x.name}: {x.certain or 0} certain keys, last revision {x.source.revision}"
+        f"{x.name}: {plural(x.certain or 0, 'certain key')}, last revision {x.source.revision}"
         for x in choices
     )
-    raise Refusal(
-        "The members have different writes at the same revisions.",
+    return Refusal(
+        "The members have separate histories, which etcd cannot merge.",
         "\n".join(summaries),
         Remedy("Choose the data to keep:", *(command_of(options, x.name) for x in choices)),
         "CLU-002",

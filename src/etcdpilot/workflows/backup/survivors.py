@@ -28,6 +28,7 @@ from etcdpilot.drivers.interface import Driver
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.files.atomic_writes import writing
+from etcdpilot.files.permissions import make_directory
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.wal_extent import log_end
 from etcdpilot.libs.durable_files import rename_durably
@@ -101,6 +102,7 @@ class SurvivorCollector:
     incomplete: dict[str, Path] = field(default_factory=dict)  # the copies that a base may help
     base_error: EtcdpilotError | None = None  # why the newest backup could not be used
     writes: dict[str, tuple[KeyValue, ...]] = field(default_factory=dict)  # the newest of each
+    given_up: dict[Path, Survivor] = field(default_factory=dict)  # by where each will be saved
     copies: AsyncExitStack = field(default_factory=AsyncExitStack)
 
     async def gather(self) -> AsyncIterator[str]:
@@ -231,6 +233,21 @@ class SurvivorCollector:
             return []
         with BoltFile.open(Path(chosen.source.path)) as database:
             return [each for each in others if contradicts(database, self.writes[each.name])]
+
+    def keep_only(self, history: tuple[str, ...]) -> Survivor:
+        """Give up the data of all other members, and return the best of these."""
+        for each in self.found:
+            if each.name not in history:
+                file = f"{each.name}-{each.source.sha256[:8]}.db"
+                self.given_up[self.state.root / "set-aside" / file] = each
+        self.logs = {name: log for name, log in self.logs.items() if name in history}
+        return loses_least(each for each in self.found if each.name in history)
+
+    def save_given_up(self) -> None:
+        for path, survivor in self.given_up.items():
+            if not path.exists():
+                make_directory(path.parent)
+                rename_durably(Path(survivor.source.path), path)
 
     def old_logs(self, cluster_id: str, chosen: Survivor) -> OldLogs:
         seen = ((name, log) for name, log in (self.logs | self.logs_left_out).items() if log.index)

@@ -60,7 +60,20 @@ async def look(
     if await expect_http(context, observed) or last:
         asked = {name: (*each, *last.get(name, ())) for name, each in asked.items()}
         observed = await observe(context.wanted, asked, context.hosts, context.connection, recorded)
+    observed = await with_doubtful_data(context, observed)
     return PlanningInput(context.wanted, observed, recorded, context.clock.now(), files)
+
+
+async def with_doubtful_data(context: ClusterContext, observed: Observation) -> Observation:
+    """Read the data of stopped members, if somebody else has built them or their addresses change."""
+    wanted = context.wanted
+    if not (wanted.abilities.has_shell and (wanted.adopted or wanted.before)):
+        return observed
+    if observed.stored or observed.membership.quorum.is_complete:
+        return observed
+    from etcdpilot.observing.starts.stored_data import with_stored_data
+
+    return await with_stored_data(observed, wanted, context.hosts)
 
 
 async def expect_http(context: ClusterContext, observed: Observation) -> bool:

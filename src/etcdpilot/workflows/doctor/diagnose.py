@@ -252,7 +252,11 @@ async def diagnose_cluster(
     from etcdpilot.platforms.member_files import all_files
     from etcdpilot.rendering.schedule import kept_schedules
     from etcdpilot.workflows.change.outdated_copies import find_outdatedness
-    from etcdpilot.workflows.change.planning_input import with_provided, with_users_observed
+    from etcdpilot.workflows.change.planning_input import (
+        with_doubtful_data,
+        with_provided,
+        with_users_observed,
+    )
 
     known = with_recent_certificates(earlier)
     recorded = with_provided(context, remember(context.state, context.identity))
@@ -277,6 +281,7 @@ async def diagnose_cluster(
         find_outdatedness(context, HOST_SECONDS),
     )
     observed = observation_of(context.wanted.roster, evidence, hosts, recorded)
+    observed = await with_doubtful_data(context, observed)
     inputs = PlanningInput(context.wanted, observed, recorded, evidence.now, files)
     inputs = await with_users_observed(context, inputs)
     found = [(name, host.value) for name, host in hosts if isinstance(host, Known)]

@@ -26,7 +26,8 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed, Refused
-from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.etcd.releases import fits_data, newest_of
+from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.spec.cluster import USUAL_NAME, HostKeys, Ssh
@@ -46,13 +47,21 @@ from etcdpilot.observing.installed.adoptable_members import (
     with_authority,
 )
 from etcdpilot.observing.members.member_status import DECIDING_SECONDS, ask
-from etcdpilot.planning.commands.adoption import FoundIdentity, MemberReading, MissingHost, identify
+from etcdpilot.planning.commands.adoption import (
+    FoundIdentity,
+    MemberReading,
+    MissingHost,
+    identify,
+    identify_separate,
+)
 from etcdpilot.planning.commands.after_adoption import (
     MemberCondition,
+    at_new_addresses,
     conditions_of,
     expired_files,
     next_steps,
 )
+from etcdpilot.releases.shelf import release_in
 from etcdpilot.rendering.marker import read_marker
 from etcdpilot.workflows.context.adopted_state import first_access
 
@@ -110,13 +119,16 @@ async def describe_members(hosts: Hosts, asked: AdoptionOptions) -> Adoption:
     readings = await gather_all(*(reading_of(hosts[x.login], x, observed) for x in members))
     require_login(readings, asked)
     answers = any(each.status for each in readings) and isinstance(observed.members, Known)
-    found = identify(readings, missing, observed.members.value if answers else ())  # type: ignore[union-attr]
+    live = observed.members.value if answers else ()  # type: ignore[union-attr]
+    can_join = not (missing or asked.to_leave or any(each.is_static_pod for each in members))
+    separate = identify_separate(readings, live) if can_join else None
+    found = separate or at_new_addresses(identify(readings, missing, live))
     await require_all_that_work(found, hosts, trust, asked)
     expired = expired_files(readings, now)
     cluster = AdoptedCluster(
         name=asked.name or await former_name(hosts[members[0].login]),
         cluster_id=found.cluster_id,
-        version=oldest_release(readings),
+        version=oldest_release(readings, asked.etcd_dir),
         members=tuple(each.member for each in found.members),
         ca_key=ca_key,
         ca_key_here=bool(asked.ca_key),
@@ -129,6 +141,7 @@ async def describe_members(hosts: Hosts, asked: AdoptionOptions) -> Adoption:
         ca_key_lost=bool(expired) and not ca_key,
         user=asked.user or (ROOT if needs_password(readings, ca_key) else ""),
         etcd_dir=asked.etcd_dir,
+        separate=found.separate,
     )
     stays_in_pods = not asked.to_leave and any(each.is_static_pod for each in members)
     text = pods_file(cluster) if stays_in_pods else adopted_file(cluster)
@@ -327,9 +340,17 @@ async def require_all_that_work(
         )
 
 
-def oldest_release(readings: Sequence[MemberReading]) -> str:
-    if releases := [each.release for each in readings if each.release]:
-        return min(releases, key=Version.parse)
+def oldest_release(readings: Sequence[MemberReading], etcd_dir: str) -> str:
+    """Return the oldest installed release that fits its data, or else one that the data needs."""
+    fitting = [x.release for x in readings if x.release and fits_data(x.release, x.data.version)]
+    if fitting:
+        return min(fitting, key=Version.parse)
+    needed = max(readings, key=lambda each: each.index).data.version
+    if PATTERN.fullmatch(f"{needed}.0"):
+        line = Version.parse(f"{needed}.0").line
+        given = release_in(etcd_dir) if etcd_dir else None
+        if release := given if given and given.line == line else newest_of(line):
+            return str(release)
     first = readings[0].member
     raise Refused(
         f"The release of etcd on {first.login.host} is not known.",

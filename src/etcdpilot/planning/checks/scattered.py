@@ -1,0 +1,45 @@
+"""Recognizes members that have sound data, but can become one cluster only through a recovery."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.sentences import listed
+
+
+def moved_members(inputs: PlanningInput) -> Iterator[str]:
+    """Name the members that are down, and whose data lists them at another address."""
+    for name, data in inputs.observed.stored:
+        own = (each for each in data.stored if as_hex(each.id) == data.member_id)
+        old = {url.partition("://")[2] for each in own for url in each.peer_urls}
+        new = {url.partition("://")[2] for url in inputs.wanted.member(name).advertise_peer_urls}
+        if old and old.isdisjoint(new) and len(data.stored) > 1:
+            yield name
+
+
+def new_address_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """Refuse a futile start. One member at its old address is enough for the others to call it."""
+    moved = tuple(moved_members(inputs))
+    with_data = {name for name, host in inputs.observed.reachable.items() if host.data.has_member}
+    if moved and with_data <= set(moved) and not inputs.observed.membership.quorum.holds:
+        yield Refusal(
+            f"{listed(moved)} cannot find each other at their new addresses.",
+            "The member list in their data has the old peer URLs, and only a quorum can change it.",
+            Remedy("Rebuild the cluster from their data:", Command("recover quorum")),
+            "I2",
+        )
+
+
+def separate_cluster_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """Refuse changes of hosts that were adopted as separate clusters, until one was chosen."""
+    adopted = inputs.wanted.adopted
+    if adopted is not None and inputs.recorded.cluster_id in adopted.separate:
+        yield Refusal(
+            f"The members of {inputs.wanted.name} were separate clusters when they were adopted.",
+            "If you have joined them by hand since, remove `adopted.separate` from the cluster file.",
+            Remedy("Compare their keys, and choose the data to keep:", Command("recover quorum")),
+            "CLU-002",
+        )
