@@ -35,9 +35,8 @@ from etcdpilot.model.etcd.v2_api import V2Store
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.observing import clock
-from etcdpilot.observing.installed import adoptable_members, consumers, own_machine
+from etcdpilot.observing.installed import adoptable_members, consumers, own_machine, stored_data
 from etcdpilot.observing.probes import handshake, listeners
-from etcdpilot.observing.starts import stored_data
 from etcdpilot.pki import certificate_parser
 from etcdpilot.releases import local_binaries, timeouts
 from etcdpilot.rendering import marker, process_options

@@ -201,7 +201,9 @@ def take_over(call: Invocation, url: str | None, key: str | None, this_copy: boo
     else:
         where = find_where(call.file, call.state, url, needs_hosts=True)
         chosen, secret = where.chosen, partial(recovery_secret, key=key, passphrase=passphrase)
-        name = asyncio.run(workflow.fetch_state(chosen.wanted, chosen.state, where.store, secret))
+        again = Command("state take-over").option("--decrypt-with", key).option("--store", url)
+        fetching = workflow.fetch_state(chosen.wanted, chosen.state, where.store, secret, again)
+        name = asyncio.run(fetching)
         source = f"from {clean(name)}"
     taken = {"cluster": chosen.wanted.name, "state": chosen.places.whole, "backup": name}
     if chosen.wanted.pods is not None:

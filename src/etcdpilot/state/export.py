@@ -22,11 +22,12 @@ from etcdpilot.files.permissions import make_directory
 from etcdpilot.libs.archives.formats import is_age
 from etcdpilot.model.advice import mention
 from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.paused import note_paused, paused_programs
 from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.record_types import Family, file_record
-from etcdpilot.state.records import CONTROLLER, EXPORTED, FORMER, IDENTITY
+from etcdpilot.state.records import CONTROLLER, EXPORTED, FORMER, IDENTITY, IMPORTING
 from etcdpilot.state.restores import token_hash
 
 if TYPE_CHECKING:
@@ -134,12 +135,18 @@ def cipher(passphrase: str, head: bytes) -> AESGCM:
 
 
 def import_state(
-    state: LockedState, cluster: str, found: dict[str, bytes], where: str
+    state: LockedState,
+    cluster: str,
+    found: dict[str, bytes],
+    where: str,
+    arguments: tuple[str, ...] = (),
+    then: OpenOperation | None = None,
 ) -> Path | None:
     """Write the files, the identity last. Refused if the state of another cluster exists.
 
     Earlier files that differ, or that the copy does not have, are moved to another folder: they may
     be the only copy of a newer key. Returns this folder, or None.
+    `arguments`: of the command that repeats the import. `then` is open after it.
     """
     theirs = IDENTITY.value_of(found.get(IDENTITY.name, b""), RecordPlaces(Path(where)))
     assert theirs is not None
@@ -170,6 +177,8 @@ def import_state(
     paused: tuple[str, ...] = ()
     with suppress(SpecError):
         paused = paused_programs(state)
+    arguments = arguments or ("state", "import", str(Path(where).absolute()))
+    state.note(IMPORTING, OpenOperation(OperationKind.IMPORT, arguments))
     aside = set_aside(state, found)
     for name in sorted(
         found, key=lambda name: (name == IDENTITY.name, name.endswith(".crt"), name)
@@ -177,6 +186,7 @@ def import_state(
         state.write(file_record(name), found[name])
     for program in paused:  # the copy may be older than the pause
         note_paused(state, program)
+    state.note(IMPORTING, then)
     return aside
 
 

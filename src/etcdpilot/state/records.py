@@ -219,6 +219,8 @@ LAST_COPY = Note[LastCopy | None]("last-copy.json", LastCopy, None, if_damaged=N
 SIZES = Note[tuple[tuple[float, int], ...]](
     "sizes.json", tuple[tuple[float, int], ...], (), if_damaged=None
 )
+# An import replaces OPERATIONS, so it is noted here. So is the take-over that follows it.
+IMPORTING = Note[OpenOperation | None]("importing.json", OpenOperation, None, if_damaged=None)
 # The newest segment of `backup stream`.
 RECORDING = Note("recording.json", Recording, Recording(), if_damaged=None)
 SCHEDULES = Note("schedules.json", NotedSchedules, NotedSchedules(), if_damaged=None)

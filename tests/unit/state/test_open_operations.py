@@ -22,6 +22,7 @@ from etcdpilot.planning.commands.open_operations import (
     Admission,
     admissions,
     operation_refusals,
+    second_exit,
 )
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
@@ -48,6 +49,8 @@ OPERATIONS = (
     OpenOperation(OperationKind.DESTROY, ("destroy", "--lost", "a")),
     OpenOperation(OperationKind.PAUSE, ("apply",), to_resume=("orders",)),
     OpenOperation(OperationKind.MOVE_IN, ("migrate", "--pods", "apps/etcd")),
+    OpenOperation(OperationKind.IMPORT, ("state", "import", "prod.state")),
+    OpenOperation(OperationKind.TAKE_OVER, ("state", "take-over", "--this-copy")),
 )
 WELL = Membership.from_states(dict.fromkeys("abc", MemberState.VOTING))
 
@@ -92,7 +95,7 @@ def test_following_the_refusals_never_leads_in_a_circle(command: str):
 @pytest.mark.parametrize("operation", OPERATIONS, ids=lambda each: each.kind.value)
 def test_the_ways_out_of_an_emergency_are_not_refused(operation: OpenOperation):
     ways = ["down", "destroy", "state import", "state take-over"]
-    if operation.kind is not OperationKind.DESTROY:
+    if operation.kind is not OperationKind.DESTROY and operation.arguments[0] != "state":
         ways += ["pki rescue", "restore"]
     assert [way for way in ways if operation_refusals(way, "prod", [operation])] == []
 
@@ -104,6 +107,15 @@ def test_no_other_command_starts_members_that_a_restore_or_destroy_has_stopped(o
     harmless |= {"state import", "state take-over", "state share", "state revert", "state remove"}
     assert allowed - harmless <= {"restore", "recover quorum", "recover data", "pki rescue"}
     assert operation.kind is not OperationKind.DESTROY or allowed == harmless
+
+
+@pytest.mark.parametrize("operation", OPERATIONS, ids=lambda each: each.kind.value)
+def test_every_operation_has_a_second_exit_that_it_does_not_refuse(operation: OpenOperation):
+    """`tests/simulation/test_second_exits.py` takes these exits."""
+    verbs = [each.verb for each in second_exit(operation).commands]
+    assert verbs
+    for verb in verbs:
+        assert verb.startswith("ctl") or not operation_refusals(verb, "prod", [operation])
 
 
 def test_a_refusal_names_the_command_with_its_arguments():

@@ -491,6 +491,12 @@ DIAGNOSES: dict[str, Explanation] = {
         + Command("state revert")
         + " repairs a state that is damaged or was rolled back.",
     ),
+    "TOOL-007": Explanation(
+        "etcdpilot cannot open the cluster",
+        "Its state, or a key that it needs, is missing, damaged or out of reach.",
+        "The members may work, but no command can repair them.",
+        "Do what the finding says. The other findings rest only on the members and their hosts.",
+    ),
     **CONSUMER_CODES,
     **START_CODES,
     **POD_CODES,

@@ -23,6 +23,8 @@ class OperationKind(Enum):
     DESTROY = "destroy"
     PAUSE = "pause"  # of Patroni's automatic failover
     MOVE_IN = "takeover"  # of the StatefulSet of a chart
+    IMPORT = "import"  # of a copy of the state
+    TAKE_OVER = "take-over"  # by this machine, after that import
 
     @property
     def subject(self) -> OperationKind:

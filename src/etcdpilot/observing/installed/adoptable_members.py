@@ -143,13 +143,17 @@ async def release_of(host: SshHost, member: FoundMember, start: StartEvidence) -
     """Of a member that does not answer; empty if it is not known."""
     said = ""
     if member.program:
-        printed = await runner(host)("asking for the release of etcd", ASK_RELEASE, member.program)
-        said = printed.decode(errors="replace").removeprefix("etcd Version:").strip()
+        said = await program_release(runner(host), member.program)
     elif member.is_static_pod:
         printed = await runner(host)("reading its manifest", static_pods.LOOK, "", "")
         said = str(image_release(static_pods.pod_facts(printed).text) or "")
     logged = start.log.value.version if isinstance(start.log, Known) else ""
     return next((each for each in (said, logged) if RELEASE.fullmatch(each)), "")
+
+
+async def program_release(run: RunScript, program: str) -> str:
+    printed = await run("asking for the release of etcd", ASK_RELEASE, program)
+    return printed.decode(errors="replace").removeprefix("etcd Version:").strip()
 
 
 async def certificates_of(host: SshHost, member: FoundMember) -> tuple[UsedCertificate, ...]:

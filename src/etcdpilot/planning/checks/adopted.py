@@ -96,14 +96,12 @@ def cannot_start_as_found(inputs: PlanningInput, name: str) -> bool:
         for old in wanted.before
     )
     as_found = is_as_found(wanted, inputs.observed.reachable[name])
-    host = inputs.observed.reachable[name]
-    binaries = [each.version for each in host.etcds if each.member_id == host.data.member_id]
-    has_wrong_binary = any(must_give_way(inputs, name, each) for each in binaries)
+    has_wrong_binary = must_give_way(inputs, name, dict(inputs.observed.own_releases).get(name, ""))
     return as_found and (moves_alone or has_wrong_binary or has_missed_a_rescue(inputs, name))
 
 
 def must_give_way(inputs: PlanningInput, name: str, release: str) -> bool:
-    """Tell whether the data of a member rejects this release, and is of that in the cluster file."""
+    """Tell whether a member's data rejects this release, and is of that in the cluster file."""
     data = dict(inputs.observed.stored).get(name)
     if data is None or fits_data(release, data.version):
         return False

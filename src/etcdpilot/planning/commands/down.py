@@ -35,6 +35,7 @@ def stop_plan(inputs: PlanningInput, because: str) -> Plan:
     without: OptOuts = {
         "ownership": "Only members of this cluster stop, whatever else is on their hosts.",
         "login": "Only the hosts are needed.",
+        "one cluster": "All members stop, and no data is chosen.",
         "stopped majority": "The user has asked to stop the cluster.",
     }
     unseen = not_reached(inputs.observed, frozenset())

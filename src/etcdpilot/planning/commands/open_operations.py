@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from enum import Enum
 
-from etcdpilot.model.advice import Remedy, mention
+from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 
@@ -70,7 +70,35 @@ ALWAYS_ALLOWED = (
     *("pki client", "pki request", "pki import", "state import", "state take-over"),
     *("state share", "state revert", "state remove"),
 )
-TABLE |= dict.fromkeys(ALWAYS_ALLOWED, (ALLOW,) * len(OperationKind))
+TABLE |= dict.fromkeys(ALWAYS_ALLOWED, (ALLOW,) * len(TABLE["down"]))
+
+# The last two columns. Until an import and its take-over end, the records are mixed or outdated.
+WHILE_IMPORTING = dict.fromkeys(("down", "destroy", *ALWAYS_ALLOWED), (ALLOW, ALLOW))
+WHILE_IMPORTING |= dict.fromkeys(("state import", "state take-over"), (GO_ON, GO_ON))
+TABLE = {name: row + WHILE_IMPORTING.get(name, (REFUSE, REFUSE)) for name, row in TABLE.items()}
+
+# What to do if an operation cannot be finished. No exit merely deletes its record. A restore or a
+# recovery also stops refusing other repairs once its start has failed.
+SECOND_EXITS = {
+    OperationKind.FIRST_START: "give it up, which renames all data: " + Command("destroy"),
+    OperationKind.REPLACEMENT: "begin again: " + Command("member replace NAME HOST"),
+    OperationKind.RESTORE: "begin again with a backup: " + Command("restore FILE"),
+    OperationKind.RECOVERY: "begin again with a backup: " + Command("restore FILE"),
+    OperationKind.ROTATION: Remedy(
+        "use an outage:", Command("down"), Command("pki rescue --new-ca")
+    ),
+    OperationKind.RESCUE: "rebuild the cluster with the new CA: " + Command("recover quorum"),
+    OperationKind.DESTROY: "give up the hosts that are gone: " + Command("destroy --lost NAME"),
+    OperationKind.PAUSE: "take that Patroni out of `consumers`, and run: " + Command("apply"),
+    OperationKind.MOVE_IN: "let a broken new member join anew: "
+    + Command("ctl -- member remove ID"),
+    OperationKind.IMPORT: "begin again with any copy: " + Command("state import FILE"),
+    OperationKind.TAKE_OVER: "begin again with another copy: " + Command("state import FILE"),
+}
+
+
+def second_exit(operation: OpenOperation) -> Advice:
+    return "If it cannot be finished, " + SECOND_EXITS[operation.kind]
 
 
 def admissions(command: str) -> dict[OperationKind, Admission]:
@@ -96,7 +124,7 @@ def refusal_by(operation: OpenOperation, cluster: str) -> Refusal:
         return Refusal(
             f"The restore from {operation.restore.source.name} is not finished.",
             "The old cluster was stopped, and the new one has not started yet.",
-            Remedy("Continue it:", operation.command),
+            Remedy("Continue it:", operation.command, second_exit(operation)),
             "REF-007",
         )
     if operation.kind is OperationKind.DESTROY:
@@ -112,6 +140,6 @@ def refusal_by(operation: OpenOperation, cluster: str) -> Refusal:
     return Refusal(
         f"The {operation.kind.value} of {cluster} is not finished.",
         f"It began at {operation.rotation.began}." if operation.rotation else "It was interrupted.",
-        Remedy("Finish it first:", operation.command),
+        Remedy("Finish it first:", operation.command, second_exit(operation)),
         "REF-007",
     )

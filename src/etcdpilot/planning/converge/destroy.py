@@ -28,6 +28,7 @@ from etcdpilot.platforms.registry import platform_of
 WITHOUT: OptOuts = {
     "ownership": "`is_ours` decides for each host, also without the state directory.",
     "login": "Only the hosts are needed.",
+    "one cluster": "All members stop, and no data is chosen.",
     "stopped majority": "The user has asked to end the cluster.",
 }
 

@@ -148,7 +148,7 @@ class QuorumRecovery:
     async def collect(
         self, context: ClusterContext, earlier: RestoreSource | None
     ) -> RestoreSource | None:
-        """Return the data to restore, or None if the members of this recovery only have to start."""
+        """Return the data to restore, or None if the recovered members only have to start."""
         logs = earlier.old_logs if earlier else None
         self.needs_copies = begun(context.state) is not None
         inputs = await restore_plans.look_at_cluster(context)
@@ -187,7 +187,7 @@ class QuorumRecovery:
     def only_has_to_start(
         self, gathering: SurvivorCollector, inputs: PlanningInput, earlier: OldLogs | None
     ) -> bool:
-        """Refuse if the cluster can get its quorum back, unless a recovery has failed to start it."""
+        """Refuse if the cluster can get its quorum back, unless a recovery has to start it."""
         lost = restore_plans.still_lost(inputs, self.options, earlier)
         refusal = majority_refusal(inputs, self.options.verb, lost, gathering.damage)
         if refusal is None or gathering.old.id != inputs.recorded.cluster_id:

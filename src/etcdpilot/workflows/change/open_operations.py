@@ -14,7 +14,7 @@ from etcdpilot.observing.members.membership import membership
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.commands.open_operations import Admission, admissions, operation_refusals
 from etcdpilot.state.directory import LockedState, StateFolder
-from etcdpilot.state.records import KEPT_DATA
+from etcdpilot.state.records import IMPORTING, KEPT_DATA
 from etcdpilot.state.restores import begun
 
 if TYPE_CHECKING:
@@ -40,6 +40,9 @@ async def require_allowed(context: ClusterContext, command: str) -> None:
 def binding_operations(state: StateFolder, members: Membership | None) -> Iterator[OpenOperation]:
     """The open operations that other commands must respect. Not those that have stopped no member
     yet, because the user may have changed their mind, nor those whose members all run again."""
+    if importing := state.read(IMPORTING):
+        yield importing
+        return  # the other records may be those of two different states
     identity = state.identity()
     for each in state.operations():
         match each.kind:

@@ -65,13 +65,13 @@ async def look(
 
 
 async def with_doubtful_data(context: ClusterContext, observed: Observation) -> Observation:
-    """Read the data of stopped members, if somebody else has built them or their addresses change."""
+    """Read the data of stopped members, if they were adopted or their addresses change."""
     wanted = context.wanted
     if not (wanted.abilities.has_shell and (wanted.adopted or wanted.before)):
         return observed
     if observed.stored or observed.membership.quorum.is_complete:
         return observed
-    from etcdpilot.observing.starts.stored_data import with_stored_data
+    from etcdpilot.observing.installed.stored_data import with_stored_data
 
     return await with_stored_data(observed, wanted, context.hosts)
 

@@ -18,6 +18,8 @@ from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.ssh import SshHost
 from etcdpilot.libs.pem import mentions_key, periods, private_key
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.errors import ClusterFailed, HostFailed, SpecError
 from etcdpilot.model.spec.certificates import CertificateSpec
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
@@ -185,7 +187,7 @@ async def found_members(
         try:
             host = await hosts.ssh(member.name)
             found = await members_on(host, HostArgument("", "", member.host, 0))
-            own = [x for x in found if x.data == member.paths.data]
+            own = [x for x in found if x.data == member.paths.data or x.name == member.name]
             own = [x for x in own if "cert-file" in x.options or not with_tls]
             return [(host, await with_authority(host, each)) for each in own]
         except HostFailed as failed:
@@ -215,7 +217,13 @@ async def ca_key_of(wanted: ClusterSpec, hosts: ClusterHosts) -> bytes:
             continue
     raise SpecError(
         f"The key {adopted.ca_key} was not found on the hosts of {wanted.name}.",
-        remedy="Correct adopted.ca-key in the cluster file. Or set adopted.ca-key-file to a file on this machine.",
+        why=" ".join(f"The host of {x} cannot be reached." for x in sorted(hosts.not_reached)),
+        remedy=Remedy(
+            "Start the host that has it, correct adopted.ca-key, or set adopted.ca-key-file to a file on this "
+            "machine. If the key is lost, all clients will need a new CA:",
+            SpecEdit("adopted.ca-key-lost", True, is_guess=True),
+            SpecEdit("adopted.ca-key", None, is_guess=True),
+        ),
     ).with_facts(setting="adopted.ca-key")
 
 

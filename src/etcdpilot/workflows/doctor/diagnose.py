@@ -47,6 +47,7 @@ from etcdpilot.observing.members.membership import first_inquiry, known_members,
 from etcdpilot.observing.members.signs import with_own_signs, with_reported_signs
 from etcdpilot.observing.probes.served_certificates import ports_of
 from etcdpilot.rendering.process_options import command_line_options
+from etcdpilot.state.records import IMPORTING
 from etcdpilot.workflows.change.failed_starts import with_installed_starts, with_managed_starts
 from etcdpilot.workflows.change.returned_members import (
     HOST_SECONDS,
@@ -249,6 +250,7 @@ async def diagnose_cluster(
     from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.observing.certificates.member_hosts import look_at_hosts
     from etcdpilot.observing.recorded_state import remember
+    from etcdpilot.planning.commands.open_operations import refusal_by
     from etcdpilot.platforms.member_files import all_files
     from etcdpilot.rendering.schedule import kept_schedules
     from etcdpilot.workflows.change.outdated_copies import find_outdatedness
@@ -258,6 +260,8 @@ async def diagnose_cluster(
         with_users_observed,
     )
 
+    if importing := context.state.read(IMPORTING):
+        raise refusal_by(importing, context.wanted.name).error
     known = with_recent_certificates(earlier)
     recorded = with_provided(context, remember(context.state, context.identity))
     files = all_files(context.wanted, recorded)

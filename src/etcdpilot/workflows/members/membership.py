@@ -29,6 +29,7 @@ from etcdpilot.workflows.members import external_members
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.reports.status import Status
     from etcdpilot.workflows.change.interface import Planner
     from etcdpilot.workflows.context.cluster_context import LockedContext
 
@@ -184,6 +185,7 @@ async def id_to_replace(name: str, file: CurrentFile, host: str | None) -> str:
         if host is None and name in file.wanted.names:
             await require_host(name, context)
         status = await status_of_cluster(context)
+    give_up_waiting(status, name, file)
     row = next((row for row in status.members if row.name == name), None)
     state = row.state if row else "absent"
     now = context.wanted.member(name) if name in file.wanted.names else None
@@ -199,6 +201,19 @@ async def id_to_replace(name: str, file: CurrentFile, host: str | None) -> str:
     raise SpecError(
         f"{name} is not a member of {file.wanted.name}.",
         remedy=Remedy("To see the members:", Command("member list")),
+    )
+
+
+def give_up_waiting(status: Status, name: str, file: CurrentFile) -> None:
+    """Forget the recorded replacements of other members that still work: they would block this."""
+    before = file.state.operation(OperationKind.REPLACEMENT)
+    if before is None or file.wanted.abilities.retires_in_file:
+        return
+    working = {row.id for row in status.members if row.state == "voting"}
+    members = tuple(each for each in before.members if each.name == name or each.id not in working)
+    after = OpenOperation(before.kind, before.arguments, members=members)
+    file.state.assume(
+        OPERATIONS, tuple(after if x == before else x for x in file.state.operations())
     )
 
 

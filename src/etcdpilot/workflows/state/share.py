@@ -157,7 +157,9 @@ def source_of(sight: VaultSight, store: RecordVault) -> tuple[SharedFrom, Shared
             remedy=f"{PULL} Otherwise get the line from whoever has shared the state.{known}",
             code="TOOL-006",
         )
-    if problem.fault not in (StateFault.EMPTY, StateFault.NO_SIGNER):
+    begins_again = problem.fault is StateFault.DAMAGED and store.folder.read(BEGUN) is not None
+    begins_again = begins_again and not any(vault.authentic_versions())
+    if problem.fault not in (StateFault.EMPTY, StateFault.NO_SIGNER) and not begins_again:
         raise problem
     if sight.copy is not None:
         return SharedFrom.LAST_COPY, sight.copy

@@ -13,14 +13,16 @@ from etcdpilot.backups.lineage import REQUESTED, Attribution, Lineage, timeline_
 from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.users import ROOT
+from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.observing.clock import SystemClock
+from etcdpilot.planning.commands.open_operations import refusal_by
 from etcdpilot.state.controller import begin_generation
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import import_state
 from etcdpilot.state.lock import locked
 from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.record_types import file_record
-from etcdpilot.state.records import CONTROLLER, GENERATION, IDENTITY
+from etcdpilot.state.records import CONTROLLER, GENERATION, IDENTITY, IMPORTING
 from etcdpilot.state.sealed_copy import generation_of, open_copy, private_key_for
 from etcdpilot.workflows.change.cluster_lock import hosts_locked, keep_findings
 from etcdpilot.workflows.change.state_in_backups import LARGEST, may_be_a_copy, renew_state_copy
@@ -32,11 +34,16 @@ if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec
 
 COMMAND = "state take-over"
+CLAIM = OpenOperation(OperationKind.TAKE_OVER, ("state", "take-over", "--this-copy"))
 AT_ONCE = 8
 
 
 async def fetch_state(
-    wanted: ClusterSpec, root: Path, store: SnapshotStore, secret: Callable[[str], str]
+    wanted: ClusterSpec,
+    root: Path,
+    store: SnapshotStore,
+    secret: Callable[[str], str],
+    again: Command,
 ) -> str:
     """Bring the newest copy of the state directory here, and return its name. `claim` follows.
 
@@ -64,7 +71,8 @@ async def fetch_state(
         copies = await of_one_lineage(copies, store, wanted.name)
     name, found = newest_of_cluster(copies, private, trusted, operator)
     with locked(StateFolder(root), COMMAND, SystemClock().now()) as state:
-        import_state(state, wanted.name, found, name)
+        then = CLAIM if wanted.abilities.has_shell else None
+        import_state(state, wanted.name, found, name, tuple(map(str, again.words)), then)
     return name
 
 
@@ -91,6 +99,9 @@ def nothing_to_take_over(places: RecordPlaces) -> Refused:
 
 
 def require_own_copy(chosen: SelectedCluster) -> None:
+    operation = StateFolder(chosen.state).read(IMPORTING)
+    if operation is not None and operation.kind is OperationKind.IMPORT:
+        raise refusal_by(operation, chosen.wanted.name).error
     if chosen.wanted.issues_certificates:  # otherwise the hosts can tell what is needed
         require_records(chosen, "There is no state on this machine to take over with.")
     if chosen.wanted.pods is not None:
@@ -193,6 +204,7 @@ async def claim(wanted: ClusterSpec, root: Path, tell: Callable[[Advice], None])
             await catch_up(opened, state, tell)
             begin_generation(state, state.read(CONTROLLER).generation, clock.now())
             supersede(state, await read_generations(opened.wanted, opened.hosts), clock.now())
+            state.note(IMPORTING, None)
             async with hosts_locked(opened, state) as context:
                 keep_findings(context)
                 on_hosts = await read_generations(context.wanted, context.hosts)

@@ -1,0 +1,46 @@
+"""Diagnoses a cluster whose state cannot be used, by what its members and their hosts say."""
+
+from __future__ import annotations
+
+from contextlib import AsyncExitStack, suppress
+from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from etcdpilot.diagnosing.cluster_state import CLUSTER
+from etcdpilot.hosts.cluster_hosts import hosts_of, open_tunnels
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.observing.certificates.member_hosts import look_at_hosts
+from etcdpilot.observing.recorded_state import credentials, open_connection
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.workflows.change.returned_members import HOST_SECONDS
+from etcdpilot.workflows.context.adopted_state import assume_member, copy_certificate
+from etcdpilot.workflows.doctor.diagnose import ask_members, diagnosis_of, with_cause, with_log
+
+
+async def diagnose_unopened(wanted: ClusterSpec, root: Path, error: EtcdpilotError) -> Diagnosis:
+    """The error comes first, because every repair ends with it too."""
+    hosts = hosts_of(wanted)
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(hosts.close)
+        state = StateFolder(Path(stack.enter_context(TemporaryDirectory(prefix="etcdpilot-"))))
+        with suppress(EtcdpilotError, OSError):
+            if own := credentials(StateFolder(root)):
+                assume_member(state, own)
+        if wanted.encrypted and wanted.abilities.uses_ssh and state.operator() is None:
+            with suppress(EtcdpilotError):
+                await copy_certificate(wanted, state, hosts)
+        await open_tunnels(hosts)
+        connection = open_connection(wanted, state, hosts.tunnels)
+        stack.push_async_callback(connection.close)
+        evidence = await ask_members(connection, wanted.roster)
+        seen = await look_at_hosts(wanted, dict.fromkeys(wanted.names, ()), hosts, HOST_SECONDS)
+    on_hosts = tuple(with_log(wanted, with_cause(name, host)) for name, host in seen)
+    diagnosis = diagnosis_of(replace(evidence, managed=True, hosts=on_hosts))
+    first = Finding("TOOL-007", Severity.ERROR, CLUSTER, error.what, error.why, error.advice)
+    later = (replace(each, remedy="First solve TOOL-007.") for each in diagnosis.findings)
+    unchecked = ("certificates, backups and the cluster file: see TOOL-007", *diagnosis.unchecked)
+    return replace(diagnosis, findings=(first, *later), unchecked=unchecked)
