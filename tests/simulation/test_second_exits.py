@@ -5,6 +5,7 @@ import pytest
 from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.planning.commands.open_operations import second_exit
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.places import LAST_COPY_FILE
 from etcdpilot.state.records import IMPORTING
 from tests.extent import QUICK
 from tests.simulation.actions import fault, lose_state
@@ -40,6 +41,7 @@ def take_exit(user, kind, **placeholders):
 
 
 def damage_restored(user, command, *members):
+    user.world.settle()  # a write that the backup lacks
     if command == "recover data":
         for number in range(3):
             fault(user, "damage", number)
@@ -174,3 +176,17 @@ def test_half_a_state_changes_nothing(begin, kind, way):
         take_exit(user, kind, FILE=export)
     assert not open_operations(user)
     must(user, "plan --exit-code")
+
+
+@pytest.mark.parametrize(
+    "cause", ["identity.json", "operations.json", "ca.crt", LAST_COPY_FILE, "CA key"]
+)
+def test_doctor_sees_the_members_although_the_cluster_cannot_be_opened(begin, cause):
+    user = begin(origin="adopted" if cause == "CA key" else "built")
+    if cause == "CA key":
+        lose_state(user)
+    else:
+        (user.site.state / cause).write_text("damaged")
+    fault(user, "lose", 0)
+    text = must(user, "doctor", 1)
+    assert "TOOL-007" in text and "2 of 3 voters" in text and "etcd-0  CLU-004" in text, text

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
-from etcdpilot.model.errors import ClusterFailed, HostFailed
+from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
@@ -107,9 +107,16 @@ def find_diagnosis(
         from etcdpilot.workflows.doctor import diagnose
         from etcdpilot.workflows.repair.advice import with_next_step
 
-        async with cluster_context.open_cluster(chosen.wanted, chosen.state) as context:
-            external.log_in(context.connection)
-            found = await diagnose.diagnose_cluster(context, earlier, effort=effort, deep=deep)
-            return await with_next_step(chosen, context, found)
+        try:
+            async with cluster_context.open_cluster(chosen.wanted, chosen.state) as context:
+                external.log_in(context.connection)
+                found = await diagnose.diagnose_cluster(context, earlier, effort=effort, deep=deep)
+                return await with_next_step(chosen, context, found)
+        except (EtcdpilotError, OSError) as error:
+            from etcdpilot.console.errors import unforeseen
+            from etcdpilot.workflows.doctor.unopened import diagnose_unopened
+
+            cause = unforeseen(error) if isinstance(error, OSError) else error
+            return await diagnose_unopened(chosen.wanted, chosen.state, cause)
 
     return with_hosts

@@ -14,7 +14,7 @@ from etcdpilot.console.advice import say, select
 from etcdpilot.files.permissions import user_name
 from etcdpilot.files.user_files import folder_of
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import Problem, SpecError
+from etcdpilot.model.errors import EtcdpilotError, Problem, SpecError
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.sentences import clean
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -79,9 +79,14 @@ def select_cluster(
     if state is None:
         refuse_copy(path, wanted, root)
     keep_owner(root)
-    records = state_of(wanted, root)
-    if unread(wanted):
-        wanted = with_addresses(wanted, records.read(ADDRESSES))
+    try:
+        records = state_of(wanted, root)
+        if unread(wanted):
+            wanted = with_addresses(wanted, records.read(ADDRESSES))
+    except EtcdpilotError:
+        running = get_current_context(silent=True)
+        if running is None or running.info_name != "doctor":  # which makes a finding of it
+            raise
     return remembered(SelectedCluster(path, wanted, root, warnings))
 
 

@@ -15,6 +15,7 @@ from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.returned import OfFormerCluster, ReturnedMember
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
+    from etcdpilot.model.reports.starts import DataReport
     from etcdpilot.model.spec.certificates import CertificateFacts
     from etcdpilot.model.spec.consumers import ConsumerObservation
     from etcdpilot.model.spec.files import FileObservation
@@ -269,6 +270,8 @@ class Observation:
     membership: Membership
     consumers: tuple[tuple[str, Known[ConsumerObservation] | Unknown], ...] = ()  # by title
     users: Known[AuthObservation] | Unknown = Unknown("etcd was not asked for its users")
+    stored: tuple[tuple[str, DataReport], ...] = ()  # of members that are down, if it was read
+    own_releases: tuple[tuple[str, str], ...] = ()  # that the units of adopted ones would start
 
     def host(self, member: str) -> Known[HostObservation] | Unknown:
         return dict(self.hosts).get(member, Unknown("it is not in the cluster file"))
