@@ -16,7 +16,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.model.reports.pods import PodCondition, PodReport, PodsEvidence
-from etcdpilot.model.reports.starts import Crash, StartFault
+from etcdpilot.model.reports.starts import Crash, LogReport, StartFault
 from etcdpilot.model.spec.pod_manager import OLDER_CLAIM, InPods
 from etcdpilot.model.units import size
 
@@ -121,7 +121,7 @@ class PodAdviser:
                 why = "etcd may still run there. Kubernetes starts no second pod until the node is back or deleted."
                 return self.finding("POD-006", what, self.for_silent_node, why)
             case PodCondition.ENDED | PodCondition.RUNNING:
-                return self.after_an_end()
+                return self.after_an_end() or self.while_running()
             case _:
                 return None
 
@@ -147,8 +147,12 @@ class PodAdviser:
             return self.finding("POD-005", what, self.more_memory, restarts)
         if signs := "; ".join(self.signs_of_separate_history()):
             return self.separate_history(signs)
-        if not is_down and (pod.restarts < MANY_RESTARTS or (self.works and not self.crash)):
+        if self.works and not is_down and not (self.crash and pod.restarts >= MANY_RESTARTS):
             return None
+        if not (is_down or self.crash):
+            has_started = self.log.has_served or self.log.awaits_quorum
+            if self.log.waiting or (pod.restarts < MANY_RESTARTS and (has_started or not end.code)):
+                return None
         how = f"it ends with code {end.code}"
         if pod.liveness and pod.liveness.has_killed and not self.crash:
             how = "the kubelet ends it, because its liveness probe fails"
@@ -157,6 +161,21 @@ class PodAdviser:
         line = self.crash.line if self.crash else pod.last_line
         why = f"{restarts} Its log says: {line}" if line else restarts
         return self.finding("POD-004", f"The pod {pod.name} {state}: {sentence}.", self.repair, why)
+
+    def while_running(self) -> Finding | None:
+        """Report a container that runs in vain, because etcd hangs or a script outlives it."""
+        is_locked = self.log.waiting and self.log.waiting.fault is StartFault.LOCKED
+        crash = self.crash or (self.log.waiting if is_locked else None)
+        line = crash.line if crash else "" if self.pod.last_end else self.pod.last_line
+        if self.works or not line or (not crash and (self.log.has_served or self.log.version)):
+            return None
+        sentence = (crash and crash.sentence) or "its start reports an error"
+        what = f"The pod {self.pod.name} runs, but does not work: {sentence}."
+        return self.finding("POD-004", what, self.repair, f"Its log says: {line}")
+
+    @property
+    def log(self) -> LogReport:
+        return self.pod.log.value if isinstance(self.pod.log, Known) else LogReport()
 
     @property
     def manager(self) -> InPods:
@@ -191,13 +210,14 @@ class PodAdviser:
 
     @property
     def crash(self) -> Crash | None:
-        return self.pod.log.value.crash if isinstance(self.pod.log, Known) else None
+        return self.log.crash or (self.log.repeated if self.works else None)
 
     @property
     def repair(self) -> Advice:
         pod, crash = self.pod, self.crash
         log = self.kubectl.plus("logs {} -c {} --tail 50", pod.name, pod.container)
-        log = log.plus("--previous") if pod.condition is PodCondition.RUNNING else log
+        if pod.condition is PodCondition.RUNNING and pod.last_end and not self.log.waiting:
+            log = log.plus("--previous")
         if crash and crash.fault.spoils_data and not self.works:
             if quorum_of(self.evidence).holds:
                 return self.replacement("It cannot go on with its data. To replace it:")

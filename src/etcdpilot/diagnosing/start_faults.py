@@ -12,6 +12,12 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import quorum_of, standing
+from etcdpilot.diagnosing.unit_faults import (
+    changed_since,
+    files_at_fault,
+    last_failure,
+    with_culprits,
+)
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.etcd.answers import MemberEntry
@@ -59,6 +65,18 @@ class FailedMember:
         return self.seen.log.value if isinstance(self.seen.log, Known) else LogReport()
 
     @property
+    def failure(self) -> Crash | None:
+        return self.log.repeated if self.works else last_failure(self.seen, self.log)
+
+    @property
+    def changed_file(self) -> str:
+        """Name a file whose change may have cured its last failure."""
+        crash = self.failure
+        if crash is None or files_at_fault(crash, self.seen):
+            return ""
+        return changed_since(crash, self.seen, self.log)
+
+    @property
     def is_empty(self) -> bool:
         """Known to have no data."""
         return isinstance(self.seen.data, Known) and not (self.data.has_wal or self.data.damage)
@@ -96,6 +114,9 @@ def member_for(
     at_urls = [(x, entry) for x, entry in listed if set(entry.peer_urls) & set(asked.peer_urls)]
     of_data = [(each, entry) for each, entry in listed if as_hex(entry.id) == own_id]
     silent = [(x, entry) for x, entry in (*at_urls, *of_data) if not standing(x, evidence).works]
+    if asked.host and "initial-advertise-peer-urls" not in asked.options:  # its file may be gone
+        on_host = [(x, entry) for x, entry in listed if f"//{asked.host}:" in str(entry.peer_urls)]
+        silent += [(x, entry) for x, entry in on_host if not standing(x, evidence).works]
     both = [each for each in named if each in at_urls]
     return next((each for each, _ in (*both, *silent, *named)), None)
 
@@ -128,7 +149,10 @@ def entries_of(evidence: ClusterEvidence) -> tuple[MemberEntry, ...]:
 def faults_of(member: FailedMember, evidence: ClusterEvidence) -> Iterator[Crash]:
     """At most one of its surroundings, and then one of its data."""
     if member.works:
-        yield from filter(None, (member.log.repeated or apart(member, evidence),))
+        if member.failure and not member.changed_file:
+            yield with_culprits(member.failure, member.seen)
+        elif crash := apart(member, evidence):
+            yield crash
         return
     logged = logged_fault(member)
     of_data = data_fault(member, evidence)
@@ -144,8 +168,8 @@ def faults_of(member: FailedMember, evidence: ClusterEvidence) -> Iterator[Crash
 
 def logged_fault(member: FailedMember) -> Crash | None:
     log, seen = member.log, member.seen
-    crash = log.crash
-    if crash is None:
+    crash = member.failure
+    if crash is None or member.changed_file:
         is_locked = log.waiting and log.waiting.fault is StartFault.LOCKED and seen.runs
         return log.waiting if is_locked else None
     if crash.fault.spoils_data and crash.fault is not StartFault.LOST_DATA:
@@ -163,6 +187,8 @@ def logged_fault(member: FailedMember) -> Crash | None:
 def explained_fault(crash: Crash, member: FailedMember) -> Crash:
     """With what its host shows now."""
     seen, sentence = member.seen, crash.sentence
+    if (named := with_culprits(crash, seen)) != crash:
+        return named
     if crash.fault is StartFault.PERMISSION:
         path = denied_path(crash) or "one of its files"
         sentence = wrong_owner(member) or f"it may not read or write {path} (permission denied)"
@@ -171,8 +197,12 @@ def explained_fault(crash: Crash, member: FailedMember) -> Crash:
         sentence = f"the disk of {member.asked.data} {'is' if is_full(seen) else 'was'} full, and has {left} left"
     elif crash.fault is StartFault.PORT and (taken := listener(crash, seen)):
         sentence = f"its port is in use: {taken[1] or 'another program'} listens on {taken[0]}"
-    elif crash.fault is StartFault.CERTIFICATE and seen.bad_files:
-        sentence = ", and ".join(f"its TLS file {path} {what}" for path, what in seen.bad_files)
+    elif crash.fault is StartFault.DISK_FAILS and seen.is_read_only:
+        sentence = f"the file system of {member.asked.data} is mounted read-only"
+    elif crash.fault is StartFault.CERTIFICATE and not crash.values:
+        options = member.asked.options
+        paths = {options[name] for name in options if name.endswith(("cert-file", "key-file"))}
+        sentence += f" (see {', '.join(sorted(paths))})" if paths else ""
     elif crash.fault is StartFault.RELEASE and member.data.version and member.log.version:
         sentence += (
             f" (the data is of etcd {member.data.version}, the binary is {member.log.version})"
@@ -197,6 +227,8 @@ def unlogged_fault(member: FailedMember) -> Crash | None:
         return None
     if sentence := wrong_owner(member):
         return Crash("", StartFault.PERMISSION, sentence)
+    if member.seen.is_read_only:
+        return explained_fault(Crash("", StartFault.DISK_FAILS), member)
     if 0 in (member.seen.free_bytes, member.seen.free_inodes):
         return explained_fault(Crash("", StartFault.DISK_FULL), member)
     if member.seen.listeners:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import posixpath
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -16,15 +18,20 @@ from etcdpilot.diagnosing.data_remedies import (
     reloading,
     start,
 )
+from etcdpilot.diagnosing.option_edits import change_options, installed_as, target_of
 from etcdpilot.diagnosing.start_faults import FailedMember, denied_path, failed_members, is_full
+from etcdpilot.diagnosing.unit_edits import directives, failure_of, set_directive, suspects
+from etcdpilot.diagnosing.unit_faults import files_at_fault
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.edits import AccessEdit, FileEdit, ServiceEdit, member_edits
 from etcdpilot.model.etcd.etcd_options import nearest, option
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.reports.starts import Crash, StartFault
+from etcdpilot.model.reports.starts import BadFile, Crash, FileState, StartFault
 from etcdpilot.model.sentences import listed
+from etcdpilot.rendering.unit_quoting import optional_path
 
 DOWN, NO_ANSWER = "CLU-004", "CLU-022"
 CODE_OF = {
@@ -116,12 +123,16 @@ def finding(
         remedy: Advice = data_remedy(member, failed, evidence)
     else:
         remedy = remedy_for(crash, member, evidence)
+    source = "systemd" if crash is member.seen.unit.ending else "Its log"
+    why = f"{source} says: {crash.line}" if crash.line else "Its host shows this."
+    if member.seen.unit.restarts:
+        why = f"Restarts by systemd: {member.seen.unit.restarts}. {why}"
     return Finding(
         CODE_OF[crash.fault],
         Severity.CRITICAL if crash.fault is StartFault.LOST_DATA else severity_of(member, evidence),
         member.name,
         f"The member {state}: {sentence}.",
-        f"Its log says: {crash.line}" if crash.line else "Its files show this.",
+        why,
         remedy,
     )
 
@@ -129,8 +140,20 @@ def finding(
 def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
     """Nothing shows that a start would fail."""
     how = "it was stopped" if member.log.was_stopped else "etcd does not run on its host"
+    if member.changed_file:
+        how = f"its last start failed, but {member.changed_file} has changed since"
+    elif member.failure:
+        how = "its last start failed, but the cause is gone"
+    elif member.log.awaits_quorum and member.seen.unit.ending:
+        how = "it waited for a quorum until systemd ended it"
+    elif member.log.killed:
+        how = member.log.killed.sentence
     data = "No damage was found in its data."
-    remedy = Remedy(f"{on_host(member)}, start it:", start(member, evidence))
+    remedy = Remedy(
+        f"{on_host(member)}, start it:",
+        start_commands(member, evidence),
+        edits=service_edits(member),
+    )
     is_new = member.entry is not None and not member.entry.client_urls
     if isinstance(member.seen.data, Unknown):
         data = f"Its data was not checked: {member.seen.data.why}."
@@ -144,10 +167,34 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
         )
         remedy = joining(member, evidence, None) if is_new else careful
     if member.asked.options.get("force-new-cluster") == "true":
-        warning = f"First remove `force-new-cluster` from {member.asked.where}. With it, the member leaves the others."
-        remedy = Remedy(warning, reloading(member), remedy)
+        warning = "First remove `force-new-cluster`. With it, the member leaves the others."
+        removal = change_options(installed_as(member.asked, evidence), {"force-new-cluster": None})
+        remedy = Remedy(warning, removal, reloading(member), remedy)
     what = f"The member is down: {member.asked.obstacle or how}."
     return Finding(DOWN, severity_of(member, evidence), member.name, what, data, remedy)
+
+
+def service_edits(member: FailedMember, *, unmasks: bool = False) -> list[ServiceEdit]:
+    """Starting is a guess if its data was not seen: an empty member must not vote again."""
+    unit = member.asked.where
+    edit = ServiceEdit(target_of(member.asked), unit, unmasks, not member.data.has_wal)
+    return [edit] if unit.endswith(".service") else []
+
+
+def start_commands(
+    member: FailedMember, evidence: ClusterEvidence, *, is_edited: bool = False
+) -> Remedy:
+    """systemd may have given up on the unit, and a start without a quorum would not return."""
+    unit, name = member.seen.unit, member.asked.log.unit
+    has_given_up = unit.restarts and unit.properties.get("ActiveState") == "failed"
+    command = start(member, evidence)
+    if unit.properties and not evidence.managed and (member.seen.runs or not member.is_supported):
+        command = Command.shell("systemctl restart --no-block {}", name)
+    return Remedy(
+        reloading(member) if is_edited or unit.needs_reload else None,
+        Command.shell("systemctl reset-failed {}", name) if has_given_up else None,
+        command,
+    )
 
 
 def remedy_for(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice:
@@ -165,18 +212,29 @@ def remedy_for(crash: Crash, member: FailedMember, evidence: ClusterEvidence) ->
     repair = repair_of(crash, member, evidence)
     if member.is_spoiled:
         return Remedy(repair, "Do not start it yet: its data has a finding too.")
-    if member.works or crash.fault is StartFault.UNKNOWN:
+    if member.seen.unit.needs_reload and not member.works and not member_edits(repair):
+        outdated = "systemd still uses an older version of its unit. First try the present one:"
+        retry = Remedy(outdated, start_commands(member, evidence), edits=service_edits(member))
+        return Remedy(retry, "If that fails too:", repair)
+    if (member.works and not member_edits(repair)) or crash.fault is StartFault.UNKNOWN:
         return repair
-    is_edited = crash.fault in (StartFault.OPTION, StartFault.SERVICE, StartFault.OTHER)
-    return Remedy(
-        repair, "Then start it:", reloading(member) if is_edited else None, start(member, evidence)
-    )
+    is_edited = crash.fault in (StartFault.OPTION, StartFault.OTHER) or bool(crash.failure)
+    is_edited |= any(isinstance(each, FileEdit) for each in member_edits(repair))
+    return Remedy(repair, "Then start it:", start_commands(member, evidence, is_edited=is_edited))
 
 
 ON_HOST = (StartFault.PERMISSION, StartFault.DISK_FULL, StartFault.DISK_FAILS)
 
 
 def repair_of(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice:
+    if crash.fault is StartFault.PERMISSION and (change := former_user(member, evidence)):
+        return change
+    if files := files_at_fault(crash, member.seen):
+        return Remedy(*dict.fromkeys(file_repair(each, member, evidence) for each in files))
+    return (unit_repair if crash.failure else host_repair)(crash, member, evidence)
+
+
+def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice:
     asked, there = member.asked, on_host(member)
     match crash.fault:
         case StartFault.PERMISSION:
@@ -192,6 +250,7 @@ def repair_of(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> 
             return Remedy(
                 f"{there}, read the kernel's log. Copy {asked.data} to another disk before you repair the file system.",
                 Command.shell("dmesg --level err,crit"),
+                "If it shows no error, mount it read-write." if member.seen.is_read_only else "",
             )
         case StartFault.PORT:
             return f"{there}, stop the program that has the port, or give it another one. It may be a second etcd."
@@ -201,13 +260,13 @@ def repair_of(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> 
                 Command.shell("fuser -v {}", asked.database),
             )
         case StartFault.OPTION:
-            return correcting(crash, member)
+            return correcting(crash, member, evidence)
         case StartFault.CERTIFICATE:
             renewal = evidence.manager_of(asked.name).renewal
             return Remedy(
                 f"{there}, put the file back from a copy, or issue the certificate and its key again with the same CA. "
                 f"If a path is wrong, correct it in {asked.where}.",
-                renewal if crash.values == () and not member.seen.bad_files else "",
+                renewal if crash.values == () else "",
             )
         case StartFault.RELEASE:
             needed = (
@@ -231,56 +290,131 @@ def repair_of(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> 
             is_plain = not Remedy(crash.todo).commands and not crash.needs_cluster_file
             if is_plain:
                 return crash.todo
-            return f"{there}, {TASKS.get(crash.fault, 'correct what this line names')}. See {asked.where}."
+            return f"{there}, correct what this line names. See {asked.where}."
 
 
-TASKS = {
-    StartFault.KILLED: "give etcd more memory, or raise the limit of its service",
-    StartFault.SERVICE: "install what is missing, or correct the unit",
-}
+def unit_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice:
+    seen, failure, unit = member.seen, failure_of(crash), member.asked.log.unit
+    culprit = next(iter(suspects(crash, seen)), None)
+    name = culprit.line["name"] if culprit else ""
+    value, is_certain = failure.directives.get(name, ""), failure.is_certain
+    match crash.failure:
+        case "masked":
+            unmask = Command.shell("systemctl unmask {}", unit)
+            intro = f"{on_host(member)}, unless it is meant to stay down:"
+            return Remedy(intro, unmask, edits=service_edits(member, unmasks=True))
+        case "start-limit-hit":
+            reset = Command.shell("systemctl reset-failed {}", unit)
+            return Remedy(f"{on_host(member)}:", reset, edits=service_edits(member))
+        case "dependency":
+            intro = f"{on_host(member)}, repair what it requires. Do not start it without its disk."
+            return Remedy(intro, Command.shell("systemctl list-dependencies {}", unit))
+        case "USER" if change := former_user(member, evidence):
+            return change
+        case "USER":
+            return Remedy(
+                f"{on_host(member)}, correct `User`, or create the user:",
+                Command.shell("useradd --system {}", member.asked.user),
+            )
+        case "timeout":
+            name, value = "TimeoutStartSec", "infinity"
+        case "read-only" if value:  # the rest of the sandbox stays
+            name, culprit, is_certain = "ReadWritePaths", None, True
+            value = " ".join(map(optional_path, data_folders(member)))
+    if not name:
+        task = "free memory" if crash.failure == "oom-kill" else "correct what its log names"
+        return Remedy(f"{on_host(member)}, {task}:", member.asked.log.command)
+    if evidence.managed and not (culprit and culprit.path.endswith(".conf")):
+        change_of_file = f"set `{name}: {value}`" if value else f"remove `{name}`"
+        return f"If `hosts.service.settings` in the cluster file has it, {change_of_file} there."
+    edit = set_directive(seen, name, value, culprit, is_guess=not is_certain)
+    return Remedy(
+        "" if is_certain else "Provide what this directive needs, or do without it.", edit
+    )
+
+
+def former_user(member: FailedMember, evidence: ClusterEvidence) -> Remedy | None:
+    """Advise the owner of its data as `User`, if the unit has changed later than the data."""
+    seen = member.seen
+    owners = {each.owner for each in seen.files}
+    line = next(iter(directives(seen, ["User"])), None)
+    if evidence.managed or line is None or len(owners) != 1 or member.asked.user in owners:
+        return None
+    last_use = max(each.changed for each in seen.files)
+    is_newer = any(each.path == line.path and each.changed > last_use for each in seen.used_files)
+    owner = owners.pop()
+    if not is_newer or owner.isdecimal() or (owner == "root" and seen.uid):
+        return None
+    return set_directive(seen, "User", owner, line)
+
+
+def file_repair(file: BadFile, member: FailedMember, evidence: ClusterEvidence) -> Advice:
+    target, user = target_of(member.asked), member.asked.user
+    if file.barrier and file.barrier.path != file.path:
+        is_far = file.barrier.path != posixpath.dirname(file.path)
+        return Remedy(AccessEdit(target, file.barrier.path, mode="a+x", is_guess=is_far))
+    if file.barrier and file.role == "ExecStart":
+        return Remedy(AccessEdit(target, file.path, mode="a+rx"))
+    is_of_data = member.asked.data.startswith(file.path.rstrip("/"))
+    if file.barrier:
+        is_foreign = file.role == "WorkingDirectory" and not is_of_data
+        return Remedy(AccessEdit(target, file.path, user, "u+rX", is_guess=is_foreign))
+    if evidence.managed:
+        return ""  # `apply` writes it
+    if file.role == "WorkingDirectory":  # its data may be on a disk that is not mounted
+        is_guess = not (member.data.has_wal or member.is_spoiled)
+        return Remedy(AccessEdit(target, file.path, user, creates=True, is_guess=is_guess))
+    port = "peer-" if file.role.startswith("peer-") else ""
+    certificate, key = f"{port}cert-file", f"{port}key-file"
+    paths = {(each.role, each.state): each.path for each in member.seen.bad_files}
+    swapped = {
+        key: paths.get((certificate, FileState.NO_CERTIFICATE)),
+        certificate: paths.get((key, FileState.NO_KEY)),
+    }
+    if all(swapped.values()):
+        return change_options(installed_as(member.asked, evidence), swapped)
+    return (
+        f"{on_host(member)}, put {file.path} back, or correct `{file.role}` if the path is wrong."
+    )
+
+
+def data_folders(member: FailedMember) -> list[str]:
+    return [member.asked.data, *filter(None, [member.asked.options.get("wal-dir")])]
 
 
 def permitting(crash: Crash, member: FailedMember) -> Advice:
     asked, there = member.asked, on_host(member)
+    target, user, path = target_of(asked), asked.user or "etcd", denied_path(crash)
     if member.foreign_files:
-        folders = (asked.data, *([asked.wal] if "wal-dir" in asked.options else []))
-        places = [f"{each}/" for each in folders]  # they may be symlinks
-        return Remedy(
-            f"{there}, give the data to its user:",
-            Command.shell("chown -R {} {}", f"{asked.user}:", places),
-            Command.shell("chmod -R u+rwX {}", places)
-            if any(each.uid == member.seen.uid for each in member.foreign_files)
-            else None,
-        )
+        mode = "u+rwX" if any(x.uid == member.seen.uid for x in member.foreign_files) else ""
+        # A directory without a WAL may be one of another program. The slash follows a symlink.
+        edit = AccessEdit(target, "", f"{user}:", mode, True, is_guess=not member.data.has_wal)
+        return Remedy(*(replace(edit, path=f"{each}/") for each in data_folders(member)))
     if asked.user and not member.seen.files and asked.data in crash.line:
-        create = Command.shell("install -d -m 700 -o {} {}", asked.user, asked.data)
-        return Remedy(f"{there}, create its data directory, which {asked.user} may not do:", create)
-    path = denied_path(crash)
-    user = asked.user or "etcd"
-    if path and asked.user and path in asked.options.values() and path != asked.data:
-        return Remedy(
-            f"{there}, let the user {user} read the file, and enter the directories above it:",
-            Command.shell("chown {} {}", user, path),
-        )
+        return Remedy(AccessEdit(target, asked.data, user, "700", creates=True))
     return Remedy(
         f"{there}, let the user {user} use this path. If its owners and modes are right, SELinux or AppArmor denies it.",
         Command.shell("namei -l {}", path or asked.data),
     )
 
 
-def readdressing(crash: Crash, member: FailedMember) -> str:
-    """Empty unless its machine lacks an address."""
-    if "cannot assign requested address" not in crash.line or not crash.values:
-        return ""
-    old = crash.values[0].rpartition(":")[0]
-    names = tuple(f"`{name}`" for name, urls in member.asked.options.items() if f"//{old}:" in urls)
-    return f"replace {old} with an address of the machine in {listed(names)}." if names else ""
+def readdressing(old: str, member: FailedMember, evidence: ClusterEvidence) -> Advice:
+    """Replace an address that its machine lacks. The one at which it was reached is a guess."""
+    options, new = member.asked.options, member.asked.host
+    names = [name for name, urls in options.items() if f"//{old}:" in urls]
+    if re.fullmatch(r"[\d.]+", new) and new != old:
+        changes = {name: options[name].replace(f"//{old}:", f"//{new}:") for name in names}
+        is_known = f"//{new}:" in options.get("initial-advertise-peer-urls", "")
+        return change_options(installed_as(member.asked, evidence), changes, is_guess=not is_known)
+    places = listed(tuple(f"`{name}`" for name in names)) if names else "its options"
+    return f"{on_host(member)}, replace {old} with an address of the machine in {places}."
 
 
-def correcting(crash: Crash, member: FailedMember) -> str:
+def correcting(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice:
     where = f"{on_host(member)}, in {member.asked.where} or a file that it names,"
-    if change := readdressing(crash, member):
-        return f"{where} {change} With TLS, its certificates need the new address too."
+    if address := re.search(r"(\S+):\d+: bind: cannot assign requested address", crash.line):
+        change = readdressing(address[1], member, evidence)
+        return Remedy(change, "With TLS, its certificates need the new address too.")
     if "flag provided but not defined" not in crash.line or not crash.values:
         return f"{where} correct the option that this line names."
     name, known = crash.values[0], option(crash.values[0])

@@ -7,7 +7,7 @@ import re
 from collections import defaultdict
 from collections.abc import Awaitable, Callable
 
-from etcdpilot.model.reports.starts import ListedFile, StartQuestion
+from etcdpilot.model.reports.starts import BadFile, FileState, ListedFile, StartQuestion
 
 # Takes what it is doing, a script and its arguments. Returns the output, or raises HostFailed.
 RunScript = Callable[..., Awaitable[bytes]]
@@ -22,15 +22,51 @@ TLS_FILES = tuple(
 )
 
 # Prints pairs of a word and a value, each ended by a NUL. A stack can have thousands of lines.
-# $1 data, $2 WAL, $3 user, $4 unit, $5 log file, $6 pattern of pod logs; then the files of TLS.
+# $1 data, $2 WAL, $3 user, $4 unit, $5 log file, $6 pattern of pod logs; then OPTION=FILE.
 EXAMINE = r"""
 say() { printf '%s\0' "$@"; }
 data=$1 wal=$2 user=$3 unit=$4 file=$5 pods=$6
 shift 6
+export LC_ALL=C
+listing='%s %u %f %.6Z %U %n'
+uid=$(id -u -- "${user:-root}" 2>/dev/null) && say uid "$uid"
+
+allows() {
+    if [ "${uid:-0}" = 0 ] || [ "$(id -u)" != 0 ] || ! command -v setpriv >/dev/null; then
+        [ "$1" = -r ] || test "$@"
+    else
+        setpriv --reuid "$uid" --regid "$(id -g -- "$user")" --init-groups test "$@"
+    fi
+}
+check() { # a role, a path, and the access that it needs
+    case $2 in /*[*?[]* | [!/]* | '') return ;; esac
+    stat -L --printf "used\0$listing\0" -- "$2" "${2%/*}" 2>/dev/null
+    state='' barrier=''
+    if [ ! -e "$2" ]; then
+        [ -d "${2%/*}" ] && [ ! -x "${2%/*}" ] || state=MISSING
+    elif [ -f "$2" ] && [ ! -s "$2" ]; then
+        state=EMPTY
+    elif ! allows "$3" "$2"; then
+        barrier=$2
+        while [ -n "${barrier%/*}" ] && ! allows -e "$barrier"; do barrier=${barrier%/*}; done
+        state=DENIED barrier=$(stat -L -c "$listing" -- "$barrier")
+    elif [ -r "$2" ]; then
+        case $1 in
+        *key-file) kind='PRIVATE KEY' state=NO_KEY ;;
+        *cert-file | *ca-file) kind=CERTIFICATE state=NO_CERTIFICATE ;;
+        *) return ;;
+        esac
+        [ -f "$2" ] && ends=$(grep -a -e '-----END ' -- "$2") || ends='' state=NO_PEM
+        case $ends in *"$kind"*) return ;; esac
+    fi
+    [ -z "$state" ] || say role "$1" bad "$2" state "$state" barrier "$barrier"
+}
+for each; do check "${each%%=*}" "${each#*=}" -r; done
+[ ! -e "$data" ] || check data-dir "$data" -e
 
 of_file() {
     [ -f "$1" ] && [ -r "$1" ] || return 0
-    say written "$(stat -L -c %Y -- "$1")" log "$(tail -c 1048576 -- "$1" | tr -d '\0')"
+    say written "$(stat -L -c %.6Y -- "$1")" log "$(tail -c 1048576 -- "$1" | tr -d '\0')"
 }
 if [ -n "$pods" ]; then
     # The previous container has its own file, and the previous pod its own directory.
@@ -39,10 +75,24 @@ elif [ -n "$file" ]; then
     of_file "$file"
 fi
 if [ -n "$unit" ]; then
-    journal() { journalctl -q --no-pager -a -u "$unit" "$@" 2>/dev/null; }
-    last=$(journal -n 1 -o short-unix)
-    [ -z "$last" ] || say journaled "${last%%[!0-9]*}" journal "$(journal -n 4000 -o cat | tail -c 2097152 | tr -d '\0')"
-    say pid "$(systemctl show -p MainPID -- "$unit" 2>/dev/null)"
+    journal() { journalctl -q --no-pager -a -u "$unit" -n 4000 -o json "$@" 2>/dev/null; }
+    fields=MESSAGE,PRIORITY,PACKAGE,INVOCATION_ID,_SYSTEMD_INVOCATION_ID # selecting needs systemd 236
+    say journal "$({ journal --output-fields=$fields || journal; } | tail -c 3145728)"
+    shown=$(systemctl show -- "$unit" 2>/dev/null)
+    value() { printf '%s\n' "$shown" | sed -n "s/^$1=${2:-\(.*\)}/\1/p"; }
+    say unit "$(printf '%s\n' "$shown" | grep -E \
+        '^(Id|Type|MainPID|LoadState|ActiveState|Result|ExecMain.*|NRestarts|NeedDaemonReload|(Condition|Assert)\w+)=')"
+    for part in $(value FragmentPath) $(value DropInPaths); do
+        [ -f "$part" ] && say part "$part" text && head -c 1048576 -- "$part" | tr -d '\0' && say ''
+        check unit "$part" -n
+    done
+    check ExecStart "$(value ExecStart '{ path=\([^;]*\) ;.*' | head -n 1)" -x
+    check WorkingDirectory "$(value WorkingDirectory)" -x
+    value 'EnvironmentFiles*' '\(.*\) (ignore.*' | while read -r each; do check EnvironmentFile "$each" -n; done
+    [ "$(value MainPID)" != 0 ] || for other in $({ value Requires; value Requisite; value BindsTo; } | xargs); do
+        state=$(systemctl show -p LoadState -p ActiveState -- "$other" | grep -m 1 -oE 'not-found|masked|failed') &&
+            say unmet "$other ($state)"
+    done
 fi
 
 place=$data
@@ -51,7 +101,7 @@ for folder in "$place" "$data/member" "$data/member/snap" "$wal"; do
     [ ! -d "$folder" ] || { [ -r "$folder" ] && [ -x "$folder" ]; } || say hidden "$folder"
 done
 free=$(stat -f -c '%a %S %d %c' -- "$place" 2>/dev/null) && say free "$free"
-stat -L --printf 'file\0%s %u %f %Z %U %n\0' -- \
+stat -L --printf "file\0$listing\0" -- \
     "$data" "$data/member" "$data/member/snap" "$wal" "$data"/member/snap/* "$wal"/* 2>/dev/null
 if inode=$(stat -L -c %i -- "$data/member/snap/db" 2>/dev/null); then
     # A file of another file system may have the same inode.
@@ -62,16 +112,8 @@ if inode=$(stat -L -c %i -- "$data/member/snap/db" 2>/dev/null); then
         done
     done
 fi
-[ -z "$user" ] || say uid "$(id -u -- "$user" 2>/dev/null)"
+say mounted "$(findmnt -n -o OPTIONS -T "$place" 2>/dev/null | tail -n 1)"
 sockets=$(ss -Hltnp 2>/dev/null) && say sockets "$sockets"
-
-for each in "$@"; do
-    if [ ! -e "$each" ]; then
-        say missing "$each"
-    elif [ ! -f "$each" ] || { [ -r "$each" ] && ! grep -q -e '-----END ' -- "$each"; }; then
-        say unreadable "$each"
-    fi
-done
 exit 0
 """
 
@@ -81,7 +123,8 @@ READ_BLOCKS = f'[ -f "$1" ] && dd if="$1" bs={BLOCK} skip="$2" count="$3" 2>/dev
 
 def arguments(asked: StartQuestion) -> tuple[str, ...]:
     log = asked.log
-    files = dict.fromkeys(filter(None, map(asked.options.get, TLS_FILES)))
+    names = (name for name in (*TLS_FILES, "config-file") if name in asked.options)
+    files = (f"{name}={asked.options[name]}" for name in names)
     return (asked.data, asked.wal, asked.user, log.unit, log.file, log.pods, *files)
 
 
@@ -99,6 +142,10 @@ def listed_file(line: str) -> ListedFile:
     size, uid, mode, changed, owner, path = line.split(" ", 5)
     owner = uid if owner == "UNKNOWN" else owner
     return ListedFile(path, int(size), int(uid), owner, int(mode, 16), float(changed))
+
+
+def bad_file(role: str, path: str, state: str, barrier: str) -> BadFile:
+    return BadFile(role, path, FileState[state], listed_file(barrier) if barrier else None)
 
 
 def listeners(sockets: str, asked: StartQuestion) -> tuple[tuple[str, str], ...]:

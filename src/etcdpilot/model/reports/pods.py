@@ -49,7 +49,7 @@ class PodLiveness:
 
 @dataclass(frozen=True, slots=True)
 class PodReport:
-    """`message`: Kubernetes' words for its condition. `log` is read only if etcd has ended.
+    """`message`: Kubernetes' words for its condition. `log` is not read for a sound pod.
     `data_volume`: `emptyDir` or `container` if its data ends with the pod, else empty."""
 
     name: str
@@ -65,6 +65,7 @@ class PodReport:
     memory_limit: int = 0  # bytes
     log: Known[LogReport] | Unknown | None = None
     last_line: str = ""
+    is_ready: bool = True
     liveness: PodLiveness | None = None
     has_readiness: bool = False
     leaves_on_stop: bool = False  # a preStop hook removes its member

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import field
 from enum import Enum, auto
 
 from etcdpilot.libs.key_value import KeyValue
@@ -105,6 +106,27 @@ class LogReport:
     was_stopped: bool = False  # by a signal, at the end
     version: str = ""
     written: float = 0.0  # seconds since 1970, by the clock of its host
+    failed_at: float = 0.0  # when systemd last saw it fail
+    killed: Crash | None = None  # by a signal from outside, at the end
+    awaits_quorum: bool = False  # it had started, and found no leader
+
+
+@dataclass(frozen=True, slots=True)
+class UnitReport:
+    """Holds what systemd knows now. It is empty for a member without a unit."""
+
+    properties: Mapping[str, str] = field(default_factory=dict)
+    ending: Crash | None = None  # the failure that they show
+    files: tuple[tuple[str, str], ...] = field(default=(), repr=False)  # path and text
+    unmet: tuple[str, ...] = ()  # required units that are missing or have failed, with their states
+
+    @property
+    def restarts(self) -> int:
+        return int(self.properties.get("NRestarts") or 0)
+
+    @property
+    def needs_reload(self) -> bool:
+        return self.properties.get("NeedDaemonReload") == "yes"
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,6 +137,31 @@ class ListedFile:
     owner: str
     mode: int  # with its type
     changed: float  # its ctime
+
+
+class FileState(Enum):
+    MISSING = "is missing"
+    EMPTY = "is empty"
+    NO_PEM = "is cut off, or is not PEM"
+    NO_KEY = "has no private key"
+    NO_CERTIFICATE = "has no certificate"
+    DENIED = "is denied to its user"
+
+
+@dataclass(frozen=True, slots=True)
+class BadFile:
+    role: str  # the option or the directive that names it
+    path: str
+    state: FileState
+    barrier: ListedFile | None = None  # what denies it: the file, or a directory above it
+
+    @property
+    def problem(self) -> str:
+        if self.barrier is None:
+            return self.state.value
+        subject = "it" if self.barrier.path == self.path else self.barrier.path
+        access = f"belongs to {self.barrier.owner}, with the mode {self.barrier.mode & 0o777:03o}"
+        return f"{self.state.value}: {subject} {access}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,4 +209,7 @@ class StartEvidence:
     free_bytes: int | None = None
     free_inodes: int | None = None
     listeners: tuple[tuple[str, str], ...] | None = None  # on its ports: address, program
-    bad_files: tuple[tuple[str, str], ...] = ()  # of TLS: path, what is wrong with it
+    bad_files: tuple[BadFile, ...] = ()
+    used_files: tuple[ListedFile, ...] = ()  # all that a start reads, except its data
+    unit: UnitReport = field(default_factory=UnitReport)
+    is_read_only: bool = False  # the file system of its data, outside its sandbox

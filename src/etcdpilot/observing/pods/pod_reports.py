@@ -41,6 +41,7 @@ BLOCKED = {"CreateContainerConfigError", "CreateContainerError", "RunContainerEr
 LEAVES = re.compile(r"member\W+remove|/etcd/prestop")
 STRANGER = re.compile(r"member not found|cluster ID (mismatch|is different)")
 WITHOUT_QUORUM = re.compile(r"^/(livez|metrics|version)|serializable=true")
+SCRIPT_ERROR = re.compile(r"^(?:[^\s{]+ +){0,3}\[?(?:ERROR|FATAL|Error)\b")
 LOG_LINES, LOG_SECONDS, SHOWN = 400, 10.0, 400
 
 
@@ -124,6 +125,7 @@ def report_of(pod: KubeObject, member: str, warnings: Sequence[KubeObject]) -> P
         if ended
         else None,
         bytes_in(str(part(container, "resources", "limits").get("memory"))),
+        is_ready=status.get("ready") is not False,
         liveness=liveness_of(part(container, "livenessProbe"), own),
         has_readiness=bool(container.get("readinessProbe")),
         leaves_on_stop=bool(LEAVES.search(str(part(container, "lifecycle", "preStop")))),
@@ -219,32 +221,39 @@ def liveness_of(probe: KubeObject, events: Sequence[KubeObject]) -> PodLiveness 
 
 
 async def with_log(api: KubeApi, namespace: str, pod: PodReport) -> PodReport:
-    """That of the run that has ended. While the kubelet waits, that is still the current one."""
-    if pod.last_end is None or pod.condition not in (PodCondition.ENDED, PodCondition.RUNNING):
+    """Add the logs of its last two containers, if one has ended or is not ready."""
+    is_sound = pod.last_end is None and pod.is_ready
+    if is_sound or pod.condition not in (PodCondition.ENDED, PodCondition.RUNNING):
         return pod
-    from etcdpilot.observing.starts.log_endings import log_report, plain_lines
+    from etcdpilot.observing.starts.log_endings import NEXT_RUN, log_report, plain_lines
 
-    async def read(*, previous: bool) -> str:
-        return await api.logs(
-            namespace, pod.name, container=pod.container, lines=LOG_LINES, previous=previous
-        )
+    async def read(*, previous: bool) -> list[str] | Unknown:
+        try:
+            async with asyncio.timeout(LOG_SECONDS):
+                text = await api.logs(
+                    namespace, pod.name, container=pod.container, lines=LOG_LINES, previous=previous
+                )
+        except KubeFailed as error:
+            return Unknown(reason_of(error))
+        except TimeoutError:
+            return Unknown("reading took too long")
+        if text.startswith("unable to retrieve container logs"):  # the kubelet's answer, with 200
+            return Unknown("the kubelet has removed it")
+        return [each for each in plain_lines(re.sub(r"\x1b\[[0-9;]*m", "", text)) if each.strip()]
 
-    try:
-        async with asyncio.timeout(LOG_SECONDS):
-            text = await read(previous=pod.condition is PodCondition.RUNNING)
-    except KubeFailed as error:
-        return replace(pod, log=Unknown(reason_of(error)))
-    except TimeoutError:
-        return replace(pod, log=Unknown("reading took too long"))
-    if text.startswith("unable to retrieve container logs"):  # the kubelet's answer, with 200
-        return replace(pod, log=Unknown("the kubelet has removed it"))
-    lines = [each for each in plain_lines(text) if each.strip()]
-    last_line = re.sub(r"\x1b\[[0-9;]*m", "", "".join(lines[-1:]))
+    answers = await asyncio.gather(read(previous=True), read(previous=False))
+    if isinstance(answers[0], Unknown) and isinstance(answers[1], Unknown):
+        return replace(pod, log=answers[1])
+    previous, current = ([] if isinstance(each, Unknown) else each for each in answers)
+    # While the kubelet waits, the container that has ended is still the current one.
+    ended = previous if pod.condition is PodCondition.RUNNING else current or previous
+    errors = [line for line in ended or current if SCRIPT_ERROR.match(line)]
+    both = log_report([*ended, NEXT_RUN, *current])
     return replace(
         pod,
-        log=Known(log_report(lines)),
-        last_line=shortened(last_line),
-        is_stranger=bool(STRANGER.search(text)),
+        log=Known(replace(both, repeated=log_report(ended).crash)),
+        last_line=shortened("".join((errors or ended)[-1:])),
+        is_stranger=any(map(STRANGER.search, ended)),
     )
 
 

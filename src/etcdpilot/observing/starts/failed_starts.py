@@ -17,6 +17,7 @@ from etcdpilot.model.sentences import clean
 from etcdpilot.observing.starts.causes import DAMAGES
 from etcdpilot.observing.starts.data_damage import data_report
 from etcdpilot.observing.starts.log_endings import log_report, plain_lines
+from etcdpilot.observing.starts.units import journal_report, unit_report
 
 LOG_SECONDS = 15.0
 DATA_SECONDS = 30.0
@@ -74,7 +75,9 @@ def evidence_in(said: dict[str, list[str]], asked: StartQuestion) -> StartEviden
     )
     may_be_own = any("etcd" in program or not program for _, program in listeners or ())
     blocks, block, inodes, all_inodes = map(int, (said["free"] or ["0 0 0 0"])[0].split())
-    has_process = any(re.fullmatch(r"MainPID=[1-9]\d*", each) for each in said["pid"])
+    unit = unit_report(said)
+    has_process = unit.properties.get("MainPID", "0") != "0"
+    bad = (said[word] for word in ("role", "bad", "state", "barrier"))
     return StartEvidence(
         asked,
         log_in(said, asked),
@@ -85,28 +88,33 @@ def evidence_in(said: dict[str, list[str]], asked: StartQuestion) -> StartEviden
         free_bytes=blocks * block if block else None,
         free_inodes=inodes if all_inodes else None,
         listeners=listeners,
-        bad_files=(
-            *((path, "is missing") for path in said["missing"]),
-            *((path, "is empty, cut off or not PEM") for path in said["unreadable"]),
-        ),
+        bad_files=tuple(map(failed_start_scripts.bad_file, *bad)),
+        used_files=tuple(map(failed_start_scripts.listed_file, said["used"])),
+        unit=unit,
+        is_read_only="ro" in "".join(said["mounted"]).split(","),
     )
 
 
 def log_in(said: dict[str, list[str]], asked: StartQuestion) -> Known[LogReport] | Unknown:
     """With a log file, the journal still has what systemd says, and perhaps the panics."""
-    sources = ((said["log"], said["written"]), (said["journal"], said["journaled"]))
-    reports = [
-        replace(log_report(plain_lines("\n".join(texts))), written=float(times[-1] or 0))
-        for texts, times in sources
-        if any(texts)
-    ]
+    reports = [journal_report(text) for text in said["journal"] if text]
+    if any(said["log"]):
+        report = log_report(plain_lines("\n".join(said["log"])))
+        reports.insert(0, replace(report, written=float(said["written"][-1] or 0)))
     if not reports:
         place = asked.log.file or asked.log.pods or f"the journal of {asked.log.unit}"
         return Unknown(f"nothing could be read from {place}")
     first, last = reports[0], reports[-1]
-    if first.crash is None and last.crash is not None and last.written >= first.written:
-        return Known(replace(first, crash=last.crash, written=last.written))
-    return Known(first)
+    is_wait = first.awaits_quorum and last.crash is not None and last.crash.failure == "timeout"
+    is_newer = last.failed_at > first.written + LATER
+    if (
+        last.crash
+        and last.written >= first.written
+        and not is_wait
+        and (is_newer or not first.crash)
+    ):
+        first = replace(first, crash=last.crash, written=last.written)
+    return Known(replace(first, failed_at=last.failed_at))
 
 
 async def read_data(run: RunScript, found: StartEvidence) -> Known[DataReport] | Unknown:

@@ -6,8 +6,9 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
+from etcdpilot.libs.systemd_failures import failure_in, failures
 from etcdpilot.model.reports.starts import Crash, LogReport, StartFault
 from etcdpilot.model.sentences import clean
 from etcdpilot.observing.starts.causes import LONGEST, Outlook, explained, words_of
@@ -17,14 +18,18 @@ REPEATED = 2  # runs in a row
 CRI = re.compile(r"\d{4}-\d\d-\d\dT\S+ std(?:out|err) ([FP]) ?(.*)", re.DOTALL)
 # k0s puts each line of its etcd into one of its own.
 WRAPPED = re.compile(r'time="[^"]*" level=\w+ msg=("(?:[^"\\]|\\.)*") component=etcd\b')
-BEGINS = re.compile(r'"msg":"Running: "|etcdmain: etcd Version: ')
-# The process ends before it has printed anything else.
+NEXT_RUN = "-- another invocation --"
+BEGINS = re.compile(rf'"msg":"Running: "|etcdmain: etcd Version: |^{NEXT_RUN}$|^Starting .*\.\.\.$')
+# The process ends before it has printed anything else, or systemd starts none.
 AT_ONCE = re.compile(
-    r"^(?:flag |invalid |bad flag|etcdpilot )|\.service: Failed (?:at step|to load environment)"
+    r"^(?:flag |invalid |bad flag|etcdpilot |Dependency failed|Assertion failed|Condition check)"
+    r"|^[^{]* was skipped because |\.service: .* Refusing\.$"
 )
 VERSION = re.compile(r'(?:"etcd-version":"|etcdmain: etcd Version: )(\d+\.\d+\.\d+)')
 SERVES = re.compile(r"ready to serve client requests")
-STOPS = re.compile(r"received signal; shutting down|received \w+ signal, shutting down")
+STOPS = re.compile(
+    r"received signal; shutting down|received \w+ signal, shutting down|^Stopping .*\.\.\.$"
+)
 FATAL = re.compile(
     r'^(?:panic|fatal error): |^\{"level":"(?:fatal|panic|dpanic)"|^\S+ \S+ C \| |^\S+\t(?:fatal|panic)\t'
     r'|^time="[^"]*" level=fatal |^flag provided but not defined|^flag needs an argument|^bad flag syntax'
@@ -33,11 +38,16 @@ FATAL = re.compile(
     # These are logged as warnings, and etcd ends with the exit code 0.
     r"|the member has been permanently removed from the cluster|removed self from cluster|I've been removed"
 )
-# systemd's account counts only if etcd has given none.
-ENDED = re.compile(
-    r"^\S+\.service: (?:Failed at step |Failed to load environment files|Failed with result 'oom-kill'"
-    r"|Main process exited, code=(?:killed|dumped), status=(?:4|6|7|11)/)"
+OF_SYSTEMD = re.compile(
+    r"\S+\.service:? |(?:Start|Stopp)(?:ing|ed) |Failed to start |(?:Dependency|Assertion) failed "
+    r"|Condition check |[^{]{1,200} was skipped because |/\S+:\d+: "
 )
+CALLS_PEERS = re.compile(
+    r"is starting a new election|prober detected unhealthy|health check for peer"
+)
+FINDS_LEADER = re.compile(r"raft\.node: \w+ elected leader")
+MANY_CALLS = 3  # an ordinary start has fewer
+FAULTS = {"oom-kill": StartFault.KILLED, "signal": StartFault.KILLED}
 WAITS = re.compile(
     r"ignored.{0,40}cluster ID mismatch|request cluster ID mismatch|db file is flocked|another etcd process is using"
 )
@@ -54,12 +64,38 @@ class EtcdRun:
     waiting: Crash | None = None
     has_served: bool = False
     was_stopped: bool = False
+    has_leader: bool = False
+    calls: int = 0  # of its peers, which shows that it has loaded its options and its data
+    account: list[str] = field(default_factory=list)  # systemd's lines
+    last_words: str = ""
+
+    @property
+    def awaits_quorum(self) -> bool:
+        return self.calls >= MANY_CALLS and not (self.has_leader or self.has_served)
+
+    @property
+    def ending(self) -> Crash | None:
+        """Prefer etcd's first known line: a panic repeats it without the error, and others may
+        follow from it. systemd's account counts only if etcd has given none."""
+        if self.crashes:
+            return min(self.crashes, key=lambda each: each.fault is StartFault.UNKNOWN)
+        crash = supervisor_crash(self.account)
+        if crash is None or (crash.failure == "timeout" and self.awaits_quorum):
+            return None
+        if crash.failure == "timeout" and self.has_served:
+            return replace(crash, failure="protocol", sentence=failures()["protocol"].sentence)
+        if crash.failure == "exit-code" and self.last_words and not self.has_served:
+            return crash_of(self.last_words)
+        return self.waiting if self.waiting and crash.failure == "timeout" else crash
 
     @property
     def crash(self) -> Crash | None:
-        """A panic repeats the line before it without the error, and others may follow from it."""
-        known = (each for each in self.crashes if each.fault is not StartFault.UNKNOWN)
-        return next(known, next(iter(self.crashes), None))
+        ending = self.ending
+        return None if ending and ending.failure == "signal" else ending
+
+    @property
+    def has_outcome(self) -> bool:
+        return bool(self.has_served or self.was_stopped or self.ending)
 
 
 def plain_lines(text: str) -> Iterator[str]:
@@ -88,8 +124,14 @@ def unquoted(document: str, key: str) -> str:
 def log_report(lines: Iterable[str]) -> LogReport:
     lines = list(lines)
     runs = runs_in(lines)
-    ended = [each for each in runs if each.crashes or each.has_served or each.was_stopped]
-    last = ended[-1] if ended else EtcdRun()
+    last = EtcdRun()
+    for run in runs:
+        # Only a leader reveals that data is too old, so waiting for one does not disprove that.
+        is_of_data = last.crash is not None and last.crash.fault.spoils_data
+        is_of_systemd = last.crash is not None and bool(last.crash.failure)
+        got_further = run.awaits_quorum or run.waiting or (run.calls and not is_of_systemd)
+        if run.has_outcome or (got_further and not is_of_data):
+            last = run
     # Failed starts before one that works are over. A member that served and then ended is not.
     before = [x.crash if x.has_served else None for x in runs[:-1]][-REPEATED:]
     versions = (found[1] for line in reversed(lines) if (found := VERSION.search(line[:LONGEST])))
@@ -100,6 +142,8 @@ def log_report(lines: Iterable[str]) -> LogReport:
         has_served=any(each.has_served for each in runs),
         was_stopped=runs[-1].was_stopped,
         version=next(versions, ""),
+        killed=None if runs[-1].crash else runs[-1].ending,
+        awaits_quorum=last.awaits_quorum,
     )
 
 
@@ -109,15 +153,24 @@ def runs_in(lines: list[str]) -> list[EtcdRun]:
         line = whole[:LONGEST]
         if OF_REQUEST.search(line) and not FATAL.match(line):
             continue
-        if begins_run(line, runs[-1], number - last_fatal):
-            runs.append(EtcdRun())
         run = runs[-1]
-        if FATAL.search(line) or (ENDED.search(line) and not run.crashes):
+        if begins_run(line, run, number - last_fatal):
+            if not (run.has_outcome or run.calls):
+                runs.pop()  # several lines mark one beginning
+            run = EtcdRun()
+            runs.append(run)
+        if OF_SYSTEMD.match(line):
+            run.account += [] if run.was_stopped else [line]
+        elif line.strip() and not BEGINS.search(line):
+            run.last_words = whole
+        run.calls += bool(CALLS_PEERS.search(line))
+        run.has_leader |= bool(FINDS_LEADER.search(line))
+        if FATAL.search(line):
             last_fatal = number
             if not run.was_stopped:  # etcd may panic while it shuts down
                 run.crashes.append(crash_of(whole))
         elif SERVES.search(line):
-            run.has_served, run.waiting = True, None
+            run.has_served, run.waiting = not failure_in(run.account), None
         elif STOPS.search(line):
             run.was_stopped = True
         elif WAITS.search(line):
@@ -130,8 +183,17 @@ def begins_run(line: str, before: EtcdRun, since_fatal: int) -> bool:
     if BEGINS.search(line) or AT_ONCE.search(line):
         return True
     if SERVES.search(line):
-        return bool(before.crashes) or before.was_stopped
+        return bool(before.crashes or before.was_stopped) and not failure_in(before.account)
     return bool(before.crashes and since_fatal > FRAMES and FATAL.search(line))
+
+
+def supervisor_crash(lines: list[str]) -> Crash | None:
+    """Return the failure that these lines of systemd report."""
+    if (match := failure_in(lines)) is None:
+        return None
+    failure, line = match
+    fault = FAULTS.get(failure.name, StartFault.SERVICE)
+    return Crash(clean(line)[:SHOWN], fault, failure.sentence, failure=failure.name)
 
 
 def crash_of(line: str) -> Crash:

@@ -22,7 +22,7 @@ from etcdpilot.observing.starts.causes import (
     for_member,
     words_of,
 )
-from etcdpilot.observing.starts.log_endings import log_report
+from etcdpilot.observing.starts.log_endings import BEGINS, log_report
 
 POD_DNS = "Check the DNS of Kubernetes, and that no NetworkPolicy keeps the members from it."
 PLACING = (
@@ -41,13 +41,19 @@ async def look_at_service(
 async def why_not_running(member: MemberSpec, hosts: ClusterHosts) -> FoundCause:
     """From its log; empty if it runs, and the log contains no known reason."""
     answer = await look_at_service(member, hosts)
-    lines = etcds_own(answer.service.log_tail)
+    tail = answer.service.log_tail
+    if answer.process is not None and not answer.service.restarts:  # older runs are over
+        tail = tail[max((at for at, line in enumerate(tail) if BEGINS.search(line)), default=0) :]
+    lines = etcds_own(tail)
     if answer.pod is not None and answer.pod.obstacle:
         return FoundCause(answer.pod.obstacle, PLACING if answer.pod.is_unscheduled else "")
     if answer.pod is not None and answer.is_starting and not lines:
         said = ": ".join(filter(None, ("Kubernetes prepares its pod", answer.pod.delay)))
         return FoundCause(said, outlook=Outlook.PASSES)
-    crash = log_report(lines).crash
+    crash = log_report(tail).crash
+    if crash is not None and crash.failure:
+        todo = "To see which file or directive causes this: " + Command("doctor")
+        return FoundCause(f"{crash.sentence} ({crash.line})", todo, fault=crash.fault)
     if crash is not None and crash.fault is StartFault.UNKNOWN:
         return FoundCause(
             f"etcd ended with a line that etcdpilot does not know: {crash.line}",

@@ -1,0 +1,83 @@
+"""Judges what systemd and the files around a member say about its last start."""
+
+from __future__ import annotations
+
+import re
+import stat
+from dataclasses import replace
+
+from etcdpilot.diagnosing.unit_edits import directives, suspects
+from etcdpilot.libs.systemd_failures import failures
+from etcdpilot.model.reports.starts import BadFile, Crash, LogReport, StartEvidence, StartFault
+from etcdpilot.model.sentences import listed
+
+# By the directive or option that names a file: what it is called, and how systemd fails for it.
+ROLES = {
+    "ExecStart": ("binary", "EXEC"),
+    "WorkingDirectory": ("WorkingDirectory", "CHDIR"),
+    "EnvironmentFile": ("environment file", "environment"),
+    "config-file": ("configuration file", None),
+}
+
+
+def last_failure(seen: StartEvidence, log: LogReport) -> Crash | None:
+    """Return why its last start has failed, or why systemd refuses the next one."""
+    unit, ending = seen.unit, seen.unit.ending
+    if not seen.runs and ending and ending.failure in ("masked", "bad-setting"):
+        return log.crash if log.crash and log.crash.failure == ending.failure else ending
+    if not seen.runs and unit.unmet:
+        sentence = f"it requires {listed(unit.unmet)}"
+        return Crash("", StartFault.SERVICE, sentence, failure="dependency")
+    if log.crash:
+        return log.crash
+    if log.was_stopped or log.awaits_quorum:
+        return None
+    crash = log.killed or ending
+    if crash and crash.failure == "signal" and not suspects(crash, seen):
+        return crash if unit.restarts > 1 and not seen.runs else None  # once, it was a person
+    return crash
+
+
+def changed_since(crash: Crash, seen: StartEvidence, log: LogReport) -> str:
+    """Name a file that has changed since the failure, and may have cured it."""
+    since = log.failed_at or log.written
+    if not since or not crash.line or crash is seen.unit.ending or crash.fault.spoils_data:
+        return ""
+    files = [each for each in seen.used_files if stat.S_ISREG(each.mode)]
+    if crash.fault is StartFault.PERMISSION or crash.failure == "CHDIR":
+        files = [*seen.used_files, *seen.files]
+    return next((each.path for each in files if each.changed > since), "")
+
+
+def files_at_fault(crash: Crash, seen: StartEvidence) -> list[BadFile]:
+    """List the bad files that explain a failure. Others may be unused, or be in a container."""
+
+    def explains(file: BadFile) -> bool:
+        if file.role in ROLES:
+            return crash.failure == ROLES[file.role][1] or f"{file.path}:" in crash.line
+        return crash.fault is (StartFault.PERMISSION if file.barrier else StartFault.CERTIFICATE)
+
+    return [*{each.path: each for each in reversed(seen.bad_files) if explains(each)}.values()]
+
+
+def with_culprits(crash: Crash, seen: StartEvidence) -> Crash:
+    """Name the files or the directives that cause a failure."""
+    if files := files_at_fault(crash, seen):
+        parts = (f"its {ROLES.get(x.role, (x.role,))[0]} {x.path} {x.problem}" for x in files)
+        fault = StartFault.SERVICE if files[0].role in ROLES else crash.fault
+        return replace(crash, fault=fault, sentence=", and ".join(parts))
+    for symptom in failures("symptoms").values():
+        caused = Crash(crash.line, StartFault.SERVICE, symptom.sentence, failure=symptom.name)
+        is_disk = symptom.name == "read-only" and seen.is_read_only
+        if re.search(symptom.pattern, crash.line) and not is_disk and suspects(caused, seen):
+            crash = caused
+            break
+    if crash.failure == "timeout" and seen.unit.properties.get("Type") == "forking":
+        crash = replace(crash, failure="protocol", sentence=failures()["protocol"].sentence)
+    if not crash.failure:
+        return crash
+    lines = suspects(crash, seen)
+    if crash.failure in ("EXEC", "core-dump", "bad-setting"):
+        lines = [*directives(seen, ["ExecStart"]), *lines]
+    names = "; ".join(map(str, lines[:3]))
+    return replace(crash, sentence=f"{crash.sentence} ({names})") if names else crash

@@ -1,0 +1,63 @@
+"""Parses what systemd knows about a unit: its properties, its files and its journal."""
+
+from __future__ import annotations
+
+import json
+import re
+from dataclasses import replace
+
+from etcdpilot.libs.systemd_failures import failure_in
+from etcdpilot.model.reports.starts import LogReport, UnitReport
+from etcdpilot.observing.starts.log_endings import (
+    NEXT_RUN,
+    OF_SYSTEMD,
+    log_report,
+    plain_lines,
+    supervisor_crash,
+)
+
+CRITICAL = ("0", "1", "2")  # priorities of the journal
+REFUSED_START = re.compile("Failed with result|repeated too quickly")  # no process need have run
+
+
+def journal_report(text: str) -> LogReport:
+    """Read the output of `journalctl -o json`."""
+    lines: list[str] = []
+    current, written, failed_at = "", 0.0, 0.0
+    for line in text.split("\n"):
+        try:
+            entry = json.loads(line)
+        except ValueError:  # the first one may be cut off
+            continue
+        message = entry.get("MESSAGE") or ""
+        if isinstance(message, list):  # it has control characters
+            message = bytes(x for x in message if isinstance(x, int)).decode(errors="replace")
+        written = int(entry["__REALTIME_TIMESTAMP"]) / 10**6
+        invocation = entry.get("INVOCATION_ID") or entry.get("_SYSTEMD_INVOCATION_ID")
+        if invocation and invocation != current:
+            lines.append(NEXT_RUN)
+            current = invocation
+        if OF_SYSTEMD.match(message) and not REFUSED_START.search(message):
+            failed_at = written if failure_in([message]) else failed_at
+        elif package := entry.get("PACKAGE"):  # etcd 3.4 sends its level and package as fields
+            level = "fatal" if entry.get("PRIORITY") in CRITICAL else "info"
+            fields = {"level": level, "msg": f"{package}: {message.strip()}"}
+            message = json.dumps(fields, separators=(",", ":"))
+        lines += plain_lines(message)
+    return replace(log_report(lines), written=written, failed_at=failed_at)
+
+
+def unit_report(said: dict[str, list[str]]) -> UnitReport:
+    """Read the answers of the script. They have no properties where systemd does not run."""
+    shown = dict(line.partition("=")[::2] for line in "".join(said["unit"]).splitlines())
+    names = ["LoadState"]
+    names += [f"{x}Result" for x in ("Condition", "Assert") if shown.get(f"{x}Timestamp")]
+    if shown.get("Result") != "success":
+        names += ["Result", "ExecMainCode", "ExecMainStatus"]
+    texts = (each.removeprefix("\ufeff").replace("\r\n", "\n") for each in said["text"])
+    return UnitReport(
+        shown,
+        supervisor_crash([" ".join(f"{name}={shown.get(name)}" for name in names)]),
+        tuple(zip(said["part"], texts, strict=True)),
+        tuple(said["unmet"]),
+    )
