@@ -7,8 +7,10 @@ from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import quorum_of, standings_of_voters
 from etcdpilot.diagnosing.peers import APART
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import Standing
 
 NO_QUORUM, NO_LEADER = "CLU-003", "CLU-026"
@@ -32,6 +34,23 @@ def with_causes_first(found: Sequence[Finding], evidence: ClusterEvidence) -> li
         ]
         rest[at:] = [*ordered, *(x for x in rest[at:] if x != consequence and x not in causes)]
     return rest
+
+
+def merged(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """Make one finding, with all edits, of a fault that every installed member has."""
+    names = tuple(sorted(each.name for each in evidence.installed))
+    for kind in {(each.rule, each.severity) for each in found} if len(names) > 1 else ():
+        same = [each for each in found if (each.rule, each.severity) == kind]
+        remedies = dict.fromkeys(Remedy(each.remedy) for each in same)
+        whats = {each.what for each in same}
+        can_be_joined = len(remedies) == 1 or all(each.edits for each in remedies)
+        if can_be_joined and tuple(sorted(each.where for each in same)) == names:
+            what = (
+                " ".join(f"{x.where}: {x.what}" for x in same) if len(whats) > 1 else same[0].what
+            )
+            one = replace(same[0], where=listed(names), what=what, remedy=Remedy(*remedies))
+            found = [one if each is same[0] else each for each in found if each not in same[1:]]
+    return found
 
 
 def as_severe_as(consequence: Finding, cause: Finding) -> Finding:

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from etcdpilot.diagnosing.cluster_state import members_of
-from etcdpilot.diagnosing.options import options_of
-from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, quorum_of
+from etcdpilot.diagnosing.options import with_files
+from etcdpilot.diagnosing.start_faults import entries_of, failed_members
+from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.etcd.peer_urls import options_contradict, other_peer_url
+from etcdpilot.model.etcd.peer_urls import options_contradict, other_peer_url, urls_in
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
-from etcdpilot.model.sentences import quoted
+from etcdpilot.model.sentences import clean, quoted
+from etcdpilot.model.state.member_state import Port
 
 
 def real_peer_url(member: MemberEvidence, evidence: ClusterEvidence) -> MemberUrl | None:
@@ -23,7 +25,7 @@ def real_peer_url(member: MemberEvidence, evidence: ClusterEvidence) -> MemberUr
     """
     if member.entry is None or not member.answers:
         return None
-    listed, options = member.entry.peer_urls, options_of(evidence).get(member.name, {})
+    listed, options = member.entry.peer_urls, with_files(evidence).get(member.name, {})
     other = other_peer_url(listed, options, member.entry.client_urls)
     if other is None or options_contradict(listed, options, other):
         return other
@@ -74,6 +76,37 @@ def correction(name: str, real: MemberUrl, evidence: ClusterEvidence) -> Advice:
         Command("member update {} {}", name, real),
         "If the list is right, restart the member with that URL in `listen-peer-urls` instead.",
     )
+
+
+def left_urls(evidence: ClusterEvidence) -> Iterator[str]:
+    """Yield the listed peer URLs that members without a leader have left."""
+    for member in failed_members(evidence):
+        own = (x.peer_urls for x in member.data.stored if f"{x.id:x}" == member.data.member_id)
+        stored = next(own, ())
+        advertised = {url for each in evidence.starts for url in each.asked.peer_urls}
+        is_named = set(member.asked.peer_urls) & set(member.first_peers)
+        if member.seen.runs and not member.faults and is_named and advertised.isdisjoint(stored):
+            yield from stored
+    awake = [x for x in evidence.members if x.signs.peer_port is Port.RESPONDS and not x.answers]
+    hosts = {url.host for each in awake for url in urls_in(each.url)}
+    entries = entries_of(evidence)
+    old_hosts = {url.host for x in entries for url in urls_in(*x.peer_urls, *x.client_urls)}
+    is_reached = any(each.peer and each.peer.port.accepts for each in awake)
+    is_elsewhere = all(map(is_address, hosts | old_hosts)) and hosts.isdisjoint(old_hosts)
+    if len(awake) == len(entries) and is_elsewhere and not (is_reached or evidence.starts):
+        yield from (url for each in entries for url in each.peer_urls)
+
+
+def with_moved_members(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """Report members that call each other at old addresses, in place of what follows from that."""
+    urls = [] if evidence.managed or quorum_of(evidence).holds else list(left_urls(evidence))
+    if len(urls) < 2:
+        return found
+    what = f"The members have new addresses, but their member list has {clean(', '.join(urls))}."
+    why = "They call each other there, so they elect no leader. Without one, etcd cannot change the list."
+    remedy = evidence.manager.through_adoption(Command("recover quorum"))
+    rest = (each for each in found if each.rule not in ("CLU-003", "CLU-004", "CLU-022", "CLU-023"))
+    return [Finding("CLU-028", Severity.CRITICAL, CLUSTER, what, why, remedy), *rest]
 
 
 def unconfirmed_peer_urls(evidence: ClusterEvidence) -> Iterator[str]:

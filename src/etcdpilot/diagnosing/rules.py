@@ -24,7 +24,7 @@ from etcdpilot.diagnosing import (
     speed,
     versions,
 )
-from etcdpilot.diagnosing.causes import with_causes_first
+from etcdpilot.diagnosing.causes import merged, with_causes_first
 from etcdpilot.diagnosing.cluster_state import CLUSTER, with_workable_advice
 from etcdpilot.diagnosing.histories import with_histories
 from etcdpilot.diagnosing.pod_rules import with_pod_findings
@@ -101,8 +101,12 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
     found = with_pod_findings(found, evidence)
     if evidence.desired is None or not evidence.desired.restoring:
         found = with_histories(found, evidence)
+    if any(each.files for each in evidence.installed):
+        from etcdpilot.diagnosing.views.findings import with_mistakes
+
+        found = with_mistakes(found, evidence)
+    found = peer_urls.with_moved_members(found, evidence)
     down = {finding.where for finding in found if finding.rule in ("CLU-004", "DATA-001")}
     shown = (finding for finding in found if finding.rule != NOT_SHOWN or finding.where not in down)
-    return tuple(
-        sorted(with_workable_advice(shown, evidence), key=lambda finding: finding.severity.rank)
-    )
+    found = merged(with_workable_advice(shown, evidence), evidence)
+    return tuple(sorted(found, key=lambda finding: finding.severity.rank))

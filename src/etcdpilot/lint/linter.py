@@ -2,58 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from etcdpilot.lint import cluster_rules, option_rules, source_rules, tls_rules, value_rules
+from etcdpilot.lint import option_rules
 from etcdpilot.lint.certificate_rules import certificate_findings
 from etcdpilot.lint.client_rules import client_findings
 from etcdpilot.lint.correction_check import require_only_corrected
-from etcdpilot.lint.encoding_rules import saving_findings
 from etcdpilot.lint.masked_text import FILLED_IN, is_template
 from etcdpilot.lint.pod_rules import pod_findings
 from etcdpilot.lint.releases import Releases
-from etcdpilot.lint.settings import EtcdStart
 from etcdpilot.lint.shell_rules import shell_findings
+from etcdpilot.lint.start_rules import documents_of, releases_for, service_findings
 from etcdpilot.lint.starts import Texts, read
 from etcdpilot.lint.texts import Document, LintFinding, compatible, corrected
-from etcdpilot.lint.unit_rules import unit_findings
-from etcdpilot.lint.variable_rules import variable_findings
 from etcdpilot.model.findings import Severity
 
-Rule = Callable[[EtcdStart, Releases], Iterator[LintFinding]]
-
-# Each is about one option, so that it also holds in a template, whose lines may exclude each other.
-OPTION_RULES: tuple[Rule, ...] = (
-    source_rules.outside_their_section,
-    source_rules.version_variable,
-    source_rules.exported_lines,
-    option_rules.missing_in_some_releases,
-    value_rules.values,
-    option_rules.left_on,
-    cluster_rules.unusable_addresses,
-    cluster_rules.doubled_members,
-)
-START_RULES: tuple[Rule, ...] = (
-    source_rules.set_twice,
-    source_rules.beside_a_configuration_file,
-    *OPTION_RULES,
-    value_rules.values_together,
-    value_rules.compaction_mode,
-    option_rules.stray_words,
-    cluster_rules.own_entry,
-    cluster_rules.missing_members,
-    cluster_rules.several_ways,
-    cluster_rules.advertised_clients,
-    cluster_rules.timers,
-    cluster_rules.surplus_members,
-    cluster_rules.plain_srv_records,
-    cluster_rules.data_directory,
-    tls_rules.missing_certificates,
-    tls_rules.plain_addresses,
-    tls_rules.unused_automatic_tls,
-    tls_rules.schemes,
-)
 # Their errors are about lines that the rules read as they are meant, and etcd does not.
 MISREADINGS = ("LINT-003", "LINT-005", "LINT-008")
 
@@ -91,10 +55,6 @@ def with_certain_corrections(texts: Texts, found: list[LintFinding]) -> Iterator
         yield replace(finding, correction=None) if is_guess else finding
 
 
-def documents_of(start: EtcdStart) -> set[Document]:
-    return {start.fragment.document, *(each.place.document for each in start.settings)}
-
-
 def with_safe_edits(finding: LintFinding) -> LintFinding:
     """In a template, only what stands for itself is replaced. What is added or removed might belong
     to one branch."""
@@ -108,39 +68,14 @@ def with_safe_edits(finding: LintFinding) -> LintFinding:
 
 
 def findings(texts: Texts, releases: Releases) -> Iterator[LintFinding]:
-    yield from saving_findings(texts)
-    yield from unit_findings(texts)
-    yield from variable_findings(texts)
-    named: dict[Document, Releases] = {}
-    for start in texts.starts:
-        wanted = (start.release,) if start.release and len(releases) > 1 else releases
-        named[start.fragment.document] = wanted
-        yield from start_findings(start, wanted)
+    yield from service_findings(texts, releases)
+    named = {start.fragment.document: releases_for(start, releases) for start in texts.starts}
     for command in texts.commands:
         if command.program in ("etcdctl", "etcdutl"):
             yield from client_findings(command, named.get(command.fragment.document, releases))
     yield from shell_findings(texts, releases)
     yield from certificate_findings(texts)
     yield from pod_findings(texts)
-    for broken in texts.broken:
-        if not broken.is_certain:
-            continue
-        yield LintFinding(
-            "LINT-002", Severity.ERROR, broken.place, "syntax", f"is wrong: {broken.what}"
-        )
-
-
-def start_findings(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
-    """Check a start as it is meant. What follows only from a guessed name is a guess too."""
-    yield from option_rules.unknown_options(start, releases)
-    meant = option_rules.as_meant(start, releases)
-    is_proxy = start.value("proxy") in ("on", "readonly")  # and not a member
-    is_certain = not is_proxy and not any(each.has_branches for each in documents_of(start))
-    for rule in START_RULES if is_certain else OPTION_RULES:
-        found = list(rule(meant, releases))
-        as_written = rule(start, releases) if found and meant != start else found
-        edits = {each.edits for each in as_written}
-        yield from (x if x.edits in edits else replace(x, correction=None) for x in found)
 
 
 def correct(documents: Sequence[Document], releases: Releases) -> list[Document]:

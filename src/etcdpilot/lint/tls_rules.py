@@ -22,7 +22,7 @@ def missing_certificates(start: EtcdStart, releases: Releases) -> Iterator[LintF
     for part, option in LISTENING:
         listen = start.find(option)
         names = (f"{part}cert-file", f"{part}key-file")
-        missing = [name for name in names if not start.find(name)]
+        missing = [name for name in names if not start.find(name) or start.value(name) == ""]
         automatic = (start.value(f"{part}auto-tls") or "false").lower() in ("true", "1", "t")
         secure = any(url.startswith("https:") for url in start.urls(option))
         if listen and secure and missing and not automatic and start.is_complete:

@@ -7,7 +7,6 @@ import re
 from collections import defaultdict
 from collections.abc import Iterator
 from math import inf
-from pathlib import PurePosixPath
 
 from etcdpilot.lint.fragments import FragmentKind
 from etcdpilot.lint.settings import PLACEHOLDER, EtcdStart, SettingSource
@@ -222,6 +221,6 @@ def created_directories(texts: Texts) -> dict[Document, set[str]]:
             if "install" in words and any(word.startswith("etcd") for word in words):
                 own.add(ANY_DIRECTORY)
         elif command.program == "mkdir" or (command.program == "install" and "-d" in words):
-            for path in map(PurePosixPath, map(posixpath.normpath, words[1:])):
-                own.update(map(str, (path, *path.parents)))
+            for path in map(posixpath.normpath, words[1:]):
+                own.update(path[: end.start()] or "/" for end in re.finditer("/|$", path))
     return created

@@ -21,6 +21,7 @@ from etcdpilot.model.etcd.etcd_options import (
     option,
 )
 from etcdpilot.model.etcd.etcd_values import NameInListenUrl, nanoseconds, why_not_meant
+from etcdpilot.model.etcd.gateway import ENABLE_GATEWAY
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Severity
 
@@ -175,6 +176,8 @@ def _type_problem(found: Option, setting: Setting, wanted: str) -> tuple[str, st
         return f"is {written}, which is a text", wanted
     if found.kind is OptionKind.RETENTION and not setting.is_text:
         return f"is {value}, but must be a text in a configuration file", f'"{value}"'
+    if found.kind is OptionKind.URLS and written.startswith(("[", "-")):
+        return "is a list, but must be one text with commas", value
     if found.name in ("log-outputs", "cipher-suites") and not written.startswith(("[", "-")):
         return f"is {value!r}, but must be a list in a configuration file", f"[{value}]"
     return "", ""
@@ -214,6 +217,17 @@ def compaction_mode(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
             named(bad, releases),
             start.adding("auto-compaction-mode", "periodic"),
             None if is_number else Correction.COMPACTION_MODE,
+        )
+
+
+def gateway_off(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
+    is_default = start.is_configuration_file and not start.find(ENABLE_GATEWAY)
+    if is_default and start.is_complete and releases[-1].line == (3, 4):
+        what = "is not set, so etcd 3.4 turns its HTTP gateway off"
+        why = "/v3/ answers 404, and clients such as Patroni and APISIX fail."
+        edits = start.adding(ENABLE_GATEWAY, "true")
+        yield LintFinding(
+            "LINT-004", Severity.WARNING, start.place, ENABLE_GATEWAY, what, why, edits=edits
         )
 
 

@@ -15,6 +15,18 @@ BY_QUORUM = (
 )
 
 START_CODES: dict[str, Explanation] = {
+    "CLU-070": Explanation(
+        "An option contradicts the member's host, its data or the other members",
+        "It is missing, mistyped, or was copied from another member.",
+        "The member does not start, is not found, or behaves unlike the others.",
+        "Make the edit that the finding shows, and restart the member.",
+    ),
+    "CLU-071": Explanation(
+        "The files of a member are not in force",
+        "They were changed after its process had started.",
+        "The change takes effect at the next start, also after a crash.",
+        "Restart the members one at a time, or take the change back.",
+    ),
     "CLU-031": Explanation(
         "A removed member starts with its old data",
         "The ID in its WAL is not in the member list any more. Adding the member again gives it a new ID.",

@@ -1,0 +1,2 @@
+"""Compares four views of each member that somebody else has installed: its files, its process, its
+data, and what the others believe."""

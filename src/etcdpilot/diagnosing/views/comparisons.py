@@ -1,0 +1,144 @@
+"""Finds the options of a member that another view contradicts."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from etcdpilot.diagnosing.cluster_state import statuses_of
+from etcdpilot.diagnosing.views.member import MemberViews, Mistake
+from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.etcd.etcd_option_table import OptionKind
+from etcdpilot.model.etcd.etcd_options import BY_NAME
+from etcdpilot.model.reports.starts import StartFault
+from etcdpilot.model.sentences import listed
+from etcdpilot.rendering.process_options import options_that_differ
+
+PEER_URLS = ("initial-advertise-peer-urls", "listen-peer-urls")
+CLIENT_URLS = ("advertise-client-urls", "listen-client-urls")
+NOT_IN_FORCE = "CLU-071"
+
+
+def data_beside(member: MemberViews) -> Iterator[Mistake]:
+    """Report data next to an empty data directory. It may be an old copy, unless another view has
+    its path."""
+    own, usual = member.installed.data.rstrip("/"), member.agreed("data-dir")
+    used = {x.installed.data for x in member.others if x.installed.host == member.installed.host}
+    copies = (f"{own}.", f"{own}-", f"{own}_")
+    folders = sorted(x for x in member.seen.data_folders - {own, *used} if not x.startswith(copies))
+    is_empty = own not in member.seen.data_folders or StartFault.LOST_DATA in member.faults
+    revisions = {each.revision for each in statuses_of(member.evidence).values()}
+    if member.value("wal-dir") or (usual == own and revisions - {1}):
+        return
+    vouched = [x for x in folders if x in (usual, (member.seen.running or {}).get("data-dir"))]
+    if folders and ((is_empty and (vouched or not member.state.works)) or revisions == {1}):
+        folder = (vouched or folders)[0]
+        why = f"{own} has no keys, and there is data in {folder}"
+        is_cause = is_empty or own.startswith(f"{folder}/")
+        yield member.differs("data-dir", folder, why, is_cause=is_cause, is_guess=not vouched)
+    elif is_empty and StartFault.PERMISSION in member.faults and not member.options.get("data-dir"):
+        is_guess = not (usual or "").startswith("/")
+        right = "/var/lib/etcd" if is_guess else usual
+        yield member.differs("data-dir", right, f"etcd may not create {own}", is_guess=is_guess)
+
+
+def wrong_urls(member: MemberViews) -> Iterator[Mistake]:
+    if not member.may_have(member.peer_url.host):
+        return  # its host has a new address
+    if member.fails:
+        yield from other_than(member.peer_url, member, *PEER_URLS)
+    advertised, listeners = map(member.urls, CLIENT_URLS)
+    is_local = [all(url.is_loopback for url in each) for each in (advertised, listeners)]
+    is_half_local = is_local[0] != is_local[1] and not member.peer_url.is_loopback
+    own = [url for url in advertised if member.may_have(url.host)]
+    is_served = any(member.leads_to(url, each) for url in own for each in listeners)
+    is_balanced = {each.urls(CLIENT_URLS[0]) for each in member.others} == {advertised}
+    is_suspect = member.fails and not member.state.runs_in_vain and not is_served
+    if (is_half_local or is_suspect) and not (is_balanced and own == [] and advertised):
+        yield from other_than(member.client_url, member, *CLIENT_URLS)
+
+
+def other_than(
+    url: MemberUrl, member: MemberViews, advertise: str, listen: str
+) -> Iterator[Mistake]:
+    why = f"by its other options, its host and its peers, the member is at {url}"
+    listeners = member.urls(listen)
+    if not any(member.leads_to(url, each) for each in listeners):
+        right = [str(replace(url, host="0.0.0.0"))]
+        if url.host in member.seen.addresses or url.is_loopback:
+            local = (x for x in listeners if x.is_loopback and x.scheme == url.scheme)
+            right = [str(each) for each in (url, *local) if each.port == url.port]
+        yield member.differs(listen, ",".join(right), why)
+    if not any(member.may_have(x.host) and member.leads_to(x, url) for x in member.urls(advertise)):
+        yield member.differs(advertise, str(url), why)
+
+
+def wrong_bootstrap(member: MemberViews) -> Iterator[Mistake]:
+    """Compare what only a first start reads. It decides the IDs in the data."""
+    everyone, statuses = (member, *member.others), statuses_of(member.evidence).values()
+    ids = {f"{x.cluster_id:x}" for x in statuses} | {x.data.cluster_id for x in everyone}
+    is_new = member.fails and member.failed is not None and not member.data.has_wal
+    is_copy = any(each.name == member.installed.name for each in member.others)
+    if member.name != member.installed.name and (is_new or is_copy):
+        why = f"the members list this host as {member.name}"
+        yield member.differs("name", member.name, why, is_guess="data-dir" not in member.options)
+    is_discovered = any(member.value(f"discovery{x}") for x in ("", "-srv", "-endpoints"))
+    is_split = len(ids - {""}) > 1 and member.installed.manager.can_be_adopted
+    if is_discovered or not (is_new or is_split) or StartFault.LOST_DATA in member.faults:
+        return
+    if member.value("initial-cluster-state") == "existing":
+        if ids == {""} and member.crash and len(member.first_peers) == len(everyone):
+            yield member.differs(
+                "initial-cluster-state", "new", "no member has data", is_guess=True
+            )
+        return
+    founders = (x for x in everyone if x.value("initial-cluster-state") != "existing")
+    peers = {each.name: each.peer_url for each in founders}
+    missing = [
+        f"{name}={url}" for name, url in peers.items() if (name, url) not in member.first_peers
+    ]
+    if missing and (member.others or member.options.get("initial-cluster")):
+        right = sorted(f"{name}={url}" for name, url in (dict(member.first_peers) | peers).items())
+        yield member.differs("initial-cluster", ",".join(right), f"it lacks {', '.join(missing)}")
+    tokens = sorted(each.value("initial-cluster-token") for each in everyone)
+    token = max(tokens, key=tokens.count)
+    if is_split and token != member.value("initial-cluster-token"):
+        why = f"others have {token}, which has given them another cluster ID"
+        yield member.differs("initial-cluster-token", token, why)
+
+
+def unlike_the_others(member: MemberViews) -> Iterator[Mistake]:
+    """Report an option that all others have alike. A path may differ, if its file is there."""
+    bad_files = dict(member.failed.seen.bad_files) if member.failed else {}
+    names = {name for each in (member, *member.others) for name in each.options} & BY_NAME.keys()
+    for name in sorted(names - {"name", "data-dir", "wal-dir", "config-file"}):
+        option, own, usual = BY_NAME[name], member.value(name), member.agreed(name)
+        is_path = option.kind is OptionKind.PATH
+        is_own = option.kind is OptionKind.URLS or (is_path and own and own not in bad_files)
+        if usual is None or option.bootstrap or is_own:
+            continue
+        if options_that_differ({name: own}, {name: usual}):
+            is_cause = member.fails and is_path and bool(usual)
+            why = f"the other members have {usual or 'no such option'}"
+            yield member.differs(name, usual, why, is_cause=is_cause)
+
+
+def missing_ca(member: MemberViews) -> Iterator[Mistake]:
+    for side, other in (("", "peer-"), ("peer-", "")):
+        name = f"{side}trusted-ca-file"
+        is_needed = member.fails and member.value(f"{side}client-cert-auth") == "true"
+        if is_needed and not member.value(name) and not member.agreed(name):
+            why = f"`{side}client-cert-auth` needs a CA"
+            yield member.differs(name, member.value(f"{other}trusted-ca-file"), why, is_guess=True)
+
+
+def not_in_force(member: MemberViews) -> Iterator[Mistake]:
+    if member.seen.running is None:
+        return
+    changed = options_that_differ(member.options, member.seen.running)
+    names = tuple(f"`{x}`" for x in changed if x in BY_NAME and "%" not in member.value(x))
+    if names:
+        what = f"The member runs with other values than its files have: {listed(names)}."
+        why = "The files take effect at its next start, also at one that nobody has planned."
+        is_cause = member.fails and any(name.endswith(("-urls", "-file")) for name in changed)
+        yield Mistake(NOT_IN_FORCE, what, why, is_cause=is_cause)

@@ -1,0 +1,117 @@
+"""Turns the mistakes of each member into findings, and puts causes before their consequences."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from etcdpilot.diagnosing.option_edits import change_options, file_edits, installed_as, target_of
+from etcdpilot.diagnosing.start_faults import failed_members
+from etcdpilot.diagnosing.views import comparisons
+from etcdpilot.diagnosing.views.member import MemberViews, Mistake
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.edits import ServiceEdit
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.starts import StartFault
+from etcdpilot.model.sentences import clean
+
+ABOUT_VALUES = ("LINT-002", "LINT-004", "LINT-006")
+OF_CLUSTER = ("CLU-003", "CLU-022")
+
+
+def with_mistakes(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """A cause is as severe as the worst finding. If its cure is certain, other advice waits."""
+    worst = min((Severity.ERROR, *(x.severity for x in found)), key=lambda each: each.rank)
+    own = []
+    for member in views_of(evidence):
+        mistakes = mistakes_of(member)
+        if not mistakes:
+            continue
+        rule, is_cause = mistakes[0].rule, mistakes[0].is_cause
+        what = clean(" ".join(dict.fromkeys(each.what for each in mistakes)))
+        why = clean(" ".join(dict.fromkeys(each.why for each in mistakes if each.why)))
+        remedy = remedy_for(member, mistakes)
+        own.append(
+            Finding(rule, worst if is_cause else Severity.WARNING, member.name, what, why, remedy)
+        )
+        if remedy.edits and not any(each.is_guess for each in remedy.edits):
+            wait = f"First correct the cause, {rule}. Then run: " + Command("doctor")
+            names = (member.name, member.failed.name if member.failed else "")
+            found = [
+                replace(x, remedy=wait)
+                if x.severity.is_bad and (x.where in names or x.rule in OF_CLUSTER)
+                else x
+                for x in found
+            ]
+    return [*own, *found]
+
+
+def views_of(evidence: ClusterEvidence) -> list[MemberViews]:
+    """Leave out those behind a wrapper or in a container, whose options may mean something else."""
+    failed = {id(installed_as(each.asked, evidence)): each for each in failed_members(evidence)}
+    members = [
+        MemberViews(each, failed.get(id(each)), evidence)
+        for each in evidence.installed
+        if each.files and (not each.program or each.program.endswith("/etcd"))
+    ]
+    for member in members:
+        member.others = [each for each in members if each is not member]
+    return members
+
+
+def mistakes_of(member: MemberViews) -> list[Mistake]:
+    """Return the first kind of causes, or else all warnings. Values mean nothing as long as etcd
+    misreads lines, and another view corrects a value better than `lint` can."""
+    from etcdpilot.diagnosing.views.lint_mistakes import lint_mistakes
+
+    linted = list(lint_mistakes(member))
+    misread = [x for x in linted if x.rule not in ABOUT_VALUES or not member.options]
+    rules = (
+        comparisons.data_beside,
+        comparisons.wrong_urls,
+        comparisons.wrong_bootstrap,
+        comparisons.unlike_the_others,
+        comparisons.missing_ca,
+    )
+    is_read = member.options and "config-file" not in member.options
+    compared = [each for rule in rules for each in rule(member)] if is_read else []
+    outdated = list(comparisons.not_in_force(member))
+    for kind in (misread, compared, linted, outdated):
+        if causes := [each for each in kind if each.is_cause]:
+            return causes
+    return [*outdated, *(linted or compared)]
+
+
+def remedy_for(member: MemberViews, mistakes: Sequence[Mistake]) -> Remedy:
+    """Every edit implies a start, which a member that has lost its data must not get unasked."""
+    from etcdpilot.lint.member_files import MemberFiles
+    from etcdpilot.lint.texts import compatible
+
+    installed = member.installed
+    changes = {name: value for each in mistakes for name, value in each.changes.items()}
+    linted = compatible(each.linted for each in mistakes if each.linted)
+    files = MemberFiles(installed.files).with_edits([x for each in linted for x in each.edits])
+    changed = files.with_options(changes)
+    if changed is None:
+        return change_options(installed, changes, is_guess=True)
+    finds_data = changed.in_force and changed.in_force.value("data-dir") in member.seen.data_folders
+    is_empty = StartFault.LOST_DATA in member.faults and not finds_data
+    is_guess = is_empty or any(each.is_guess or not each.is_cause for each in mistakes)
+    edits = list(file_edits(installed, changed.files, is_guess=is_guess))
+    by_hand = [x.linted.remedy for x in mistakes if x.linted and not (x.changes or x.linted.edits)]
+    remedy = Remedy(
+        "Check first that this is what you meant." if is_guess else "", *edits, *by_hand
+    )
+    if is_empty:
+        return Remedy(remedy, "Do not start it yet: it has no data.")
+    if not installed.log.unit or not (edits or mistakes[0].rule == comparisons.NOT_IN_FORCE):
+        return remedy or Remedy("Correct that line, and restart the member.")
+    careful = (
+        "Restart one member at a time, and only while the others work."
+        if member.state.works
+        else ""
+    )
+    return Remedy(
+        remedy, careful, ServiceEdit(target_of(installed), installed.log.unit, is_guess=is_guess)
+    )

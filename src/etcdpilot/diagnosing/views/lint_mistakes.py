@@ -1,0 +1,89 @@
+"""Applies the rules of `lint` to the files of a member, and weighs them by how the member does."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from etcdpilot.diagnosing.cluster_state import statuses_of
+from etcdpilot.diagnosing.data import raised
+from etcdpilot.diagnosing.option_edits import OF_PACKAGES
+from etcdpilot.diagnosing.views.member import MemberViews, Mistake
+from etcdpilot.lint.member_files import MemberFiles
+from etcdpilot.lint.option_rules import DESTRUCTIVE
+from etcdpilot.lint.releases import EVERY_LINE, Releases
+from etcdpilot.lint.settings import Setting, SettingSource
+from etcdpilot.lint.start_rules import service_findings
+from etcdpilot.lint.texts import LintFinding
+from etcdpilot.model.etcd.etcd_options import BY_NAME, available, nearest
+from etcdpilot.model.etcd.etcd_values import why_not_meant
+from etcdpilot.model.etcd.versions import PATTERN, Version
+
+UNKNOWN, BAD_VALUE, MISPLACED, MISFIT = "LINT-001", "LINT-002", "LINT-003", "LINT-004"
+
+
+def releases_of(member: MemberViews) -> Releases:
+    """An etcd that refuses a flag logs no version. It is one of those that lack the flag."""
+    named = member.crash.values if member.crash else ()
+    lacking = [x for x in EVERY_LINE if any(n in BY_NAME and not available(n, x) for n in named)]
+    status = statuses_of(member.evidence).get(member.name)
+    version = status.version if status else member.failed.log.version if member.failed else ""
+    if lacking:
+        return (lacking[-1],)
+    return (Version.parse(version),) if PATTERN.fullmatch(version) else EVERY_LINE
+
+
+def lint_mistakes(member: MemberViews) -> Iterator[Mistake]:
+    files, releases = MemberFiles(member.installed.files), releases_of(member)
+    settings = [each for start in files.texts.starts for each in start.settings]
+    for finding in service_findings(files.texts, releases):
+        place = finding.place
+        if not (finding.severity.is_bad or finding.rule in (UNKNOWN, BAD_VALUE)):
+            continue
+        if member.crash is None and place.document.name.startswith(OF_PACKAGES):
+            continue
+        what = f"{place.document.name}:{place.line}: {finding.option} {finding.what}."
+        is_cause = member.crash is not None and finding.severity.is_bad
+        is_guess = finding.rule == MISFIT and not finding.correction
+        mistake = Mistake(finding.rule, what, finding.why, {}, is_cause, is_guess, finding)
+        setting = next((each for each in settings if each.place.touches(place)), None)
+        if setting and (name := nearest(setting.option, releases[-1])):
+            is_ignored = (
+                files.in_force is not files.launch and setting.source is not SettingSource.CONFIG
+            )
+            mistake = of_option(mistake, finding, replace(setting, option=name), member, is_ignored)
+        if finding.rule == UNKNOWN and setting and not finding.edits and is_cause:
+            mistake = replace(mistake, changes={setting.option: None, **mistake.changes})
+        yield mistake
+
+
+def of_option(
+    mistake: Mistake, finding: LintFinding, meant: Setting, member: MemberViews, is_ignored: bool
+) -> Mistake:
+    """Add what the other views know of the option. `is_ignored`: a configuration file hides it."""
+    name, option = meant.option, BY_NAME[meant.option]
+    is_lost = not member.options.get(name)
+    is_unread = option.bootstrap and member.data.has_wal and finding.rule == MISFIT
+    is_cause = mistake.is_cause and not is_unread and (not is_ignored or bool(finding.correction))
+    is_cause |= is_lost and option.owned and (member.fails or option.name.endswith("client-urls"))
+    is_cause |= name == "quota-backend-bytes" and bool(raised(member.evidence))
+    is_cause |= bool(why_not_meant(name, member.value(name)))
+    mistake = replace(mistake, is_cause=is_cause)
+    has_data = member.installed.data in member.seen.data_folders
+    moves_data = has_data and name in ("data-dir", "wal-dir") and meant.value != member.value(name)
+    if (name in DESTRUCTIVE and finding.rule != BAD_VALUE) or moves_data:
+        return replace(
+            mistake, is_cause=is_cause and not is_lost, linted=replace(finding, edits=())
+        )
+    is_hidden = is_ignored and finding.rule == MISPLACED
+    if meant.value and (is_hidden or (is_lost and name == "data-dir" and not finding.edits)):
+        return replace(mistake, changes={name: meant.value}, is_guess=not is_lost)
+    if finding.rule not in (BAD_VALUE, MISFIT) or (finding.correction and finding.edits):
+        return mistake
+    usual = member.agreed(name)
+    if usual not in (None, member.value(name)):
+        linted = replace(finding, edits=())
+        return replace(mistake, changes={name: usual or None}, is_guess=False, linted=linted)
+    if not finding.edits and (name in DESTRUCTIVE or not option.owned):
+        return replace(mistake, changes={name: None}, is_guess=True)
+    return mistake

@@ -1,0 +1,145 @@
+"""Collects the views of one member, and decides by their majority who and where it is."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import field, replace
+from functools import cached_property
+from typing import TYPE_CHECKING
+
+from etcdpilot.diagnosing.cluster_state import standing
+from etcdpilot.diagnosing.start_faults import NOT_READ, FailedMember
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.etcd.etcd_options import BY_NAME
+from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.starts import StartFault
+from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.model.state.member_state import Standing
+
+if TYPE_CHECKING:
+    from etcdpilot.lint.texts import LintFinding
+
+# No option causes these.
+OF_HOST = {StartFault.DISK_FULL, StartFault.DISK_FAILS, StartFault.SERVICE, StartFault.KILLED}
+
+
+@dataclass(frozen=True, slots=True)
+class Mistake:
+    """`is_cause`: it explains a failure. The edits of `linted` are made before the `changes`."""
+
+    rule: str
+    what: str
+    why: str
+    changes: Mapping[str, str | None] = field(default_factory=dict)
+    is_cause: bool = True
+    is_guess: bool = False
+    linted: LintFinding | None = None
+
+
+class MemberViews:
+    def __init__(
+        self, installed: InstalledMember, failed: FailedMember | None, evidence: ClusterEvidence
+    ) -> None:
+        self.installed, self.failed, self.evidence = installed, failed, evidence
+        self.options, self.seen = installed.options, installed.seen
+        self.data = failed.data if failed else NOT_READ
+        self.faults = {each.fault for each in failed.faults} if failed else set()
+        self.crash = failed.log.crash if failed and not self.faults & OF_HOST else None
+        self.others: list[MemberViews] = []
+        self.first_peers = [
+            (name, url)
+            for name, _, text in (each.partition("=") for each in installed.urls("initial-cluster"))
+            for url in urls_in(text)
+        ]
+
+    def value(self, option: str) -> str:
+        return self.options.get(option) or BY_NAME[option].default or ""
+
+    def urls(self, option: str) -> tuple[MemberUrl, ...]:
+        return urls_in(self.value(option))
+
+    @cached_property
+    def state(self) -> Standing:
+        members = (x for x in self.evidence.members if x.name in (self.name, self.installed.name))
+        member = min(members, key=lambda each: each.name != self.name, default=None)
+        return standing(member, self.evidence) if member else Standing.UNSEEN
+
+    @property
+    def fails(self) -> bool:
+        """Tell whether it has tried to work, in vain. A member that was stopped has not."""
+        runs = self.failed is None or self.failed.seen.runs is not False
+        return self.crash is not None or (runs and not self.state.answers)
+
+    @cached_property
+    def name(self) -> str:
+        """Return what the members call the one on this host."""
+        peers = [pair for each in (self, *self.others) for pair in each.first_peers]
+        names = {name for name, url in peers if url.host in self.seen.addresses}
+        return names.pop() if len(names) == 1 else self.installed.name
+
+    @property
+    def stored_urls(self) -> tuple[MemberUrl, ...]:
+        own = (each for each in self.data.stored if as_hex(each.id) == self.data.member_id)
+        return urls_in(*(url for each in own for url in each.peer_urls))
+
+    @cached_property
+    def peer_url(self) -> MemberUrl:
+        """The lists of the members are copies of each other, so together they have one vote."""
+        peers = (pair for each in (self, *self.others) for pair in each.first_peers)
+        votes = [*dict.fromkeys(url for name, url in peers if name == self.name), *self.stored_urls]
+        votes += urls_in(self.options.get("initial-advertise-peer-urls", ""))
+        return self.elected(votes, self.urls("listen-peer-urls"))
+
+    @property
+    def client_url(self) -> MemberUrl:
+        is_secure = self.value("cert-file") or self.value("auto-tls") == "true"
+        usual = MemberUrl("https" if is_secure else "http", self.peer_url.host, 2379)
+        listeners = self.urls("listen-client-urls")
+        votes = [
+            *self.urls("advertise-client-urls"),
+            *urls_in(self.agreed("advertise-client-urls") or ""),
+        ]
+        votes += {replace(x, host=usual.host) if x.host in EVERY_ADDRESS else x for x in listeners}
+        return self.elected([usual, *votes], ())
+
+    def elected(self, votes: list[MemberUrl], listeners: Iterable[MemberUrl]) -> MemberUrl:
+        def rank(url: MemberUrl) -> tuple[bool, bool, int]:
+            is_served = any(self.leads_to(url, each) for each in listeners)
+            return self.may_have(url.host), not url.is_loopback, votes.count(url) + is_served
+
+        return max(votes, key=rank, default=MemberUrl("http", "localhost", 2380))
+
+    def may_have(self, host: str) -> bool:
+        """An address of another network may be forwarded to it, one beside its own is not."""
+        networks = {each.rpartition(".")[0] for each in self.seen.addresses if "." in each}
+        is_beside = host.rpartition(".")[0] in networks and host not in self.seen.addresses
+        return not is_beside and host not in (*self.seen.unresolved, *EVERY_ADDRESS)
+
+    def leads_to(self, url: MemberUrl, listener: MemberUrl) -> bool:
+        if (url.scheme, url.port) != (listener.scheme, listener.port):
+            return False
+        if listener.host in (url.host, *EVERY_ADDRESS):
+            return True
+        if url.is_loopback or listener.is_loopback:
+            return url.is_loopback and listener.is_loopback
+        return url.host not in self.seen.addresses and self.may_have(listener.host)
+
+    def agreed(self, option: str) -> str | None:
+        """Return the value that all others have, with this member's name and address for theirs."""
+        values = {each.value(option) for each in self.others}
+        if len(values) > 1:
+            values = {
+                x.value(option)
+                .replace(x.peer_url.host, self.peer_url.host)
+                .replace(x.name, self.name)
+                for x in self.others
+            }
+        return values.pop() if len(values) == 1 < len(self.others) else None
+
+    def differs(self, option: str, right: str | None, why: str, **traits: bool) -> Mistake:
+        value = self.options.get(option) or "not set"
+        what = f"`{option}` is {value}, but {why}."
+        return Mistake("CLU-070", what, "", {option: right or None}, linted=None, **traits)

@@ -1,0 +1,86 @@
+"""Applies the rules about files that start etcd. `doctor` uses these too."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+
+from etcdpilot.lint import cluster_rules, option_rules, source_rules, tls_rules, value_rules
+from etcdpilot.lint.encoding_rules import saving_findings
+from etcdpilot.lint.releases import Releases
+from etcdpilot.lint.settings import EtcdStart
+from etcdpilot.lint.starts import Texts
+from etcdpilot.lint.texts import Document, LintFinding
+from etcdpilot.lint.unit_rules import unit_findings
+from etcdpilot.lint.variable_rules import variable_findings
+from etcdpilot.model.findings import Severity
+
+Rule = Callable[[EtcdStart, Releases], Iterator[LintFinding]]
+
+# Each is about one option, so that it also holds in a template, whose lines may exclude each other.
+OPTION_RULES: tuple[Rule, ...] = (
+    source_rules.outside_their_section,
+    source_rules.version_variable,
+    source_rules.exported_lines,
+    option_rules.missing_in_some_releases,
+    value_rules.values,
+    option_rules.left_on,
+    cluster_rules.unusable_addresses,
+    cluster_rules.doubled_members,
+)
+START_RULES: tuple[Rule, ...] = (
+    source_rules.set_twice,
+    source_rules.beside_a_configuration_file,
+    *OPTION_RULES,
+    value_rules.values_together,
+    value_rules.compaction_mode,
+    value_rules.gateway_off,
+    option_rules.stray_words,
+    cluster_rules.own_entry,
+    cluster_rules.missing_members,
+    cluster_rules.several_ways,
+    cluster_rules.advertised_clients,
+    cluster_rules.timers,
+    cluster_rules.surplus_members,
+    cluster_rules.plain_srv_records,
+    cluster_rules.data_directory,
+    tls_rules.missing_certificates,
+    tls_rules.plain_addresses,
+    tls_rules.unused_automatic_tls,
+    tls_rules.schemes,
+)
+
+
+def service_findings(texts: Texts, releases: Releases) -> Iterator[LintFinding]:
+    yield from saving_findings(texts)
+    yield from unit_findings(texts)
+    yield from variable_findings(texts)
+    for start in texts.starts:
+        yield from start_findings(start, releases_for(start, releases))
+    for broken in texts.broken:
+        if not broken.is_certain:
+            continue
+        yield LintFinding(
+            "LINT-002", Severity.ERROR, broken.place, "syntax", f"is wrong: {broken.what}"
+        )
+
+
+def releases_for(start: EtcdStart, releases: Releases) -> Releases:
+    return (start.release,) if start.release and len(releases) > 1 else releases
+
+
+def start_findings(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
+    """Check a start as it is meant. What follows only from a guessed name is a guess too."""
+    yield from option_rules.unknown_options(start, releases)
+    meant = option_rules.as_meant(start, releases)
+    is_proxy = start.value("proxy") in ("on", "readonly")  # and not a member
+    is_certain = not is_proxy and not any(each.has_branches for each in documents_of(start))
+    for rule in START_RULES if is_certain else OPTION_RULES:
+        found = list(rule(meant, releases))
+        as_written = rule(start, releases) if found and meant != start else found
+        edits = {each.edits for each in as_written}
+        yield from (x if x.edits in edits else replace(x, correction=None) for x in found)
+
+
+def documents_of(start: EtcdStart) -> set[Document]:
+    return {start.fragment.document, *(each.place.document for each in start.settings)}

@@ -1,0 +1,51 @@
+"""Asks the host of an installed member what its files cannot tell. Changes nothing."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from etcdpilot.hosts.failed_start_scripts import answers
+from etcdpilot.model.addresses import is_address
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.etcd.peer_urls import urls_in
+from etcdpilot.model.state.installed import HostView, InstalledMember
+from etcdpilot.rendering.process_options import environment_options, flag_options
+
+# Prints pairs of a word and a value. $1 data, $2 working directory, $3 unit; then host names.
+SCRIPT = r"""
+say() { printf '%s\0' "$@"; }
+data=$1 directory=$2 unit=$3
+shift 3
+free=$(stat -f -c '%a*%S' -- "$data") && say free "$(($free))"
+say addresses "$(hostname -I)"
+for each in "$data" "$data"/* "${data%/*}" "${data%/*}"/*etcd* "${directory%/}"/*.etcd /var/lib/etcd /var/lib/etcd/*; do
+    [ "$each" -ef "$data" ] && each=$data
+    [ -d "$each/member/wal" ] && say data "$each"
+done
+for name; do timeout 1 getent ahosts "$name" >/dev/null; [ $? = 2 ] && say unresolved "$name"; done
+[ -n "$unit" ] && cd "/proc/$(systemctl show --value -p MainPID -- "$unit")" &&
+    sed -zn '/^ETCD_/s/^/variable\x00/p' environ && sed -z 's/^/word\x00/' cmdline
+exit 0
+"""
+
+
+async def with_host_view(member: InstalledMember) -> InstalledMember:
+    if not (member.files or member.host):
+        return member
+    names = {url.host for url in urls_in(*member.options.values()) if not is_address(url.host)}
+    arguments = (member.data.rstrip("/"), member.directory, member.log.unit, *names)
+    try:
+        said = answers(await member.machine.run("looking at its etcd", SCRIPT, *arguments))
+    except HostFailed:
+        return member
+    variables = dict(each.partition("=")[::2] for each in said["variable"])
+    options = environment_options(variables) | flag_options(tuple(said["word"][1:]))
+    is_comparable = said["word"][:1] == [member.program] and "config-file" not in options
+    view = HostView(
+        free_bytes=int(said["free"][0]) if said["free"] else None,
+        addresses=frozenset(" ".join(said["addresses"]).split()),
+        unresolved=frozenset(said["unresolved"]),
+        data_folders=frozenset(said["data"]),
+        running=options if is_comparable else None,
+    )
+    return replace(member, seen=view)
