@@ -309,9 +309,18 @@ def never_started(evidence: ClusterEvidence) -> Iterator[Finding]:
             if member.is_voter
             else ""
         )
+        severity = (
+            Severity.CRITICAL if member.is_voter and quorum.tolerance <= 0 else Severity.ERROR
+        )
+        if member.signs.peer_port is Port.TAKEN:
+            what = f"An etcd of another cluster runs at the peer URL of this member, {urls}."
+            why = f"{costs}It was probably started alone before, and has kept that cluster ID."
+            compare = "It may have keys of its own. Compare: " + Command("doctor --host HOST…")
+            yield Finding("CLU-033", severity, member.name, what, why, compare)
+            continue
         yield Finding(
             "CLU-006",
-            Severity.CRITICAL if member.is_voter and quorum.tolerance <= 0 else Severity.ERROR,
+            severity,
             member.name,
             f"A member with the peer URL {urls} was added to the cluster and has never started.",
             f"{costs}Until it starts or is removed, no other member can join.",

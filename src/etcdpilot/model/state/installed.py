@@ -81,6 +81,17 @@ class StartFile:
 
 
 @dataclass(frozen=True, slots=True)
+class HostView:
+    """Holds what `doctor` has asked the host of a member."""
+
+    free_bytes: int | None = None
+    addresses: frozenset[str] = frozenset()  # without loopback
+    unresolved: frozenset[str] = frozenset()  # host names in its URLs
+    data_folders: frozenset[str] = frozenset()  # those with a WAL, at or near its data directory
+    running: Mapping[str, str] | None = field(default=None, repr=False)  # options of its process
+
+
+@dataclass(frozen=True, slots=True)
 class InstalledMember:
     """Its paths are those of its machine."""
 
@@ -97,6 +108,7 @@ class InstalledMember:
     directory: str = "/"  # in which it runs
     is_data_guessed: bool = False  # its files do not say for certain where its data is
     files: tuple[StartFile, ...] = ()  # in the order of reading; none that its manager rewrites
+    seen: HostView = field(default_factory=HostView)
 
     @property
     def host(self) -> str:
