@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, statuses_of
 from etcdpilot.diagnosing.consumers import place
+from etcdpilot.diagnosing.option_edits import restart_with
 from etcdpilot.diagnosing.options import options_of
 from etcdpilot.model.addresses import MemberUrl, is_own_machine
 from etcdpilot.model.advice import Advice, Command, Remedy
@@ -79,6 +80,8 @@ def setting(evidence: ClusterEvidence, member: str, option: str, value: str) -> 
             f"Set `{option}: {value}` under etcd.options in the cluster file, then run:",
             Command("apply"),
         )
+    if edits := restart_with({option: value}, evidence):
+        return edits
     file = options_of(evidence).get(member, {}).get("config-file")
     where = quoted(file) if file else "the options of etcd"
     return f"Set `{option}: {value}` in {where}, and restart the members one at a time."
@@ -248,7 +251,7 @@ def advertised_urls(evidence: ClusterEvidence) -> Iterator[Finding]:
                 "`etcdctl --cluster`.",
                 Remedy("Give it the URLs of the cluster file:", Command("apply"))
                 if evidence.managed and obstacle is not Obstacle.NOT_WHITELISTED
-                else correction(MemberUrl.parse(url), obstacle, member, listening),
+                else correction(MemberUrl.parse(url), obstacle, member, listening, evidence),
             )
     if from_here:
         urls = "; ".join(url for each in from_here.values() for url in each)
@@ -292,8 +295,12 @@ def is_wrong(url: str, obstacle: Obstacle, used: str, listening: tuple[MemberUrl
 
 
 def correction(
-    url: MemberUrl, obstacle: Obstacle, member: MemberEvidence, listening: tuple[MemberUrl, ...]
-) -> str:
+    url: MemberUrl,
+    obstacle: Obstacle,
+    member: MemberEvidence,
+    listening: tuple[MemberUrl, ...],
+    evidence: ClusterEvidence,
+) -> Advice:
     """The host stays: the one that etcdpilot has used may work only from here. So do the member's
     other URLs."""
     if obstacle in OF_MEMBERS:
@@ -302,7 +309,11 @@ def correction(
     right = member.url if obstacle is Obstacle.OTHER_SCHEME else next(at_its_host)
     advertised = member.entry.client_urls if member.entry else (str(url),)
     urls = ",".join(dict.fromkeys(right if url in urls_in(x) else x for x in advertised))
-    return f"Set `advertise-client-urls: {urls}` in the options of the member, and restart it."
+    edits = restart_with({"advertise-client-urls": urls}, evidence, member.name)
+    return (
+        edits
+        or f"Set `advertise-client-urls: {urls}` in the options of the member, and restart it."
+    )
 
 
 RULES = (

@@ -419,8 +419,9 @@ def outdated_endpoint(evidence: ClusterEvidence) -> Iterator[Finding]:
     may be a change that is not applied yet."""
     if evidence.managed or not isinstance(evidence.entries, Known):
         return
-    if any(not each.answers for each in members_of(evidence)) and evidence.entrances:
-        return  # it may be the forwarded port of a member that has failed
+    has_failed = any(not each.answers for each in members_of(evidence))
+    if evidence.starts or (has_failed and (evidence.entrances or evidence.installed)):
+        return  # it may be the URL or the forwarded port of a member that has failed
     for member in evidence.members:
         if member.entry is None and not member.answers:
             yield Finding(

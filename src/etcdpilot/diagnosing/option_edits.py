@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import EditTarget, FileEdit
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import StartQuestion
@@ -49,6 +49,16 @@ def change_options(
         for name, value in changes.items()
     )
     return Remedy(f"In {member.where if member else 'its options'}, {listed(tasks)}.")
+
+
+def restart_with(changes: Changes, evidence: ClusterEvidence, *names: str) -> Remedy:
+    """Change these members, or all. The remedy is empty unless their files were read."""
+    members = [x for x in evidence.installed if x.files and (x.name in names or not names)]
+    edits = Remedy(*(change_options(each, changes) for each in members))
+    if not edits or not members[0].log.unit:
+        return edits and Remedy("Change one member at a time. The kubelet restarts it.", edits)
+    restart = Command.shell("systemctl daemon-reload && systemctl restart {}", members[0].log.unit)
+    return Remedy(edits, "Then restart, one member at a time:", restart)
 
 
 def file_edits(

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, metrics_of, statuses_of
 from etcdpilot.diagnosing.hosts import looked_at
+from etcdpilot.diagnosing.option_edits import restart_with
 from etcdpilot.diagnosing.thresholds import NEVER_COMPACTED
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
@@ -62,7 +63,8 @@ def force_new_cluster(evidence: ClusterEvidence) -> Iterator[Finding]:
                 name,
                 "The member was started with `--force-new-cluster`.",
                 "At its next restart it removes all other members, and goes on alone.",
-                f"Do not restart it before the option is gone. {REMOVE}",
+                restart_with({"force-new-cluster": None}, evidence, name)
+                or f"Do not restart it before the option is gone. {REMOVE}",
             )
 
 
@@ -75,7 +77,7 @@ def no_fsync(evidence: ClusterEvidence) -> Iterator[Finding]:
                 name,
                 "The member was started with `--unsafe-no-fsync`.",
                 "It confirms writes before they are on the disk. A power cut loses them, and can damage its data.",
-                REMOVE,
+                restart_with({"unsafe-no-fsync": None}, evidence, name) or REMOVE,
             )
 
 
@@ -88,7 +90,7 @@ def no_strict_check(evidence: ClusterEvidence) -> Iterator[Finding]:
                 name,
                 "The member was started with `--strict-reconfig-check=false`.",
                 "etcd then accepts membership changes that cost the quorum.",
-                REMOVE,
+                restart_with({"strict-reconfig-check": None}, evidence, name) or REMOVE,
             )
 
 
@@ -112,7 +114,8 @@ def would_start_alone(evidence: ClusterEvidence) -> Iterator[Finding]:
                 "If the member loses its data, it starts a new, empty cluster of its own.",
                 "Its `initial-cluster` names only itself, and `initial-cluster-state` is `new`. Clients would write to two "
                 "clusters without noticing it.",
-                "Set `--initial-cluster-state=existing`. etcd reads this option only if the member has no data, so "
+                restart_with({"initial-cluster-state": "existing"}, evidence, name)
+                or "Set `--initial-cluster-state=existing`. etcd reads this option only if the member has no data, so "
                 "it changes nothing for a member that has data.",
             )
 
@@ -122,7 +125,7 @@ def never_compacted(evidence: ClusterEvidence) -> Iterator[Finding]:
     revisions."""
     if evidence.managed and not evidence.hosts:
         return  # members of a cluster file have their options in the environment
-    retentions = (each.get("auto-compaction-retention") for each in options_of(evidence).values())
+    retentions = (each.get("auto-compaction-retention") for each in with_files(evidence).values())
     if any(each not in (None, "", "0") for each in retentions):
         return
     revisions = {
@@ -162,7 +165,7 @@ def no_pre_vote(evidence: ClusterEvidence) -> Iterator[Finding]:
             name,
             "The member was started with `--pre-vote=false`.",
             "When it returns after a network failure, it forces an election.",
-            REMOVE,
+            restart_with({"pre-vote": "true"}, evidence, name) or REMOVE,
         )
 
 

@@ -65,6 +65,9 @@ def find_etcds(machine: MachineAccess) -> tuple[InstalledMember, ...]:
         *of_rancher(machine, units, Rke2),
         *of_k0s(machine, units),
     ] or [*without_manifest(machine)]
+    if not found and machine.is_remote:  # here, people mask the package to run their own etcd
+        masked = units_of(machine, behind_masks=True)
+        found = [each for name, unit in masked.items() for each in of_unit(machine, name, unit)]
     once = {(x.name, x.data, x.is_hidden and x.where): x for x in reversed(found)}
     return tuple(each for each in found if any(each is kept for kept in once.values()))
 
@@ -97,7 +100,7 @@ def hidden(machine: MachineAccess, where: str, manager: Manager, log: LogSource)
 # systemd
 
 
-def units_of(machine: MachineAccess) -> dict[str, ServiceUnit]:
+def units_of(machine: MachineAccess, *, behind_masks: bool = False) -> dict[str, ServiceUnit]:
     """By name, the services that mention one of the programs, each with its drop-ins."""
     files: dict[str, str] = {}
     drop_ins: dict[str, dict[str, str]] = {}
@@ -105,8 +108,8 @@ def units_of(machine: MachineAccess) -> dict[str, ServiceUnit]:
         folder, _, name = path.rpartition("/")
         if folder.endswith(".service.d"):
             drop_ins.setdefault(folder.rpartition("/")[2][:-2], {}).setdefault(name, path)
-        else:
-            files.setdefault(name, path)
+        elif name not in files or (behind_masks and not text_or_nothing(machine, files[name])):
+            files[name] = path
     units = {}
     for name in sorted(files):
         parts = (files[name], *(path for _, path in sorted(drop_ins.get(name, {}).items())))

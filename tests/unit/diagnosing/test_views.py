@@ -1,0 +1,153 @@
+"""The first finding names a wrong option, and its edits bring back the sound files."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from etcdpilot.diagnosing.rules import diagnose
+from etcdpilot.model.edits import Rejoin, member_edits
+from etcdpilot.model.state.installed import HostView, InstalledMember
+from etcdpilot.workflows.change.failed_starts import question_about
+from tests.unit.diagnosing.installed_files import CONFIG, START, UNIT, after_edits, install, layouts
+from tests.unit.doctor_evidence import cluster_evidence, dead
+from tests.unit.start_evidence import EMPTY, SERVES, STOPS, all_down, fatal, seen
+
+DATA = "/var/lib/etcd"
+ENDS = fatal("a line that tells nothing")
+
+
+def sound(number: int) -> dict[str, str]:
+    url = f"https://10.0.0.1{number}"
+    return {
+        "name": f"m{number}",
+        "data-dir": DATA,
+        **dict.fromkeys(("listen-peer-urls", "initial-advertise-peer-urls"), f"{url}:2380"),
+        **dict.fromkeys(("listen-client-urls", "advertise-client-urls"), f"{url}:2379"),
+        "initial-cluster": ",".join(f"m{n}=https://10.0.0.1{n}:2380" for n in (1, 2, 3)),
+        **dict.fromkeys(("cert-file", "peer-cert-file"), f"/pki/m{number}.crt"),
+        **dict.fromkeys(("key-file", "peer-key-file"), f"/pki/m{number}.key"),
+        "snapshot-count": "5000",
+    }
+
+
+def member(root: Path, number: int, changes=None, layout="variables", **view) -> InstalledMember:
+    options = {name: x for name, x in (sound(number) | (changes or {})).items() if x is not None}
+    host = HostView(addresses={f"10.0.0.1{number}"}, data_folders={DATA})
+    return replace(
+        install(root / f"h{number}", layouts(options)[layout]), seen=replace(host, **view)
+    )
+
+
+def start_of(installed: InstalledMember, *lines: str, **changes):
+    return seen(int(installed.host[1]), *lines, asked=question_about(installed), **changes)
+
+
+def with_second(root: Path, second: InstalledMember, *lines: str, **changes):
+    """Diagnose three members. With lines of a log, the second is down."""
+    installed = (member(root, 1), second, member(root, 3))
+    if not lines:
+        return diagnose(cluster_evidence(installed=installed))
+    starts = (start_of(second, *lines, **changes),)
+    return diagnose(cluster_evidence(dead(2), installed=installed, starts=starts))
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"listen-peer-urls": "https://10.0.0.13:2380"},
+        {"listen-peer-urls": "http://10.0.0.12:2380"},
+        {"listen-client-urls": "https://10.0.0.12:2380"},
+        {"initial-advertise-peer-urls": "10.0.0.12:2380"},
+        {"advertise-client-urls": None},
+        {"peer-key-file": None},
+        {"cert-file": None, "cert-fiel": "/pki/m2.crt"},
+        {"snapshot-count": "5k"},
+        sound(3) | {name: value for name, value in sound(2).items() if name.endswith("-file")},
+    ],
+    ids=lambda changes: str(changes)[:50],
+)
+def test_the_other_views_determine_the_right_value(tmp_path: Path, changes) -> None:
+    first, *_ = with_second(tmp_path, member(tmp_path, 2, changes), ENDS)
+    edits = member_edits(first.remedy)
+    assert first.where == "m2" and not any(each.is_guess for each in edits)
+    assert after_edits(tmp_path / "h2", edits).options == sound(2)
+
+
+def test_a_fault_of_all_members_is_one_finding_with_all_edits(tmp_path: Path) -> None:
+    wrong = {"snapshot-count": None, "snapshot-cuont": "5000"}
+    installed = tuple(member(tmp_path, n, wrong, "flags") for n in (1, 2, 3))
+    first, *rest = diagnose(all_down(*(start_of(x, ENDS) for x in installed), installed=installed))
+    assert first.rule == "LINT-001" and not any(member_edits(each.remedy) for each in rest)
+    for number in (1, 2, 3):
+        assert after_edits(tmp_path / f"h{number}", first.remedy.edits).options == sound(number)
+
+
+def test_data_beside_the_data_directory_is_not_given_up(tmp_path: Path) -> None:
+    found = with_second(
+        tmp_path, member(tmp_path, 2, {"data-dir": f"{DATA}/new"}), ENDS, data=EMPTY
+    )
+    edits = [edit for each in found for edit in member_edits(each.remedy)]
+    assert not any(isinstance(each, Rejoin) for each in edits)
+    assert after_edits(tmp_path / "h2", edits).options == sound(2)
+
+
+def test_an_old_copy_is_not_taken_for_lost_data(tmp_path: Path) -> None:
+    second = member(tmp_path, 2, data_folders={"/var/lib/old-etcd"})
+    first, *_ = with_second(tmp_path, second, ENDS, data=EMPTY)
+    assert first.rule == "DATA-001"
+    assert any(isinstance(each, Rejoin) for each in first.remedy.edits)
+    assert "ETCD_INITIAL_CLUSTER_STATE" in str(first.remedy)
+
+
+def test_a_misspelled_option_that_would_move_the_data_is_not_turned_on(tmp_path: Path) -> None:
+    second = member(tmp_path, 2, {"wal-dri": "/fast", "force-new-clustr": "true"})
+    edits = [x for each in with_second(tmp_path, second, ENDS) for x in member_edits(each.remedy)]
+    assert not after_edits(tmp_path / "h2", edits).options.keys() & {"wal-dir", "force-new-cluster"}
+
+
+def test_changed_files_are_reported_without_their_values(tmp_path: Path) -> None:
+    second = member(tmp_path, 2, running=sound(2) | {"auth-token": "sesame"})
+    (finding,) = with_second(tmp_path, second)
+    assert (finding.rule, finding.severity.is_bad) == ("CLU-071", False)
+    assert "auth-token" in finding.what and "sesame" not in repr(finding)
+
+
+def test_an_option_that_only_one_member_lacks_is_a_warning(tmp_path: Path) -> None:
+    (finding,) = with_second(tmp_path, member(tmp_path, 2, {"snapshot-count": None}))
+    assert (finding.rule, finding.severity.is_bad) == ("CLU-070", False)
+
+
+def test_a_flag_beside_a_configuration_file_moves_there(tmp_path: Path) -> None:
+    files = {UNIT: f"{START} --max-txn-ops=500 --config-file {CONFIG}\n", CONFIG: "name: m2\n"}
+    (finding,) = diagnose(cluster_evidence(installed=(install(tmp_path, files),)))
+    assert after_edits(tmp_path, finding.remedy.edits).options["max-txn-ops"] == "500"
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {},
+        {"advertise-client-urls": "https://203.0.113.7:2379"},
+        {"advertise-client-urls": "https://m2.example.com:2379"},
+        {"listen-peer-urls": "https://0.0.0.0:2380", "initial-cluster-state": "existing"},
+        {"cert-file": "/pki/renewed.crt", "initial-cluster-token": "other"},
+    ],
+    ids=["plain", "NAT", "name", "joined", "own paths"],
+)
+def test_sound_options_are_not_blamed(tmp_path: Path, changes) -> None:
+    second = member(tmp_path, 2, changes)
+    assert with_second(tmp_path, second) == ()
+    assert with_second(tmp_path, second, SERVES, STOPS)[0].rule == "CLU-004"
+    assert with_second(tmp_path, second, ENDS)[0].rule == "CLU-038"
+
+
+def test_members_that_call_their_old_addresses_are_one_finding(tmp_path: Path) -> None:
+    entries = cluster_evidence().entries.value
+    old = tuple(replace(x, peer_urls=(f"https://10.9.9.{x.id}:2380",)) for x in entries)
+    installed = tuple(member(tmp_path, n) for n in (1, 2, 3))
+    starts = (start_of(each, runs=True, data={"stored": old}) for each in installed)
+    first, *_ = diagnose(all_down(*starts, installed=installed))
+    assert first.rule == "CLU-028" and "https://10.9.9.1:2380" in first.what
