@@ -83,6 +83,7 @@ def newcomer(name: str, row: MemberRow, status: Status) -> Newcomer:
         other.peer_urls[0],
         status.version or "",
         status.shared_options,
+        status.installed,
     )
 
 
@@ -106,7 +107,13 @@ def start_document(new: Newcomer) -> dict[str, Any]:
 
 
 def start_text(new: Newcomer) -> str:
-    from etcdpilot.rendering.join_instructions import start_instructions
+    from etcdpilot.diagnosing.option_edits import change_options
+    from etcdpilot.rendering.join_instructions import options, start_instructions
 
     again = "When it runs, run the same command again: it gives the new member its vote."
+    for member in new.installed:
+        if member.files and new.peer_url in member.urls("initial-advertise-peer-urls"):
+            joining = {key: x for key, x in options(new) if not key.endswith("-urls")}
+            start = f"Start it with an empty data directory. {again}"
+            return shown(Remedy(change_options(member, joining), start))
     return "\n".join(["", *start_instructions(new), "", again])

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl, is_address
+from etcdpilot.model.state.installed import InstalledMember
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,6 +23,7 @@ class Newcomer:
     other_peer_url: str
     version: str
     shared_options: tuple[tuple[str, str], ...] = ()
+    installed: tuple[InstalledMember, ...] = ()  # its files may be among theirs
 
     @property
     def own_client_url(self) -> str:

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.diagnosis import Diagnosis
     from etcdpilot.model.reports.evidence import Inquiry
     from etcdpilot.model.state.entrances import Entrance
+    from etcdpilot.model.state.installed import InstalledMember
     from etcdpilot.model.state.observation import EtcdObservation
     from etcdpilot.model.state.returned import ReturnedMember
 
@@ -90,6 +91,7 @@ class Status:
     inquiry: Inquiry | None = None  # what was seen of members that gave no status
     has_unseen_consumers: bool = False  # their certificates are on hosts that did not answer
     shared_options: tuple[tuple[str, str], ...] = ()  # for a member that waits to be started
+    installed: tuple[InstalledMember, ...] = ()  # likewise
     diagnosis: Diagnosis | None = None  # if the answers gave cause for one
     next_step: NextStep | None = None
 

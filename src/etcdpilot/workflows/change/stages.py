@@ -73,7 +73,9 @@ async def run_external_stage(stage: Stage) -> ChangeOutcome:
 
         evidence = await look_at_members(context.connection, effort=Effort.NONE)
         evidence = replace(evidence, installed=context.installed)
-        status = replace(status, shared_options=shared_options(evidence))
+        status = replace(
+            status, shared_options=shared_options(evidence), installed=context.installed
+        )
     return ChangeOutcome(context.wanted, first, last, len(context.done), status)
 
 

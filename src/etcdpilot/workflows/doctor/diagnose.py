@@ -17,7 +17,6 @@ from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.diagnosing.speed import election_witness
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Absent, Known, Unknown
@@ -26,7 +25,6 @@ from etcdpilot.model.reports.evidence import DesiredState, HostEvidence
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.embedded_etcd import manager_shown_by
 from etcdpilot.model.spec.managers import Manager
-from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.state.returned import ReturnedMember
@@ -40,6 +38,7 @@ from etcdpilot.observing.installed.consumers import (
     is_here,
     probes_in,
 )
+from etcdpilot.observing.installed.host_views import with_host_view
 from etcdpilot.observing.members.client_paths import admission_of, try_names
 from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.members.external import require_permission
@@ -74,7 +73,6 @@ if TYPE_CHECKING:
 CERTIFICATES_EVERY = timedelta(minutes=5)
 # Lines in a member's log about others that called it. They are not the reason why it stopped.
 ABOUT_OTHERS = re.compile("rejected connection|request cluster ID mismatch")
-FREE_BLOCKS = 'stat -f -c "%a %S" -- "$1"'
 RETURNED = "CLU-025"  # looked for each time, unlike the findings about certificates
 
 
@@ -88,7 +86,7 @@ async def diagnose_external_cluster(
 ) -> Diagnosis:
     """Of a cluster that is known by its endpoints."""
     known = known_before = with_recent_certificates(earlier)
-    room = asyncio.ensure_future(room_on_hosts(config.installed))
+    viewing = asyncio.gather(*map(with_host_view, config.installed))
     pods = asyncio.ensure_future(config.pods()) if config.pods else None
     async with open_endpoints(config) as connection:
         effort = effort or effort_after(earlier)
@@ -110,6 +108,8 @@ async def diagnose_external_cluster(
             certificates_at=evidence.now,
         )
     hosts = {x.machine.name: x.machine for x in config.installed if x.machine.is_remote}
+    installed = tuple(await viewing)
+    room = ((x.name, x.seen.free_bytes) for x in installed if x.seen.free_bytes is not None)
     here = [] if hosts else members_here(evidence)
     files = {x: files_on(each) for x, each in hosts.items()} or {THIS_MACHINE: dict(files_here())}
     evidence = replace(
@@ -119,10 +119,10 @@ async def diagnose_external_cluster(
         unseen_certificates=known.unseen_certificates,
         certificates_at=known.certificates_at,
         admission=admission,
-        installed=config.installed,
+        installed=installed,
         pods=await pods if pods else None,
         shown_manager=manager_shown_by_members(evidence.members),
-        room=await room if hosts else tuple(room_of(here)),
+        room=tuple(room if hosts else room_of(here)),
         consumers=tuple(x for place, each in files.items() for x in consumers_in(place, each)),
         probes=tuple(x for at, each in files.items() if here or hosts for x in probes_in(at, each)),
     )
@@ -197,21 +197,6 @@ def room_of(here: list[MemberEvidence]) -> Iterator[tuple[str, int]]:
             data = Path(command_line_options(member.arguments.value).get("data-dir", "/nowhere"))
             if data.is_dir():
                 yield member.name, disk_usage(data).free
-
-
-async def room_on_hosts(installed: Iterable[InstalledMember]) -> tuple[tuple[str, int], ...]:
-    """The same for members on the hosts of --host, unless they have no data directory."""
-
-    async def of(member: InstalledMember) -> tuple[tuple[str, int], ...]:
-        try:
-            said = await member.machine.run("measuring its disk", FREE_BLOCKS, member.data)
-            blocks, size = map(int, said.split())
-        except (HostFailed, ValueError):
-            return ()
-        return ((member.name, blocks * size),)
-
-    found = await asyncio.gather(*(of(each) for each in installed if each.machine.is_remote))
-    return tuple(pair for each in found for pair in each)
 
 
 async def diagnose_members(context: ClusterContext, *, effort: Effort = Effort.NONE) -> Diagnosis:
