@@ -63,6 +63,7 @@ class Entry:
     outlook: Outlook
     until: str = ""  # the entry whose line shows that this one is over
     grpc_code: str = ""
+    methods: str = ""  # of gRPC, for which etcd's metrics count it with that code
     quotes_line: bool = False  # the meaning needs the line beside it
     at_info: bool = False  # etcd logs it at the level `info`
 

@@ -45,14 +45,19 @@ def refused_requests(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def explain_refusal(code: str, method: str, evidence: ClusterEvidence) -> tuple[str, Remedy]:
+    from etcdpilot.catalog.entry import entries  # a healthy cluster does not need it
+
     if code == DENIED:
-        call = "user get USER --detail"
-        command = (
-            Command(f"ctl -- {call}") if evidence.managed else Command.shell(f"etcdctl {call}")
-        )
+        command = Command.shell("etcdctl user get USER --detail")
+        if evidence.managed:
+            command = Command("ctl -- user get USER --detail")
         why = "A client gets “permission denied”. A permission for the prefix `/app/` does not cover the key `/app`."
         return why, Remedy("As root, compare its keys with the permissions of its user:", command)
-    return "etcd counts only this code.", Remedy("The client's log has the message.")
+    causes = [x for x in entries().values() if x.grpc_code == code and method in x.methods.split()]
+    meanings = [x.meaning + (f" (`{x.options[0]}`)" if x.options else "") for x in causes]
+    why = f"Possible causes: {'; '.join(meanings)}." if causes else "etcd counts only this code."
+    look_up = "The client's log has the message. Look it up: " + Command("explain MESSAGE")
+    return why, Remedy(causes[0].todo if len(causes) == 1 else "", look_up)
 
 
 def out_of_proportion(evidence: ClusterEvidence) -> Iterator[Finding]:

@@ -47,7 +47,7 @@ async def test_every_metric_is_known_and_refused_transactions_name_their_limit(b
                 await client.kv.txn(then=[Put(key, "") for key in "abc"])
         (found,) = await findings(etcd.endpoints[0], "CONS-012")
         page = await get(Endpoint.parse(etcd.endpoints[0]), "/metrics", None)
-    assert "12 of 12 Txn" in found.what
+    assert "12 of 12 Txn" in found.what and "max-txn-ops" in found.why
     decided = (*WANTED, *" ".join(METRICS["unread"].values()).split())
     names = re.findall(r"# TYPE (\S+)", page.body)
     assert [name for name in names if not f"{name}_bucket".startswith(decided)] == []
