@@ -11,6 +11,8 @@ from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
 
+from etcdpilot.catalog.entry import MessageKind
+from etcdpilot.catalog.lookup import recognise
 from etcdpilot.releases.packages import unpack
 from lab.base import cache_folder
 from lab.commands import run
@@ -99,3 +101,21 @@ def messages_in(file: Path) -> Iterator[SourceMessage]:
         for literal in pattern.findall(code):
             text = literal[1:-1].replace('\\"', '"').replace("\\n", "\n")
             yield SourceMessage(kind, text.strip().partition("\n")[0], file)
+
+
+def command() -> int:
+    """`lab/messages`: print the coverage of each release, and fail for a message without an entry.
+
+    The figure in brackets counts those that only name a step, and leave the cause to an error."""
+    missing = []
+    for release in RELEASES:
+        matches = {each: recognise(each.sample) for each in messages_of(release)}
+        missing += [each for each, match in matches.items() if match is None]
+        for kind in Kind:
+            of_kind = [match for each, match in matches.items() if each.kind is kind]
+            known = [match.entry.kind for match in of_kind if match]
+            generic = known.count(MessageKind.GENERIC)
+            print(f"{release:8}{kind.value:24}{len(known):4} of {len(of_kind):3} ({generic})")
+    for each in missing:
+        print(f"{each.file}: no entry for: {each.template}")
+    return 1 if missing else 0

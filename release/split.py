@@ -19,6 +19,10 @@ from zipfile import ZIP_DEFLATED, ZipFile
 FILES = (
     "etcdpilot/__init__.py",
     "etcdpilot/py.typed",
+    "etcdpilot/catalog/__init__.py",
+    "etcdpilot/catalog/entries/*",
+    "etcdpilot/catalog/entry.py",
+    "etcdpilot/catalog/lookup.py",
     "etcdpilot/etcd/*",
     "etcdpilot/files/__init__.py",
     "etcdpilot/files/pem_files.py",

@@ -283,7 +283,7 @@ def troubleshooting_page() -> str:
     for kind, title in MESSAGE_KINDS.items():
         by_advice: dict[str, list[str]] = {}
         for entry in entries().values():
-            if entry.kind is kind:
+            if entry.kind is kind and entry.ranked_phrases:
                 by_advice.setdefault(escape(str(entry.todo)), []).append(message_line(entry))
         rows = [("<br>".join(lines), todo) for todo, lines in by_advice.items()]
         sections += [f"## {title}", table(("Message", "What to do"), rows)]

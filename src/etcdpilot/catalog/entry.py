@@ -23,7 +23,6 @@ from typing import Any
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.reports.starts import StartFault
 
 FILES = "load clients discovery tls host membership options data peers systemd internal harmless"
 RANKS = ("always", "phrases", "fallback")
@@ -35,6 +34,7 @@ class MessageKind(Enum):
 
     FAILURE = auto()  # it ends a member, or keeps it from working
     INTERNAL = auto()  # one of etcd's checks of itself
+    UNKNOWN = auto()
     GENERIC = auto()  # it names a step, and only the error after it has the cause
     WARNING = auto()
     CLIENT = auto()
@@ -59,7 +59,7 @@ class Entry:
     with_file: Advice  # for a cluster with a cluster file; by default `todo`
     options: tuple[str, ...]
     follows: tuple[str, ...]  # the entries, cures or kinds of which it can be a consequence
-    fault: StartFault
+    fault: str  # the name of a `StartFault`
     outlook: Outlook
     until: str = ""  # the entry whose line shows that this one is over
     grpc_code: str = ""
@@ -99,7 +99,7 @@ def parse_entry(name: str, cure: str, keys: dict[str, Any]) -> Entry:
         with_file=parse_advice(keys.pop("with_file", todo)),
         options=tuple(keys.pop("options", "").split()),
         follows=tuple(keys.pop("follows", "").split()),
-        fault=StartFault[keys.pop("fault", "other").upper()],
+        fault=keys.pop("fault", "other").upper(),
         outlook=Outlook[keys.pop("outlook", "lasts").upper()],
         **keys,
     )
@@ -107,5 +107,5 @@ def parse_entry(name: str, cure: str, keys: dict[str, Any]) -> Entry:
 
 def parse_advice(text: str) -> Advice:
     parts = COMMAND.split(text)
-    parts[1::2] = map(Command, parts[1::2])
+    parts[1::2] = [Command(each, selects="FILE" not in each) for each in parts[1::2]]
     return Remedy(tuple(parts)) if len(parts) > 1 else text

@@ -7,7 +7,6 @@ from functools import cache, lru_cache
 
 from etcdpilot.catalog.entry import RANKS, Entry, entries
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.etcd.etcd_options import option
 
 LONGEST = 4000  # characters of a message that are searched
 WORD = re.compile(r"[a-z]+")
@@ -27,6 +26,8 @@ class Match:
     @property
     def options(self) -> tuple[str, ...]:
         """The options that the message names, and then those of its entry."""
+        from etcdpilot.model.etcd.etcd_options import option  # not part of the client
+
         names = (x.removeprefix("ETCD_").lower().replace("_", "-") for x in self.values)
         return tuple(dict.fromkeys((*filter(option, names), *self.entry.options)))
 
@@ -34,6 +35,19 @@ class Match:
 def recognise(message: str) -> Match | None:
     """Look up a message together with its error, such as `discovery failed: invalid database`."""
     return _best_match(message[:LONGEST])
+
+
+def recognise_part(text: str) -> Match | None:
+    """Look up a few words of a message, if only one entry has them."""
+    part = re.compile(rf"\b{re.escape(text)}\b", re.I)
+    owners = [x for x in entries().values() if any(part.search(p) for _, p in x.ranked_phrases)]
+    return Match(owners[0], ("…", "…"), is_fallback=False) if len(owners) == 1 else None
+
+
+def stops_with(name: str, *values: str) -> str:
+    """Predict how etcd will fail, in the first wording of this entry."""
+    _, phrase = entries()[name].ranked_phrases[0]
+    return f"etcd stops with: {phrase.replace('{…}', '{}').format(*values)}."
 
 
 @lru_cache(maxsize=512)

@@ -1,21 +1,34 @@
-"""`explain`: explains the codes in messages."""
+"""`explain`: explains codes, messages of etcd and logs."""
 
 from __future__ import annotations
 
 import json
+import os
+import re
 
 import click
 
 from etcdpilot.console.completion import complete_codes
 from etcdpilot.console.invocation import OUTPUT, Invocation, shared
 
+CODE = re.compile(r"\[?[A-Za-z]+-?\d+\]?")
+PATH = re.compile(r"-|[^\s:]*[./][^\s:]*|[^:\n]*\.(?:log|txt|gz)")
 
-@click.command()
-@click.argument("code", required=False, shell_complete=complete_codes)
+
+@click.command(context_settings={"ignore_unknown_options": True})  # a message may begin with one
+@click.argument(
+    "code", metavar="[CODE|MESSAGE|FILE]", required=False, shell_complete=complete_codes
+)
 @shared(OUTPUT)
 def explain(call: Invocation, code: str | None) -> None:
-    """Explain a code in a message: what it means, why it matters and what to do. Without CODE, list
-    all codes."""
+    """Explain a code such as TLS-003, a message of etcd or its clients, or a log. Without an
+    argument, list all codes.
+
+    FILE is a log from journalctl, kubectl, Docker, k3s or a client, and - is standard input. Causes
+    come before their consequences. The exit code is 1 if an error or a warning is unknown."""
+    if code and (not CODE.fullmatch(code) or os.path.lexists(code)):
+        explain_messages(call, code)
+        return
 
     from etcdpilot.console import explanations
     from etcdpilot.model.codes.codes import EXPLANATIONS
@@ -29,3 +42,17 @@ def explain(call: Invocation, code: str | None) -> None:
         click.echo(json.dumps({"code": name, **explanations.explanation_document(name)}, indent=2))
     else:
         click.echo(explanations.explanation_text(name))
+
+
+def explain_messages(call: Invocation, text: str) -> None:
+    from etcdpilot.catalog.log_summary import LogSummary
+    from etcdpilot.console.log_explanations import show_summary
+    from etcdpilot.files.user_files import read_log
+
+    if os.path.lexists(text) or PATH.fullmatch(text):
+        summary = LogSummary(read_log(text))
+    else:
+        lines = text.strip().splitlines()
+        summary = LogSummary(lines, is_message=len(lines) == 1)
+    if not show_summary(summary, as_json=call.wants_json):
+        raise SystemExit(1)

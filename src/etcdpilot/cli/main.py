@@ -122,7 +122,7 @@ SECTIONS: dict[str, dict[str, tuple[str, str, str]]] = {
         "explain": (
             "cli.explain",
             "explain",
-            "Explain a code in a message, such as TLS-003 or I2.",
+            "Explain a code, a message of etcd, or a log.",
         ),
         "schema": ("cli.schema", "schema", "Print the JSON schema of the cluster file."),
         "completion": ("cli.completion", "completion", "Set up the TAB key for bash, zsh or fish."),

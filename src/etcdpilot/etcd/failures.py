@@ -26,7 +26,7 @@ from etcdpilot.etcd.errors import (
     Unsupported,
 )
 from etcdpilot.etcd.permissions import explain_refusal
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.unreachable import NoAnswer
 
 
@@ -66,9 +66,7 @@ TEMPORARY = (
     "not enough started members",
     "cluster version not found during downgrade",
 )
-TOO_LARGE = ("request is too large", "larger than max", "too many operations")
 MAY_USE_TLS = "It may use TLS. Then write https:// in the endpoints, and pass the certificates."
-LIMITS = "1.5 MiB (--max-request-bytes) and 128 operations (--max-txn-ops) in a request."
 DENIED = ("permission denied", "authentication failed", *STALE_TOKEN)
 ABOUT_USERS = tuple(
     f"Auth/User{each}" for each in ("Get", "Delete", "ChangePassword", "GrantRole", "RevokeRole")
@@ -122,16 +120,11 @@ def error_of(call: str, failures: tuple[Failure, ...], *, changes_something: boo
 def _rejected(call: str, last: Failure) -> Rejected:
     what = f"etcd refused {call}: {last.text or last.code}"
     if "has been compacted" in last.text:
-        return Compacted(
-            call, what, last, remedy="Read the present state, and continue from its revision."
-        )
+        return Compacted(call, what, last, remedy=_advice(last))
     if "database space exceeded" in last.text:
-        advice = "Free space, and end the alarm NOSPACE: " + Command("recover nospace")
-        return OutOfSpace(call, what, last, remedy=advice)
+        return OutOfSpace(call, what, last, remedy=_advice(last))
     if _says(last, TEMPORARY):
-        return NotYet(
-            call, what, last, remedy="Wait until every member is up and in contact, then try again."
-        )
+        return NotYet(call, what, last, remedy=_advice(last))
     # In a call that names no user, the missing one is the CN of the client's certificate.
     is_stranger = "user name not found" in last.text and call not in ABOUT_USERS
     if _says(last, DENIED) or last.code == "PERMISSION_DENIED" or is_stranger:
@@ -139,18 +132,18 @@ def _rejected(call: str, last: Failure) -> Rejected:
         return (NoSuchLogin if is_stranger else Denied)(call, what, last, remedy=remedy)
     if last.code == "NOT_FOUND" or last.text.endswith("name not found"):
         return NotFound(call, what, last)
-    if _says(last, TOO_LARGE):
-        return Rejected(
-            call,
-            what,
-            last,
-            remedy="Send less in one request, or raise the limits of etcd: " + LIMITS,
-        )
     if last.code == "UNIMPLEMENTED":
         return Unsupported(
             call, what, last, remedy="The member's version of etcd is too old for this."
         )
-    return Rejected(call, what, last)
+    return Rejected(call, what, last, remedy=_advice(last))
+
+
+def _advice(failure: Failure) -> Advice:
+    from etcdpilot.catalog.lookup import recognise
+
+    match = recognise(failure.text)
+    return match.entry.todo if match and match.entry.grpc_code else ""
 
 
 def _unavailable(call: str, failures: tuple[Failure, ...]) -> Unavailable:

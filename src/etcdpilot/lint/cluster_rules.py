@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 
+from etcdpilot.catalog.lookup import stops_with
 from etcdpilot.lint.releases import Releases, failing, named
 from etcdpilot.lint.settings import EtcdStart, Setting, SettingSource
 from etcdpilot.lint.texts import Edit, LintFinding
@@ -28,7 +29,7 @@ def advertised_clients(start: EtcdStart, releases: Releases) -> Iterator[LintFin
     is_usable = not any(host(url) in EVERYWHERE for url in chosen)
     value = ",".join(dict.fromkeys(chosen)) if is_usable else ""
     severity = Severity.ERROR
-    why = "etcd stops with: --advertise-client-urls is required when --listen-client-urls is set."
+    why = stops_with("no-advertised-url")
     if start.is_configuration_file:  # there, etcd takes its default
         if set(urls) <= {"http://localhost:2379", "http://127.0.0.1:2379"}:
             return
@@ -145,9 +146,7 @@ def _not_listed(start: EtcdStart, listed: Setting, name: str) -> Iterator[LintFi
     edits: tuple[Edit, ...] = ()
     if meant and start.find("data-dir"):  # its default is made from the name
         edits = (setting.with_value(meant),) if setting else start.adding("name", meant)
-    why = (
-        f'etcd stops with: couldn\'t find local name "{name}" in the initial cluster configuration.'
-    )
+    why = stops_with("name-not-listed", name)
     remedy = f"Set the name to {meant}." if meant else "Use the same name in both options."
     yield LintFinding("LINT-004", Severity.ERROR, place, option, what, why, remedy, edits=edits)
 
@@ -188,7 +187,7 @@ def several_ways(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
             given[1].place,
             given[1].written,
             f"{names} are set together",
-            "etcd stops with: multiple discovery or bootstrap flags are set.",
+            stops_with("bootstrap-options"),
             f"Keep {given[0].written}.",
             edits=tuple(each.removal for each in given[1:]),
         )
@@ -205,7 +204,7 @@ def doubled_members(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
             listed.value_place,
             listed.written,
             f"contains {double} twice",
-            "etcd stops with: initial cluster has duplicate url.",
+            stops_with("duplicate-member"),
             "Give each member its own URL.",
         )
 

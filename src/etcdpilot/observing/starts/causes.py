@@ -74,7 +74,7 @@ def cause_of(line: str, *, is_last: bool = False) -> FoundCause:
         match.sentence + quote,
         entry.with_file,
         entry.outlook,
-        entry.fault,
+        StartFault[entry.fault],
         match.values,
         entry.with_file != entry.todo,
         match.options,
