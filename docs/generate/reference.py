@@ -14,7 +14,7 @@ from docs.generate.input_limits import INNER_LIMITS, INPUT_LIMITS
 from docs.generate.markdown import code, escape, table
 from docs.generate.python_reference import python_page
 from docs.generate.texts import EXIT_CODES, TROUBLESHOOTING, VARIABLES
-from etcdpilot.catalog.entry import Entry, MessageKind, entries
+from etcdpilot.catalog.entry import CatalogEntry, MessageKind, entries
 from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.schema_document import json_schema
 from etcdpilot.features.lint.command import PATIENCE
@@ -290,6 +290,6 @@ def troubleshooting_page() -> str:
     return "\n\n".join(sections) + "\n"
 
 
-def message_line(entry: Entry) -> str:
+def message_line(entry: CatalogEntry) -> str:
     phrase = re.sub(r"\{…?\}", "…", entry.ranked_phrases[0][1]).strip("$: ")
     return f"{code(phrase)}: {escape(entry.meaning.format('…', '…'))}"

@@ -1,7 +1,7 @@
 """Reads the entries of the catalogue.
 
-In a file, `[CURE]` has what its entries `[CURE.ID]` share. The keys are the fields of `Entry`, and
-three lists of phrases, one on each line. If a line has several phrases, the first one wins:
+In a file, `[CURE]` has what its entries `[CURE.ID]` share. The keys are the fields of
+`CatalogEntry`, and three lists of phrases, one on each line. The first phrase that matches wins:
 
 1. `always`: the message decides, whatever error follows it.
 2. `phrases`: the message or its error.
@@ -49,7 +49,7 @@ class Outlook(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class CatalogEntry:
     id: str
     cure: str
     kind: MessageKind
@@ -67,18 +67,18 @@ class Entry:
     quotes_line: bool = False  # the meaning needs the line beside it
     at_info: bool = False  # etcd logs it at the level `info`
 
-    def can_follow(self, cause: Entry) -> bool:
+    def can_follow(self, cause: CatalogEntry) -> bool:
         names = {cause.id, cause.cure, cause.kind.name.lower()}
         return cause.id != self.id and not names.isdisjoint(self.follows)
 
 
 @cache
-def entries() -> Mapping[str, Entry]:
+def entries() -> Mapping[str, CatalogEntry]:
     """Return all entries by their ID, in the order in which they are tried."""
     return {each.id: each for name in FILES.split() for each in read_entries(name)}
 
 
-def read_entries(name: str) -> list[Entry]:
+def read_entries(name: str) -> list[CatalogEntry]:
     text = get_data(__package__, f"entries/{name}.toml") or b""
     result = []
     for cure, table in tomllib.loads(text.decode()).items():
@@ -87,10 +87,10 @@ def read_entries(name: str) -> list[Entry]:
     return result
 
 
-def parse_entry(name: str, cure: str, keys: dict[str, Any]) -> Entry:
+def parse_entry(name: str, cure: str, keys: dict[str, Any]) -> CatalogEntry:
     lists = [keys.pop(rank, "").splitlines() for rank in RANKS]
     todo = keys.pop("todo")
-    return Entry(
+    return CatalogEntry(
         id=name,
         cure=cure,
         kind=MessageKind[keys.pop("kind", "failure").upper()],

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
-from etcdpilot.catalog.entry import Entry, MessageKind, entries
+from etcdpilot.catalog.entry import CatalogEntry, MessageKind, entries
 from etcdpilot.catalog.lookup import LONGEST, Match, recognise, recognise_part
 from etcdpilot.libs.log_formats import LogRecord, parse_record, unwrap
 from etcdpilot.libs.systemd_failures import failure_in
@@ -25,7 +25,7 @@ PEER = re.compile(r"(?:peer|peer-id|remote-member-id|member|dial|read|write)\W+(
 
 
 @dataclass(slots=True)
-class Tally:
+class MessageTally:
     """Counts the lines with one meaning. `lasting` has the last time for each source and peer of
     which no later line shows that it is over."""
 
@@ -40,14 +40,14 @@ class Tally:
     lasting: dict[tuple[str, str], str] = field(default_factory=dict)
 
     @property
-    def entry(self) -> Entry:
+    def entry(self) -> CatalogEntry:
         return self.match.entry
 
     @property
     def is_over(self) -> bool:
         return not self.lasting
 
-    def can_follow(self, cause: Tally) -> bool:
+    def can_follow(self, cause: MessageTally) -> bool:
         return self.is_over == cause.is_over and self.entry.can_follow(cause.entry)
 
     def add(self, time: str, origin: tuple[str, str]) -> None:
@@ -70,13 +70,13 @@ class LogSummary:
         self.has_levels = False
         self._is_message = is_message
         self._is_continued = False
-        self._variants: dict[str, dict[str, Tally]] = {}
-        self._tallies: list[Tally] = []
+        self._variants: dict[str, dict[str, MessageTally]] = {}
+        self._tallies: list[MessageTally] = []
         for line in lines:
             self.lines += 1
             self._read(line)
 
-    def ordered(self) -> list[Tally]:
+    def ordered(self) -> list[MessageTally]:
         """Return what lasts before what is over, and causes before their consequences."""
         waiting = sorted(self._tallies, key=lambda x: (x.is_over, x.entry.kind.value))
         result = []
@@ -128,7 +128,7 @@ class LogSummary:
             match = Match(entry, ("…", "…"), match.is_fallback)
         if variant not in variants:
             until = entry.until or ("serves" if record.level == "fatal" else "")
-            variants[variant] = Tally(match, record.words, self.lines, until, time)
+            variants[variant] = MessageTally(match, record.words, self.lines, until, time)
             self._tallies.append(variants[variant])
         variants[variant].add(time, origin)
         for tally in self._tallies if entry.at_info else ():

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from functools import cache, lru_cache
 
-from etcdpilot.catalog.entry import RANKS, Entry, entries
+from etcdpilot.catalog.entry import RANKS, CatalogEntry, entries
 from etcdpilot.libs.values import dataclass
 
 LONGEST = 4000  # characters of a message that are searched
@@ -15,7 +15,7 @@ SYNTAX = {r"\{\}": r'([^\s"]{1,255})', r"\{…\}": r"(.{1,1000}?)", r"\$": "$", 
 
 @dataclass(frozen=True, slots=True)
 class Match:
-    entry: Entry
+    entry: CatalogEntry
     values: tuple[str, ...]  # what the message names, such as an option or an address
     is_fallback: bool
 

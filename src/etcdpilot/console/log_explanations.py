@@ -10,7 +10,7 @@ from typing import Any
 import click
 
 from etcdpilot.catalog.entry import MessageKind, entries
-from etcdpilot.catalog.log_summary import LogSummary, Tally
+from etcdpilot.catalog.log_summary import LogSummary, MessageTally
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import UNSELECTED, remedy_fields
 from etcdpilot.model.sentences import clean
@@ -39,7 +39,7 @@ def show_summary(summary: LogSummary, *, as_json: bool) -> bool:
     return is_log and not unknown
 
 
-def tally_document(tally: Tally, tallies: list[Tally]) -> dict[str, Any]:
+def tally_document(tally: MessageTally, tallies: list[MessageTally]) -> dict[str, Any]:
     return {
         "id": tally.entry.id,
         "kind": tally.entry.kind.name.lower(),
@@ -57,7 +57,9 @@ def tally_document(tally: Tally, tallies: list[Tally]) -> dict[str, Any]:
     }
 
 
-def tally_lines(tally: Tally, tallies: list[Tally], summary: LogSummary) -> Iterator[str]:
+def tally_lines(
+    tally: MessageTally, tallies: list[MessageTally], summary: LogSummary
+) -> Iterator[str]:
     number = f"{tallies.index(tally) + 1}. " if len(tallies) > 1 else ""
     label = "over" if tally.is_over else tally.entry.kind.name.lower()
     yield click.style(f"{number}{label}: {safe_line(tally.match.sentence)}", bold=True)
@@ -75,6 +77,8 @@ def tally_lines(tally: Tally, tallies: list[Tally], summary: LogSummary) -> Iter
         return
     if causes := [str(n) for n, each in enumerate(tallies, 1) if tally.can_follow(each)]:
         yield f"This can be a consequence of {', '.join(causes)}. Begin there."
+        if tally.entry.cure == "read-the-error":
+            return
     if tally.match.options:
         yield f"Options: {', '.join(tally.match.options)}"
     yield wrapped("   ", "What to do: " + tally.entry.todo).lstrip()

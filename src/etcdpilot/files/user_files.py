@@ -148,7 +148,11 @@ def read_log(source: Source) -> Iterator[str]:
         try:
             if stream.peek(HEAD).startswith(b"\x1f\x8b"):
                 stream = io.BufferedReader(cast(io.RawIOBase, gzip.open(stream)))  # noqa: SIM115
-            text = io.TextIOWrapper(stream, encoding_of(stream.peek(HEAD))[1], "replace")
+            head = stream.peek(HEAD)[: 2 * HEAD]
+            _, encoding = encoding_of(head)
+            if encoding == "utf-8" and b"\0" in head.lstrip(b"\0"):
+                raise binary()
+            text = io.TextIOWrapper(stream, encoding, "replace")
             is_beginning = True
             while piece := text.readline(LOG_LINE):
                 if is_beginning:

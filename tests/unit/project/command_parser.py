@@ -79,6 +79,8 @@ def suggested() -> dict[Command, str]:
     for path, module in modules().items():
         if "Command" not in {each.name for each in ast.walk(module) if isinstance(each, ast.alias)}:
             continue
+        if str(path).endswith("catalog/entry.py"):  # its commands are data, and follow below
+            continue
         for scope in module.body:
             calls = [each for each in ast.walk(scope) if isinstance(each, ast.Call)]
             for call in calls:
