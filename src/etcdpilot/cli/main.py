@@ -32,6 +32,10 @@ COMPATIBILITY = "In place of other tools"
 
 # In the order of `--help`. Command: (module, name of the command in it, one line of help).
 SECTIONS: dict[str, dict[str, tuple[str, str, str]]] = {
+    "In an outage": {
+        "doctor": ("cli.doctor", "doctor", "Find out what is wrong, why, and what to do."),
+        "repair": ("cli.repair", "repair", "Repair it, least loss first."),
+    },
     "Build and change a cluster": {
         "up": ("cli.up", "up", "Start a TLS cluster on this machine, or start it again."),
         "init": ("cli.init", "init", "Print a cluster file for your hosts."),
@@ -61,7 +65,6 @@ SECTIONS: dict[str, dict[str, tuple[str, str, str]]] = {
     "Check": {
         "status": ("cli.status", "status", "Show the state of every member."),
         "top": ("features.top.command", "top", "Watch members, requests and writes live."),
-        "doctor": ("cli.doctor", "doctor", "Find out what is wrong, why, and what to do."),
         "dashboard": (
             "features.dashboard.command",
             "dashboard",

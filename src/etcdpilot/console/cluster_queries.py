@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import Awaitable, Callable, Coroutine
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
@@ -53,10 +54,13 @@ async def judge_status(
 ) -> Status:
     from etcdpilot.workflows.context import cluster_context
     from etcdpilot.workflows.doctor import status_verdict
-    from etcdpilot.workflows.repair.advice import advised_status
+    from etcdpilot.workflows.repair.advice import advised_status, with_external_step
 
     if isinstance(chosen, ExternalCluster):
-        return await status_verdict.judged_external_cluster(chosen.config(), chosen.name, meanwhile)
+        config = chosen.config()
+        status = await status_verdict.judged_external_cluster(config, chosen.name, meanwhile)
+        diagnosis = status.diagnosis and await with_external_step(config, status.diagnosis)
+        return replace(status, next_step=diagnosis.next_step) if diagnosis else status
     async with cluster_context.open_cluster(chosen.wanted, chosen.state) as context:
         external.log_in(context.connection)
         return await advised_status(chosen, context, meanwhile)
@@ -97,8 +101,10 @@ def find_diagnosis(
 
         async def from_outside(earlier: Diagnosis | None) -> Diagnosis:
             from etcdpilot.workflows.doctor.diagnose import diagnose_external_cluster
+            from etcdpilot.workflows.repair.advice import with_external_step
 
-            return await diagnose_external_cluster(config, name, earlier, effort=effort, deep=deep)
+            found = await diagnose_external_cluster(config, name, earlier, effort=effort, deep=deep)
+            return await with_external_step(config, found)
 
         return from_outside
 

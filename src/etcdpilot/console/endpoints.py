@@ -332,7 +332,12 @@ def from_anywhere(chosen: SelectedCluster | ExternalCluster) -> Selection:
 
 
 def print_note(what: str) -> None:
-    click.echo(f"! {what}", err=True)
+    """Print a note once, also if a command selects its cluster several times."""
+    ctx = click.get_current_context(silent=True)
+    printed = ctx.meta.setdefault("etcdpilot.notes", set()) if ctx else set()
+    if what not in printed:
+        printed.add(what)
+        click.echo(f"! {what}", err=True)
 
 
 @asynccontextmanager

@@ -39,6 +39,7 @@ def recover_cluster(
     member: str | None,
     meant: str | None,
     base: str | None = None,
+    dialog: Terminal | None = None,
 ) -> None:
     """`base`: a file, or the name of a backup."""
     from etcdpilot.workflows.backup.restore import QuorumRecovery, completed_restore, recover_quorum
@@ -58,7 +59,7 @@ def recover_cluster(
             await recover_quorum(chosen, recovery, terminal)
 
     chosen = call.select_cluster()
-    terminal = Terminal(confirm_restore(meant, yes=call.yes), call.format)
+    terminal = dialog or Terminal(confirm_restore(meant, yes=call.yes), call.format)
     asyncio.run(recover())
     if call.prints_text:
         say(after_text(chosen.wanted, completed_restore(chosen.state)))

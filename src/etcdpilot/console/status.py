@@ -90,7 +90,8 @@ def findings_text(status: Status) -> str:
     first, *others = status.findings
     urgent = [each for each in others if each.severity.is_bad or is_of_expiry(each)]
     step = status.next_step
-    shows_own = first.remedy and step is None
+    is_external = status.diagnosis is not None and not status.diagnosis.evidence.managed
+    shows_own = first.remedy and (step is None or is_external)
     lines = [
         headline(first),
         wrapped("  ", clean(first.why)) if first.why else "",

@@ -17,6 +17,7 @@ from etcdpilot.workflows.context.cluster_file import read_file
 from etcdpilot.workflows.doctor.status_verdict import Meanwhile, judged_cluster
 
 if TYPE_CHECKING:
+    from etcdpilot.etcd.cluster_connection import ClientConfig
     from etcdpilot.model.findings import Finding
     from etcdpilot.model.reports.diagnosis import Diagnosis
     from etcdpilot.model.reports.status import Status
@@ -36,6 +37,14 @@ async def with_next_step(
     assert step is not None
     findings = (in_line_with(step, x, diagnosis.findings[0]) for x in diagnosis.findings)
     return replace(diagnosis, findings=tuple(findings), next_step=step)
+
+
+async def with_external_step(config: ClientConfig, diagnosis: Diagnosis) -> Diagnosis:
+    if not diagnosis.is_bad:
+        return diagnosis
+    from etcdpilot.workflows.repair.external import next_external_step
+
+    return replace(diagnosis, next_step=await next_external_step(config, diagnosis))
 
 
 def in_line_with(step: NextStep, finding: Finding, first: Finding) -> Finding:

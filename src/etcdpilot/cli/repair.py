@@ -1,0 +1,73 @@
+"""`repair`: leads from a broken cluster to a healthy one."""
+
+from __future__ import annotations
+
+from contextlib import nullcontext
+from dataclasses import replace
+
+import click
+
+from etcdpilot.console import invocation
+from etcdpilot.console.restores import LOST
+from etcdpilot.model.errors import EtcdpilotError
+
+FOLDER = click.Path(exists=True, file_okay=False, resolve_path=True)
+PATH = click.Path(exists=True, resolve_path=True)
+
+
+@click.command(cls=invocation.HostListCommand)
+@invocation.shared(invocation.FILE, invocation.OUTPUT, invocation.YES, invocation.DIFF)
+@click.option("--dry-run", is_flag=True, help="Show the cause and the first plan. Change nothing.")
+@LOST
+@click.option("--member", multiple=True, help="Of separate clusters, keep this member's data.")
+@click.option("--rebuild", is_flag=True, help="Allow a new cluster from the data that is left.")
+@click.option("--accept-data-loss", is_flag=True, help="Allow a repair that loses writes.")
+@click.option("--accept-guess", is_flag=True, help="Allow corrections that are only likely.")
+@click.option("--new-ca", is_flag=True, help="Allow a new CA. Clients then need new certificates.")
+@click.option("--backup", type=PATH, help="Snapshot to use if the data is lost or damaged.")
+@click.option("--etcd-dir", type=FOLDER, help="For an adoption: etcd's binaries, not downloaded.")
+@click.option("--ca-key", type=PATH, help="For an adoption: the CA key, if no host has it.")
+@invocation.shared(invocation.ENDPOINTS)
+def repair(
+    call: invocation.Invocation,
+    dry_run: bool,
+    lost: tuple[str, ...],
+    member: tuple[str, ...],
+    backup: str | None,
+    etcd_dir: str | None,
+    ca_key: str | None,
+    **allowed: bool,
+) -> None:
+    """Repair what `doctor` finds, least loss first. Shows each cause and plan, and asks.
+
+    Selects the cluster as `doctor` does. --yes confirms plans, but never accepts a loss, a lost
+    host, one of several histories, or a guess: these have their own options. Exits with 1 if a
+    fault is left, and with 3 if an answer is missing."""
+    from etcdpilot.console.documents import dump
+    from etcdpilot.console.repair.loop import RepairLoop
+    from etcdpilot.files.scratch import scratch_folder
+    from etcdpilot.state.directory import state_home
+    from etcdpilot.workflows.members.adopt import AdoptionOptions
+
+    if len(member) > 1:
+        raise click.UsageError("Name one --member: etcd cannot merge separate clusters.")
+    answers: list[tuple[str, ...]] = [("--lost", name) for name in lost]
+    answers += [("--member", name) for name in member]
+    answers += [("--" + name.replace("_", "-"),) for name, is_set in allowed.items() if is_set]
+    call = replace(call, external=call.external.with_password())
+    user, password = call.external.login()
+    ssh = call.external.hosts
+    adoption = AdoptionOptions((), "", ssh.identity, ssh.accept_new, ca_key or "")
+    adoption = replace(adoption, user=user or "", password=password, etcd_dir=etcd_dir or "")
+    with scratch_folder() if dry_run else nullcontext(state_home()) as home:
+        loop = RepairLoop(call, answers, adoption, home, backup, dry_run)
+        report = loop.report
+        try:
+            loop.run()
+        except EtcdpilotError as error:
+            if not report.causes:
+                raise
+            report.error = error
+    click.echo(dump(report.document()) if call.wants_json else report.text())
+    if report.error is not None:
+        raise SystemExit(report.error.exit_code) if call.wants_json else report.error

@@ -1,0 +1,1 @@
+"""The loop of `repair`, its questions and its report."""

@@ -1,0 +1,50 @@
+"""Shows the plans of a repair, saves the data before its first step, and notes each step."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from etcdpilot.console.advice import say
+from etcdpilot.console.dialog import Terminal, ignoring_closed_output
+from etcdpilot.console.repair.report import RepairReport
+from etcdpilot.console.text import wrapped
+from etcdpilot.model.errors import ClusterFailed, EtcdpilotError
+from etcdpilot.model.plans.events import Done, Event
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.steps.steps import MoveDataAside
+from etcdpilot.workflows.backup.backups import save
+from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+
+@dataclass(kw_only=True)
+class RepairDialog(Terminal):
+    report: RepairReport
+    saves: bool
+    unhealthy: ClusterFailed | None = None
+    members: set[str] = field(default_factory=set)  # whose hosts were changed
+
+    def show_plan(self, plan: Plan) -> None:
+        self.report.plans.append(plan)
+        with ignoring_closed_output():
+            say(self.text_of(plan))
+
+    async def ask(self, context: ClusterContext, plan: Plan) -> None:
+        """The snapshot stays out of the store: wrong data must not become `latest`."""
+        await super().ask(context, plan)
+        if self.saves and self.report.backup is None:
+            file = context.state.root / f"before-repair-{context.clock.now():%Y%m%dT%H%M%S}.db"
+            try:
+                self.report.backup = (await save(context, file)).where
+            except EtcdpilotError as error:
+                say(wrapped("! ", f"Going on without a backup. {error.what}"))
+
+    def show_event(self, event: Event) -> None:
+        super().show_event(event)
+        if isinstance(event, Done):
+            self.report.changes.append(event.step.title)
+            self.members.update(event.step.hosts)
+            if isinstance(event.step, MoveDataAside):
+                self.report.kept.append((event.step.member, f"{event.step.path}.aside-*"))
+
+    def conclude(self, unhealthy: ClusterFailed | None) -> None:
+        self.unhealthy = unhealthy  # only the next look decides the exit code

@@ -1,0 +1,246 @@
+"""Runs the rounds of `repair`: a look, the next step, its question, and its change.
+
+Nothing is remembered between runs. After an interruption, the first look finds what is left.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import time
+from collections import defaultdict
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+import click
+
+from etcdpilot.console import endpoints
+from etcdpilot.console.advice import say, select, selection
+from etcdpilot.console.backup_stores import Finder
+from etcdpilot.console.changes import format_for
+from etcdpilot.console.diagnosis import finding_text
+from etcdpilot.console.dialog import confirm_steps
+from etcdpilot.console.invocation import Invocation
+from etcdpilot.console.recoveries import recover_cluster
+from etcdpilot.console.repair.dialog import RepairDialog
+from etcdpilot.console.repair.questions import ACCEPT_LOSS, Option, answer_to
+from etcdpilot.console.repair.report import RepairReport
+from etcdpilot.console.restores import after_text
+from etcdpilot.console.text import wrapped
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.edits import FileEdit, ServiceEdit, member_edits, spec_edits
+from etcdpilot.model.errors import Busy, EtcdpilotError, LeftUnhealthy, LockLost, Refused
+from etcdpilot.model.next_step import RESTORES, NextStep, Question, Repair, Task, Topic
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.survivors import RECOVERIES
+from etcdpilot.state.directory import state_home
+from etcdpilot.workflows.backup import restore
+from etcdpilot.workflows.backup.restore_plans import RestoreOptions
+from etcdpilot.workflows.commands.table import open_change
+from etcdpilot.workflows.doctor.diagnose import diagnose_cluster, diagnose_external_cluster
+from etcdpilot.workflows.members.adopt import AdoptionOptions
+from etcdpilot.workflows.members.in_place import correct_in_place
+from etcdpilot.workflows.repair import external
+from etcdpilot.workflows.repair.adoption import adopt, earlier_adoption
+from etcdpilot.workflows.repair.external import REPAIR, next_external_step, question_about_guess
+from etcdpilot.workflows.repair.next_step import next_step
+from etcdpilot.workflows.repair.trials import after_edits
+
+MOST_ROUNDS = 40
+SETTLING_PAUSES = (1.0, 2.0, 4.0)  # seconds, for members that have just started
+LOCK_PAUSES = (5.0,) * 7  # the lock of a killed command lasts for 30 s
+DECLINED = ("REF-001", "REF-002")
+LATE_TOPICS = {"REF-043": Topic.DATA_LOSS, "CLU-001": Topic.HISTORY, "CLU-002": Topic.HISTORY}
+ADOPTION = (
+    "This repair needs an adoption. Under systemd, members that get new files run etcdpilot's unit "
+    "and binaries from then on, with the same options. Replaced files are kept as "
+    "*.before-etcdpilot. Manifests of kubeadm are not edited. The cluster file is below {}."
+)
+
+
+@dataclass
+class RepairLoop:
+    call: Invocation
+    answers: list[Option]
+    adoption: AdoptionOptions
+    home: Path  # of the files of adoptions
+    backup: str | None
+    dry_run: bool
+    report: RepairReport = field(default_factory=RepairReport)
+    # A repair is tried once for each set of faults.
+    tried: dict[frozenset[str], list[Repair]] = field(default_factory=lambda: defaultdict(list))
+    pauses: list[float] = field(default_factory=list)
+    lock_pauses: list[float] = field(default_factory=lambda: list(LOCK_PAUSES))
+
+    def run(self) -> None:
+        """Return when nothing needs a repair. Otherwise raise what is left to do."""
+        ctx = click.get_current_context()
+        for _ in range(MOST_ROUNDS):
+            # The files that were read over SSH last as long as their context.
+            ctx.meta.pop(endpoints.ON_HOSTS, None)
+            ctx.meta.pop(endpoints.IN_PODS, None)
+            with click.Context(ctx.command, ctx.parent, ctx.info_name):
+                self.choose_cluster()
+                diagnosis, step = asyncio.run(self.look())
+                if self.continue_adoption(diagnosis):
+                    continue
+                if step is None:
+                    return
+                if self.pauses and (not isinstance(step, Repair) or step.command == REPAIR):
+                    time.sleep(self.pauses.pop(0))
+                else:
+                    self.take(step, diagnosis)
+        raise LeftUnhealthy("The faults keep changing.", remedy=Remedy(Command("doctor --watch")))
+
+    def choose_cluster(self) -> None:
+        self.cluster = self.call.choose_cluster()
+        if self.report.cluster_file is None:
+            self.typed = selection()
+        elif self.dry_run:
+            select(self.typed)
+
+    async def look(self) -> tuple[Diagnosis, NextStep | None]:
+        if isinstance(self.cluster, endpoints.ExternalCluster):
+            self.config = self.cluster.config()
+            diagnosis = await diagnose_external_cluster(self.config, self.cluster.name)
+            return diagnosis, await next_external_step(
+                self.config, diagnosis, self.tried_for(diagnosis)
+            )
+        async with endpoints.opened(self.cluster, self.call.external) as context:
+            diagnosis = await diagnose_cluster(context)
+            tried = [each.command for each in self.tried_for(diagnosis) if each.command]
+            return diagnosis, await next_step(self.cluster, context, diagnosis, tried)
+
+    def tried_for(self, diagnosis: Diagnosis) -> list[Repair]:
+        faults = (f"{x.rule} {x.where}" for x in diagnosis.findings if x.severity.is_bad)
+        return self.tried[frozenset(faults)]
+
+    def continue_adoption(self, diagnosis: Diagnosis) -> bool:
+        file = earlier_adoption(diagnosis.evidence) if diagnosis.evidence.installed else None
+        if file is not None:
+            endpoints.print_note(f"An earlier repair has adopted this cluster. Using {file}")
+            self.use(file)
+        return file is not None
+
+    def use(self, file: Path) -> None:
+        login = endpoints.ExternalCluster(user=self.call.external.user)
+        self.call = replace(self.call, file=str(file), state=None, external=login)
+        self.report.cluster_file = str(file)
+
+    def take(self, step: NextStep, diagnosis: Diagnosis) -> None:
+        cause = step.cause
+        is_new = (cause.rule, cause.where) not in self.report.causes
+        self.report.causes.setdefault((cause.rule, cause.where), cause)
+        if isinstance(step, Task):
+            say("\n" + finding_text(replace(cause, remedy="") if diagnosis.inputs else cause))
+            raise LeftUnhealthy("etcdpilot cannot repair this by itself.", remedy=step.remedy)
+        if is_new:
+            say("\n" + finding_text(replace(cause, remedy="")) + "\n")
+        repair = self.answer(step) if isinstance(step, Question) else step
+        if repair in self.tried_for(diagnosis):
+            raise LeftUnhealthy("The last round has made no progress.", remedy=cause.remedy)
+        for edit in dict.fromkeys(repair.remedy.edits):
+            if not isinstance(edit, ServiceEdit):
+                say(wrapped("", edit.wording))
+        if self.dry_run and repair.command != REPAIR:
+            asyncio.run(self.preview(repair))
+            raise LeftUnhealthy("A repair is needed. This dry run has changed nothing.")
+        self.tried_for(diagnosis).append(repair)
+        try:
+            self.carry_out(repair, diagnosis)
+        except Busy as busy:
+            if not self.lock_pauses:
+                raise
+            endpoints.print_note(f"{busy.what} Waiting for its lock.")
+            time.sleep(self.lock_pauses.pop())
+            self.tried_for(diagnosis).pop()
+        except EtcdpilotError as error:
+            is_restore = repair.command is not None and repair.command.verb in RESTORES
+            is_declined = isinstance(error, Refused) and error.code in DECLINED
+            if is_restore or is_declined or isinstance(error, LockLost):
+                raise
+            say(wrapped("! ", error.whole))
+            if error.advice.edits:
+                self.take(question_about_guess(replace(cause, remedy=error.advice)), diagnosis)
+
+    def answer(self, question: Question) -> Repair:
+        if sys.stdin.isatty() and not self.dry_run:
+            return answer_to(question, self.answers, None)
+        _, *words = replace(REPAIR, again=True).selected(self.typed)
+        again = Command(words=tuple(words), selects=False)
+        return answer_to(question, self.answers, again.plus("--yes") if self.call.yes else again)
+
+    def dialog(self, *, saves: bool) -> RepairDialog:
+        question = confirm_steps(yes=self.call.yes)
+        return RepairDialog(question, format_for(self.call), report=self.report, saves=saves)
+
+    async def preview(self, repair: Repair) -> None:
+        """Show the plan, except that of a restore, which would copy the data."""
+        dialog = self.dialog(saves=False)
+        if isinstance(self.cluster, endpoints.ExternalCluster):
+            dialog.show_plan(await external.plan_of_repair(self.config, repair))
+        elif repair.command and repair.command.verb not in RESTORES:
+            async with open_change(repair.command, self.cluster) as change:
+                edited = after_edits(change, spec_edits(repair.remedy))
+                dialog.show_plan(await endpoints.preview_on(self.cluster, edited))
+        else:
+            say(wrapped("", repair.remedy))
+
+    def carry_out(self, repair: Repair, diagnosis: Diagnosis) -> None:
+        command = repair.command
+        if command == REPAIR:
+            self.use(asyncio.run(adopt(diagnosis.evidence, self.adoption, self.home)))
+            say(wrapped("! ", ADOPTION.format(state_home() / "adopted")))
+            return
+        self.pauses = list(SETTLING_PAUSES)
+        dialog = self.dialog(saves=not (command and command.verb in RESTORES))
+        if command is None:
+            edits = member_edits(repair.remedy)
+            self.report.kept += asyncio.run(correct_in_place(self.config, edits, dialog))
+            files = (
+                x for x in edits if isinstance(x, FileEdit) and x.target.name in dialog.members
+            )
+            self.report.changes += [f"write {each.path}{each.target.on_host}" for each in files]
+        elif command.verb in RECOVERIES:
+            self.recover(repair, command, dialog)
+        else:
+            asyncio.run(self.execute(repair, command, dialog))
+
+    async def execute(self, repair: Repair, command: Command, dialog: RepairDialog) -> None:
+        managed = endpoints.if_managed(self.cluster)
+        async with AsyncExitStack() as stack:
+            if managed and self.backup and command.words[:2] == ("restore", "latest"):
+                finder = Finder(self.call.file, self.call.state, None)
+                source = await stack.enter_async_context(finder.snapshot(self.backup))
+                terms = restore.terms_for(managed.state, source.manifest)
+                file = restore.SnapshotFile(source.path, source.name, terms, source.is_temporary)
+                options = RestoreOptions(lost=command.values_of("--lost"))
+                change = restore.restoring(managed.state, file, options)
+            else:
+                change = await stack.enter_async_context(open_change(command, managed))
+            change = after_edits(change, spec_edits(repair.remedy))
+            await endpoints.execute_on(self.cluster, change, dialog)
+        if dialog.unhealthy and dialog.unhealthy.advice.edits:
+            raise dialog.unhealthy
+        if managed and command.verb == "restore":
+            say(after_text(managed.wanted, restore.completed_restore(managed.state)))
+
+    def recover(self, repair: Repair, command: Command, dialog: RepairDialog) -> None:
+        """Only the copies of the data show a loss, or separate histories. Then ask again."""
+        accepts = ACCEPT_LOSS in command.words or (ACCEPT_LOSS,) in self.answers
+        options = RestoreOptions(command.verb, command.values_of("--lost"), False, accepts)
+        member = next(iter(command.values_of("--member")), None)
+        try:
+            recover_cluster(self.call, options, member, None, self.backup, dialog)
+        except Refused as refusal:
+            ways = [x for x in refusal.advice.commands if x.verb in RECOVERIES]
+            topic = LATE_TOPICS.get(refusal.code)
+            if topic is None or not ways:
+                raise
+            answers = tuple(Repair(repair.cause, Remedy(each), each) for each in ways)
+            text = f"{refusal.what}\n{refusal.why}"
+            chosen = self.answer(Question(repair.cause, topic, text, answers)).command
+            if chosen is None or chosen.words == command.words:
+                raise
+            self.recover(repair, chosen, dialog)

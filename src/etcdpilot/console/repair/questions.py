@@ -1,0 +1,84 @@
+"""Gets the answer to a question of `repair`: from an option, or on the terminal."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import replace
+
+import click
+
+from etcdpilot.console.dialog import ask, prompting
+from etcdpilot.console.text import wrapped
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import Refused
+from etcdpilot.model.next_step import Question, Repair, Task, Topic
+from etcdpilot.model.reports.survivors import RECOVERIES
+
+Option = tuple[str, ...]  # its name, and its value unless it is a flag
+ACCEPT_LOSS = "--accept-data-loss"
+
+
+def options_for(question: Question, answer: Repair | Task) -> list[Option]:
+    """Return the options of `repair` that give this answer. Some need their own command."""
+    if isinstance(answer, Task) or (answer.command and answer.command.placeholders):
+        return []
+    command = answer.command or Command()
+    if ACCEPT_LOSS in command.words:
+        return [(ACCEPT_LOSS,)]
+    options: list[Option] = [("--lost", name) for name in command.values_of("--lost")]
+    if question.topic is Topic.LOST_HOST and not options:
+        options.append(("--lost", str(command.arguments[0])))
+    if question.topic is Topic.HISTORY:
+        options += [("--member", name) for name in command.values_of("--member")]
+    if "--new-ca" in command.words:
+        options.append(("--new-ca",))
+    if command.verb in RECOVERIES:
+        options = options or [("--rebuild",)]
+    elif command.verb == "restore" or question.topic is Topic.DATA_LOSS:
+        options.append((ACCEPT_LOSS,))
+    if question.topic is Topic.CONSENT and answer.remedy.edits:
+        options.append(("--accept-guess",))
+    return options
+
+
+def answer_to(question: Question, given: Collection[Option], again: Command | None) -> Repair:
+    """Return the chosen repair. Without a terminal, refuse with the ways to answer `again`."""
+    ways = []
+    repairs = [each for each in question.answers if isinstance(each, Repair)]
+    for repair in repairs:
+        if options := options_for(question, repair):
+            if all(each in given for each in options):
+                return repair
+            missing = [word for each in options if each not in given for word in each]
+            ways.append(again and again.plus("{}", missing))
+    if again is None:
+        return ask_on_terminal(question, repairs)
+    remedy = Remedy(*(each.remedy for each in question.answers))
+    if ways:
+        remedy = Remedy(remedy, "To give this answer, and go on with the repair:", *ways)
+    raise Refused(question.text, remedy=remedy, code="REF-001").with_facts(
+        topic=question.topic.value
+    )
+
+
+def ask_on_terminal(question: Question, repairs: list[Repair]) -> Repair:
+    click.echo(wrapped("? ", question.text, err=True), err=True)
+    for answer in question.answers:
+        is_numbered = isinstance(answer, Repair) and len(repairs) > 1
+        start = f"  {repairs.index(answer) + 1}. " if is_numbered else "  "  # type: ignore[arg-type]
+        click.echo(wrapped(start, answer.remedy, err=True), err=True)
+    with prompting():
+        if len(repairs) > 1:
+            numbers = click.IntRange(0, len(repairs))
+            number: int = click.prompt("Type a number, or 0 to stop", 0, type=numbers, err=True)
+        else:
+            number = int(bool(repairs) and ask("Go on with this repair?"))
+    if not number:
+        raise Refused("This was not carried out, because you answered no.", code="REF-002")
+    repair = repairs[number - 1]
+    if repair.command is None:
+        return repair
+    words = (
+        x if isinstance(x, str) else click.prompt(x.text, err=True) for x in repair.command.words
+    )
+    return replace(repair, command=Command(words=tuple(words)))

@@ -1,0 +1,53 @@
+"""Collects and shows what a repair has found and changed."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Any
+
+from etcdpilot.console import errors
+from etcdpilot.console.advice import selection
+from etcdpilot.console.documents import finding_document, plan_document
+from etcdpilot.console.text import clean, marked, wrapped
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.plans.plans import Plan
+
+
+@dataclass
+class RepairReport:
+    causes: dict[tuple[str, str], Finding] = field(default_factory=dict)
+    plans: list[Plan] = field(default_factory=list)
+    changes: list[str] = field(default_factory=list)
+    kept: list[tuple[str, str]] = field(default_factory=list)  # a host or a member, and a path
+    backup: str | None = None
+    cluster_file: str | None = None  # of an adoption
+    error: EtcdpilotError | None = None  # why it has ended before the cluster was healthy
+
+    def text(self) -> str:
+        sections = {
+            "What was wrong": [f"{x.where}: {x.what} [{x.rule}]" for x in self.causes.values()],
+            "What was changed": self.changes,
+            "Old files": [f"{place or 'this machine'}: {path}" for place, path in self.kept],
+            "Backup": [self.backup] if self.backup else [],
+            "Cluster file, for -f": [self.cluster_file] if self.cluster_file else [],
+        }
+        lines = [""] if self.causes else []
+        for title, rows in sections.items():
+            if rows and self.changes:
+                lines += [f"{title}:", *(wrapped("  ", clean(row)) for row in dict.fromkeys(rows))]
+        if self.error is None:
+            lines.append(marked(True, "Repaired." if self.changes else "Nothing needs a repair."))
+        return "\n".join(lines)
+
+    def document(self) -> dict[str, Any]:
+        return {
+            "healthy": self.error is None,
+            "causes": [finding_document(each) for each in self.causes.values()],
+            "plans": [plan_document(each) for each in self.plans],
+            "changes": self.changes,
+            "kept": [{"place": place or None, "path": path} for place, path in self.kept],
+            "backup": self.backup,
+            "cluster_file": self.cluster_file,
+            "error": self.error and errors.document(self.error, selection()),
+        }

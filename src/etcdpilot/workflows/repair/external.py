@@ -1,0 +1,139 @@
+"""Chooses the next step for a cluster without a cluster file.
+
+The smallest change comes first: the edits that findings carry, then what etcd's API allows, and an
+adoption only for faults that need it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+
+from etcdpilot.diagnosing.start_faults import failed_members
+from etcdpilot.etcd.cluster_connection import ClientConfig
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.edits import Rejoin, member_edits, spec_edits
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.next_step import NextStep, Question, Repair, Task, Topic
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.certificate_rows import is_blocking
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.spec.managers import Kubeadm
+from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
+from etcdpilot.workflows.commands.table import open_change
+from etcdpilot.workflows.context.cluster_context import open_external
+from etcdpilot.workflows.members.in_place import preview_correction, unfinished_edits
+
+REPAIR = Command("repair")  # as the command of a step, it stands for an adoption
+BY_API = ("recover nospace", "defrag", "member update", "member promote")
+WITH_FILE = ("adopt", "recover quorum", "recover data", "restore", "pki rescue")
+ABSENT = ("CLU-004", "CLU-006", "CLU-007")
+SEPARATE = ("CLU-001", "CLU-002")
+INTERRUPTED = Finding("TOOL-001", Severity.ERROR, "cluster", "A repair was interrupted.")
+OWN_FILE = Remedy("If etcdpilot manages it, name its cluster file:", Command("repair -f FILE"))
+MORE_ACCESS = Remedy(
+    "To start and correct members, etcdpilot needs SSH access to the hosts of all of them:",
+    Command("repair --host HOST…", selects=False),
+)
+
+
+async def next_external_step(
+    config: ClientConfig, diagnosis: Diagnosis, tried: Collection[Repair] = ()
+) -> NextStep | None:
+    """Return None if nothing needs a repair. The repairs in `tried` have not helped."""
+    faults = [each for each in diagnosis.findings if each.severity.is_bad]
+    if not faults and not unfinished_edits(config):
+        return None
+    faults = faults or [INTERRUPTED]
+    in_vain = [(each.command, each.remedy.edits) for each in tried]
+    obstacle = ""
+    for step in candidates(config, diagnosis, faults):
+        repair = step.answers[-1] if isinstance(step, Question) else step
+        assert isinstance(repair, Repair)
+        if (repair.command, repair.remedy.edits) in in_vain:
+            continue
+        if repair.command == REPAIR:
+            return step
+        try:
+            plan = await plan_of_repair(config, repair)
+            require_no_refusals(plan)
+            if plan.steps:
+                return step
+        except EtcdpilotError as error:
+            obstacle = obstacle or f"{error.what} {error.why}"
+    lacks_hosts = len(config.installed) < max(diagnosis.quorum.voters, 1)
+    access = MORE_ACCESS if lacks_hosts and may_change_hosts(diagnosis) else None
+    follow = f"Follow the finding {faults[0].rule} of {faults[0].where}."
+    return Task(faults[0], Remedy(follow, obstacle, OWN_FILE if is_ours(config) else access))
+
+
+async def plan_of_repair(config: ClientConfig, repair: Repair) -> Plan:
+    if repair.command is None:
+        return await preview_correction(config, member_edits(repair.remedy))
+    async with open_change(repair.command, None) as change, open_external(config) as context:
+        return await plan_if_allowed(context, change)
+
+
+def candidates(
+    config: ClientConfig, diagnosis: Diagnosis, faults: Sequence[Finding]
+) -> Iterator[Repair | Question]:
+    has_hosts = bool(config.installed) and may_change_hosts(diagnosis) and not is_ours(config)
+    editable = [each for each in faults if has_hosts and member_edits(each.remedy)]
+    certain = [x for x in editable if not any(edit.is_guess for edit in member_edits(x.remedy))]
+    edits = [*unfinished_edits(config), *(x for each in certain for x in member_edits(each.remedy))]
+    if edits:
+        remedy = Remedy("Correct and start the members in place:", REPAIR, edits=edits)
+        yield Repair((certain or faults)[0], remedy)
+    for fault in faults:
+        for command in Remedy(fault.remedy).commands[:1]:
+            if command.verb in BY_API and not command.placeholders:
+                yield Repair(fault, Remedy("Repair it through etcd's API:", command), command)
+    yield from (question_about_guess(each) for each in editable if each not in certain)
+    if has_hosts and needs_adoption(diagnosis, faults):
+        yield Repair(faults[0], Remedy("Adopt the cluster, and repair it:", REPAIR), REPAIR)
+    if diagnosis.quorum.holds and may_change_hosts(diagnosis):
+        reached = {each.name for each in (*config.installed, *failed_members(diagnosis.evidence))}
+        absent = (each for each in faults if each.rule in ABSENT and each.where not in reached)
+        yield from map(question_about_host, absent)
+
+
+def is_ours(config: ClientConfig) -> bool:
+    return any("etcdpilot.json" in each.machine.names("/etc/etcd") for each in config.installed)
+
+
+def may_change_hosts(diagnosis: Diagnosis) -> bool:
+    """Tell whether systemd or kubeadm runs the members. Other managers have their own steps."""
+    manager = diagnosis.evidence.manager
+    is_known = manager.can_be_adopted or isinstance(manager, Kubeadm)
+    return is_known and diagnosis.evidence.pods is None
+
+
+def needs_adoption(diagnosis: Diagnosis, faults: Sequence[Finding]) -> bool:
+    verbs = {command.verb for each in faults for command in Remedy(each.remedy).commands}
+    if verbs.intersection(WITH_FILE) or any(map(is_blocking, faults)):
+        return True
+    if any(each.rule in (*SEPARATE, "DATA-019") for each in faults):
+        return True
+    managers = (each.manager for each in diagnosis.evidence.installed)
+    if any(isinstance(each, Kubeadm) and each.parked for each in managers):
+        return True
+    lacks_data = any(each.is_spoiled for each in failed_members(diagnosis.evidence))
+    return lacks_data and not diagnosis.quorum.holds
+
+
+def question_about_guess(fault: Finding) -> Question:
+    edits = Remedy(fault.remedy).edits
+    command = Command("apply") if spec_edits(fault.remedy) else None
+    answers = (Repair(fault, Remedy(*edits, command), command),)
+    if any(isinstance(each, Rejoin) and each.is_guess for each in edits):
+        text = f"{fault.where} may have writes that the others lack. Do you accept their loss?"
+        return Question(fault, Topic.DATA_LOSS, text, answers)
+    return Question(fault, Topic.CONSENT, "This correction is a guess. Is it right?", answers)
+
+
+def question_about_host(fault: Finding) -> Question:
+    remove = Command("member remove {}", fault.where)
+    start = Task(fault, Remedy("If not, start the member. That loses nothing.", MORE_ACCESS))
+    give_up = Repair(fault, Remedy("If so, remove it. The others keep the data:", remove), remove)
+    text = f"Is the host of {fault.where} gone for good?"
+    return Question(fault, Topic.LOST_HOST, text, (start, give_up))

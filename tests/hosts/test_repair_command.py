@@ -1,0 +1,181 @@
+"""`repair --host` and its questions heal clusters that were built by hand."""
+
+from dataclasses import replace
+
+import pytest
+
+from lab.probes import until
+from tests.extent import only_long
+from tests.hosts.adopted_clusters import ETCD as RELEASES
+from tests.hosts.foreign_layouts import ALLBLUE, DEBIAN
+from tests.hosts.host_option import selecting
+from tests.hosts.printed_remedies import SETTINGS
+from tests.hosts.site import ETCD
+from tests.hosts.tutorial_cluster import KEYS, Tutorial
+
+pytestmark = pytest.mark.timeout(600)
+USUAL = replace(DEBIAN, service=DEBIAN.service.replace("on-abnormal", "on-failure\nRestartSec=10"))
+WIPE = f"rm -rf {USUAL.data}/member"
+
+
+class Broken(Tutorial):
+    def run(self, *words, **more):
+        home = {"XDG_STATE_HOME": str(self.folder / "state")}
+        return super().run(*words, env=home, **{"timeout": 300, **more})
+
+    def repair(self, *answers, code=0):
+        words = ("--yes", *selecting(self.hosts), "--etcd-dir", str(ETCD.directory), *answers)
+        done = self.run("repair", *words, code=code)
+        print(done.stdout, done.stderr)
+        return done.stdout + done.stderr
+
+    def assert_whole(self, *, adopted):
+        self.run("health", *selecting(self.hosts))
+        kept = self.json_output("kv", "get", "/kept/", "--prefix", *selecting(self.hosts[-1:]))
+        assert len(kept["kvs"]) == KEYS
+        assert any(self.folder.glob("state/etcdpilot/adopted/*")) == adopted
+
+    def restart_after(self, script, *hosts):
+        self.stop(*hosts)
+        for host in hosts or self.hosts:
+            host.run(f"{script}; systemctl daemon-reload")
+        self.start(*hosts)
+
+    def wait_for_failure(self, *hosts):
+        for host in hosts or self.hosts:
+            until(lambda host=host: host.show("etcd", "Result") != "success", 60)
+
+    def write_keys_again(self, host):
+        puts = "".join(f"put /kept/{number} x\n" for number in range(KEYS))
+        until(lambda: self.etcdctl(f"txn <<END\n\n{puts}\n\nEND", at=host), 60)
+
+
+@pytest.fixture
+def site(three_hosts, tmp_path):
+    yield Broken(three_hosts, tmp_path, USUAL)
+    three_hosts.remove_additional_addresses()
+
+
+def test_an_option_that_is_both_flag_and_variable_is_corrected_in_place(site):
+    site.restart_after(f"sed -i 's/$DAEMON_ARGS/--name=${{ETCD_NAME}}/' {USUAL.unit}")
+    site.wait_for_failure()
+    site.repair()
+    site.assert_whole(adopted=False)
+
+
+@only_long
+def test_all_members_have_new_addresses(site):
+    site.stop()
+    script = f"{WIPE}; cp {SETTINGS} /root/settings"
+    for number, host in enumerate(site.hosts):
+        site.lab.add_second_address(host, f"10.77.0.24{number}")
+        script += f"; sed -i 's/{host.address}:2380/10.77.0.24{number}:2380/g' {SETTINGS}"
+    site.restart_after(script)
+    site.write_keys_again(site.hosts[0])
+    site.stop()
+    site.lab.remove_additional_addresses()
+    site.start()
+    site.wait_for_failure()
+    assert "--rebuild" in site.repair("--accept-guess", code=3)
+    site.repair("--rebuild")
+    site.assert_whole(adopted=True)
+
+
+@only_long
+def test_a_quota_flag_is_ignored_because_of_a_configuration_file(site):
+    as_yaml = f"sed -E 's/^ETCD_([^=]*)=/\\L\\1: /; y/_/-/' {SETTINGS} > /etc/etcd.yml"
+    more = f"printf 'data-dir: {USUAL.data}\\nquota-backend-bytes: 4194304\\n' >> /etc/etcd.yml"
+    flags = "--quota-backend-bytes=67108864 --config-file /etc/etcd.yml"
+    site.restart_after(
+        f"{as_yaml}; {more}; : > {SETTINGS}; sed -i 's,$DAEMON_ARGS,{flags},' {USUAL.unit}"
+    )
+    site.write_keys_again(site.hosts[0])
+    site.hosts[0].run("head -c 500000 /dev/zero > /root/value")
+    assert not all(site.etcdctl(f"put /large/{number} < /root/value") for number in range(30))
+    site.repair("--accept-guess")
+    assert all("67108864" in host.read("/etc/etcd.yml") for host in site.hosts)
+    site.assert_whole(adopted=False)
+
+
+@only_long
+def test_a_package_has_started_three_clusters(site):
+    alone = f"{WIPE}; mv {SETTINGS} /root/settings; systemctl start etcd; systemctl stop etcd"
+    site.restart_after(f"{alone}; mv /root/settings {SETTINGS}")
+    site.write_keys_again(site.hosts[1])
+    assert "--member etcd-2" in site.repair("--accept-data-loss", "--rebuild", code=3)
+    site.repair("--member", "etcd-2")
+    site.assert_whole(adopted=True)
+
+
+@only_long
+def test_an_older_binary_was_installed(site):
+    site.stop()
+    for host in site.hosts:
+        host.run(f"rm {USUAL.program}")
+        host.put(RELEASES["3.4.23"].directory / "etcd", USUAL.program, 0o755)
+    site.start()
+    site.wait_for_failure()
+    site.repair("--dry-run", code=1)
+    assert not (site.folder / "state").exists()
+    site.repair()
+    site.assert_whole(adopted=True)
+
+    site.stop(site.hosts[0])
+    assert "An earlier repair has adopted" in site.repair()
+
+
+@only_long
+def test_a_snapshot_was_restored_on_one_member(site):
+    host = site.hosts[0]
+    site.save_snapshot()
+    assert site.etcdctl("put later x")
+    host.put(ETCD.directory / "etcdutl", "/usr/sbin/etcdutl", 0o755)
+    options = (
+        "--name $ETCD_NAME --initial-cluster $ETCD_INITIAL_CLUSTER --initial-cluster-token debian "
+        f"--initial-advertise-peer-urls $ETCD_INITIAL_ADVERTISE_PEER_URLS --data-dir {USUAL.data}"
+    )
+    restore = f". {SETTINGS}; /usr/sbin/etcdutl snapshot restore /root/backup.db {options}"
+    site.restart_after(f"rm -r {USUAL.data}; {restore}; chown -R etcd: {USUAL.data}", host)
+    until(lambda: "panic" in host.journal("etcd"), 60)
+    site.repair()
+    site.assert_whole(adopted=False)
+    site.run("kv", "get", "later", *selecting([host]))
+
+
+@only_long
+def test_the_start_takes_longer_than_systemd_allows(site):
+    host = site.hosts[2]
+    site.restart_after(f"sed -i '/^Type=/a TimeoutStartSec=10ms' {USUAL.unit}", host)
+    site.wait_for_failure(host)
+    site.repair()
+    site.assert_whole(adopted=False)
+
+
+@only_long
+def test_all_certificates_have_expired(three_hosts, tmp_path):
+    site = Broken(three_hosts, tmp_path, ALLBLUE)
+    site.expire()
+    site.restart_after(":")
+    site.repair()
+    site.assert_whole(adopted=True)
+
+
+@only_long
+def test_most_hosts_are_gone(site):
+    for host in site.hosts[1:]:
+        host.power_cut()
+    assert "--lost etcd-2 --lost etcd-3" in site.repair("--accept-data-loss", code=3)
+    site.repair("--lost", "etcd-2", "--lost", "etcd-3", code=None)
+    site.hosts = site.hosts[:1]
+    site.assert_whole(adopted=True)
+
+
+@only_long
+def test_all_data_is_lost_and_a_backup_is_given(site):
+    site.save_snapshot()
+    site.stop()
+    for host in site.hosts:
+        host.run(WIPE)
+    assert "--accept-data-loss" in site.repair("--backup", "FILE", code=3)
+    site.repair("--backup", "FILE", "--accept-data-loss")
+    site.assert_whole(adopted=True)
