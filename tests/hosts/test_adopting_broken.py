@@ -200,6 +200,9 @@ def test_hosts_with_the_data_of_different_clusters_are_refused(
     stray.run(f"rm -r {DEBIAN.data}/member; sed -i '/^ETCD_INITIAL_CLUSTER=/d' /etc/default/etcd")
     stray.run("systemctl start etcd")  # as a cluster of its own
     site.stop()
+    assert site.adopt() == [["recover", "quorum"]]
+    for host in site.hosts:  # now nothing says that they belong together
+        host.run("sed -i '/^ETCD_INITIAL_CLUSTER=/d' /etc/default/etcd")
     ours = max(site.adopt(code=3), key=len)
     assert "2 clusters" in site.said and stray.address not in ours
     site.write(site.run(*ours[: ours.index(">")]).stdout)

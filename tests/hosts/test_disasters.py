@@ -59,7 +59,8 @@ def test_separate_clusters_become_the_chosen_one(three_hosts, tmp_path, ids):
     site.follow([*RECOVER, "--member", "etcd-2"])
     assert site.is_repaired()
     (saved,) = site.state.glob("set-aside/etcd-3-*.db")
-    assert f"{KEYS + 1} keys" in site.run("backup", "verify", str(saved)).stdout
+    site.run("kv", "undo", "/kept/", "--backup", str(saved), "--only-missing", "--yes")
+    assert site.ctl("get", f"/kept/{KEYS}", "--print-value-only").strip() == "3"
 
 
 def test_a_binary_that_the_data_rejects_is_replaced(three_hosts, tmp_path):

@@ -4,7 +4,7 @@ import shlex
 
 from etcdpilot.libs.envelope.keys import public_key_of
 from etcdpilot.state.directory import StateFolder
-from tests.simulation import in_pods, sharing
+from tests.simulation import disasters, in_pods, sharing
 from tests.simulation.drawing import DAYS, FAULTS
 from tests.simulation.site import AUTH, NAMES
 from tests.simulation.variants import RELEASES
@@ -23,6 +23,8 @@ def prepare(user, action):
     if action.name in (*FAULTS, *in_pods.FAULTS):
         fault(user, action.name, action.pick)
         return None
+    if action.name == "disaster":
+        return disasters.strike(user, action.pick)
     if action.name == "encrypt":
         return encrypt(user, action.pick)
     if action.name in sharing.EVENTS:

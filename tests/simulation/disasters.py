@@ -58,4 +58,10 @@ def separate(user):
     start_all(user, machines)
 
 
-DISASTERS = {"renumber": renumber, "downgrade": downgrade}
+def strike(user, pick):
+    """Separate clusters are not drawn: the promises know only one history."""
+    variant = user.site.variant
+    if variant.origin == "external" or variant.in_pods:
+        return
+    can_move = 1 < len(user.members) <= len(user.spare_hosts()) and not variant.has_outside_ca
+    (renumber if can_move and pick % 2 else downgrade)(user)

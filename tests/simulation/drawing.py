@@ -107,6 +107,8 @@ def draw(seed, *, only_pods=False, second=False):
     fatal = random.Random(f"fatal {seed}")
     if variant.origin == "built" and fatal.random() < 0.15:
         actions.insert(0, draw_command("fatal change", fatal))
+    elif fatal.random() < 0.05 and all(each.name != "adopt" for each in actions):
+        actions.insert(0, Action("disaster", fatal.randrange(PICKS)))
     return Sequence(variant, tuple(actions), chance.random() < 0.7)
 
 

@@ -19,6 +19,7 @@ from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.spec.certificates import CertificateSpec
 from etcdpilot.model.spec.users import ROOT
+from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.observing.clock import until
 from etcdpilot.observing.probes.handshake import ClientPair, HandshakeTarget, shake_hands
 from etcdpilot.observing.recorded_state import authority, trusted
@@ -57,6 +58,8 @@ def all_refuse(place: Family, context: StepContext) -> AsyncIterator[str]:
     """Wait until all members reject certificates of these authorities."""
 
     def refuses(_: Listener, met: Handshake) -> bool:
+        if met.outcome in NO_WAY and (rotation := context.state.rotation()):
+            return rotation.phase is RotationPhase.RESCUING  # which starts only those that it can
         return met.outcome is HandshakeOutcome.CLIENT_OF_ANOTHER_AUTHORITY
 
     return all_listeners(place, context, refuses, "still trusts the old CA")

@@ -40,16 +40,11 @@ def forked(tmp_path):
         cluster.close()
 
 
-def test_the_only_copy_is_not_replaced_and_can_be_chosen(forked, tmp_path):
+def test_the_only_copy_is_not_replaced_and_can_be_chosen(forked):
     cluster, _ = forked
     assert "CLU-002" in repr(cluster.run("member", "replace", "etcd-2", "--yes", code=3))
     split = cluster.run("doctor", "-o", "json", code=1).document["findings"][0]
-    save, restore = (
-        [str(tmp_path / word) if word == "chosen.db" else word for word in each["argv"][1:]]
-        for each in split["commands"][-2:]
-    )
-    cluster.run(*save)
-    cluster.run(*restore, "--yes")
+    cluster.run(*split["commands"][-1]["argv"][1:], "--yes")
     assert "chosen" in repr(cluster.run("kv", "get", "/kept"))
 
 

@@ -47,11 +47,6 @@ def find_survivors(inputs: PlanningInput, lost: tuple[str, ...]) -> Survivors:
     return Survivors(running, stopped)
 
 
-def old_members(inputs: PlanningInput, cluster_id: str, lost: tuple[str, ...]) -> Survivors:
-    """After a recovery has switched to the new identity: those that still have the old data."""
-    return survivors_among(inputs, with_data(inputs, cluster_id), lost)
-
-
 def survivors_among(
     inputs: PlanningInput, names: Iterable[str], lost: tuple[str, ...]
 ) -> Survivors:
@@ -78,14 +73,6 @@ def raft_group(inputs: PlanningInput, name: str) -> tuple[str, ...]:
         and status.member_id != own.member_id
     )
     return (name, *peers)
-
-
-def left_out_with_data(
-    inputs: PlanningInput, cluster_id: str, lost: tuple[str, ...]
-) -> tuple[str, ...]:
-    """Members that were declared lost, although their hosts answer and have data of this cluster.
-    A member with a damaged database can still have the only log with the last writes."""
-    return tuple(name for name in with_data(inputs, cluster_id) if name in lost)
 
 
 def with_data(inputs: PlanningInput, cluster_id: str) -> Iterator[str]:

@@ -353,7 +353,7 @@ def warnings(inputs: RestoreInput) -> Iterator[Advice]:
             if source.old_logs is None
             else f"The cluster continues with {source.name}. {kept}"
         )
-        if inputs.observed.membership.quorum.answering:
+        if inputs.observed.membership.quorum.answering and source.old_logs is None:
             place = ["--revision", source.revision] if source.moment else ["--backup", source.name]
             yield "If only some keys are missing, restore only these keys:\n      " + Command(
                 "kv undo PREFIX {} --only-missing", [str(each) for each in place]

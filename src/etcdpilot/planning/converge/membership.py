@@ -298,6 +298,7 @@ def same_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 Remedy(
                     f"Keep {member.name} for now: remove `retire` from its entry in the cluster file, then run:",
                     Command("apply"),
+                    edits=[SpecEdit("retire", None, member.name)],
                 )
                 if inputs.wanted.abilities.retires_in_file
                 else Remedy("First see what the other members need:", Command("doctor")),

@@ -142,7 +142,8 @@ class QuorumRecovery:
         """Whether an interrupted recovery goes on, instead of a new one with the present data."""
         before = unfinished(context.state)
         if before is not None and before.started and before.verb in RECOVERIES:
-            return await restore_plans.has_quorum(context)  # then only its last check is left
+            inputs = await restore_plans.look_at_cluster(context)
+            return inputs.observed.membership.quorum.holds  # then only its last check is left
         return begun(context.state) is not None
 
     async def collect(

@@ -44,11 +44,10 @@ from etcdpilot.observing.restore_source import (
 from etcdpilot.observing.starts.failed_starts import damage_of
 from etcdpilot.planning.commands.recover_quorum import (
     find_survivors,
-    left_out_with_data,
-    old_members,
     quorum_refusals,
     survivors_among,
     voters_of,
+    with_data,
 )
 from etcdpilot.planning.commands.restore import restore_plan
 from etcdpilot.state.directory import StateFolder
@@ -266,10 +265,6 @@ async def look(context: ClusterContext, recorded: RecordedState) -> PlanningInpu
     return replace(inputs, observed=inputs.observed.without_silent_nodes())
 
 
-async def has_quorum(context: ClusterContext) -> bool:
-    return (await look_at_cluster(context)).observed.membership.quorum.holds
-
-
 def look_for_survivors(
     context: ClusterContext,
     inputs: PlanningInput,
@@ -288,7 +283,7 @@ def look_for_survivors(
         old = OldCluster()
         found = survivors_among(inputs, separate, lost)
     elif old.id != inputs.recorded.cluster_id:
-        found = old_members(inputs, old.id, lost)
+        found = survivors_among(inputs, with_data(inputs, old.id), lost)
     elif refusals := tuple(quorum_refusals(inputs, options.verb, lost)):
         raise refusals[0].error
     else:
@@ -304,7 +299,7 @@ def look_for_survivors(
         context.state,
         context.clock,
         recorded_floor(context, raises=not options.keep_revisions),
-        left_out_with_data(inputs, old.id, lost),
+        tuple(name for name in with_data(inputs, old.id) if name in lost),  # their logs count
         old,
     )
 

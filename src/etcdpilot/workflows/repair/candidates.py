@@ -20,6 +20,7 @@ from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.model.steps.steps import StartMembers, WriteFiles
 from etcdpilot.planning.checks.data import lost_data, once_others_run
+from etcdpilot.planning.checks.scattered import moved_members, new_address_refusals
 from etcdpilot.planning.commands.up import is_housekeeping
 from etcdpilot.planning.converge.returned import returned_names
 from etcdpilot.platforms.registry import platform_of
@@ -47,6 +48,8 @@ class Situation:
         self.members = inputs.observed.membership
         self.empty = lost_data(inputs).keys()
         self.damaged = {each.name for each in self.failed if each.is_spoiled} - self.empty
+        self.moved = set(moved_members(inputs)) if any(new_address_refusals(inputs)) else set()
+        self.damaged -= self.moved  # at the address of another member, its data seems foreign
         self.spoiled = self.damaged | self.empty
         unreachable = inputs.observed.without_silent_nodes().unreachable
         self.gone = tuple(x for x in unreachable if not self.votes(x))
@@ -62,6 +65,8 @@ class Situation:
                 yield operation.command.option("--lost", *more)
             elif operation.kind is OperationKind.RESCUE:
                 yield operation.command
+        if self.moved:
+            return
         commands = [x for each in self.faults for x in Remedy(each.remedy).commands[:1]]
         if not all(map(self.votes, self.inputs.wanted.names | self.members.voters)):
             commands += [Command("apply"), Command("up")]
@@ -89,7 +94,7 @@ class Situation:
     def can_have_quorum(self) -> bool:
         if self.members.quorum.holds or not self.inputs.has_formed:
             return True
-        return once_others_run({*self.spoiled, *self.gone}, self.inputs.observed).holds
+        return once_others_run({*self.spoiled, *self.gone, *self.moved}, self.inputs.observed).holds
 
     def is_helped_by(self, command: Command, plan: Plan) -> bool:
         """Tell whether a plan does more than to start members that are known to fail."""
@@ -132,6 +137,8 @@ class Situation:
         if not edits and any(command == each.command for each in self.operations):
             return Repair(cause, Remedy("Finish what was interrupted:", command), command)
         loses = NEW_CA if "--new-ca" in command.words else LOSSES.get(command.verb, "")
+        if self.moved >= self.members.voters and command.verb == "recover quorum":
+            loses = ""  # it has the logs of all members
         purpose = f"{PURPOSES[command.verb]}. {loses}".rstrip(". ")
         repair = Repair(cause, Remedy(*edits, f"{purpose}:", command), command, loses)
         if gone := tuple(name for name in self.gone if name in command.arguments):
@@ -144,7 +151,7 @@ class Situation:
             text = "Too few members have sound data for a quorum. Do you accept a loss of writes?"
             return Question(cause, Topic.DATA_LOSS, text, (repair,))
         is_waiver = any(str(word).startswith("--allow-") for word in command.words)
-        if edits or is_waiver or command.verb in ("member remove", "pki rotate-ca"):
+        if edits or is_waiver or command.verb in ("member remove", "pki rotate-ca", *RESTORES):
             text = "No smaller repair is possible now. Do you accept this one?"
             return Question(cause, Topic.CONSENT, text, (repair,))
         return repair

@@ -56,7 +56,7 @@ class Trials:
         if command.verb in RECOVERIES or command.words[:2] == ("restore", "latest"):
             return await self.plan_without_data(command, context)
         moving = str(command.arguments[0]) if command.placeholders else ""
-        if entry := self.inputs.entries.get(moving):
+        if (entry := self.inputs.entries.get(moving)) and not entry.is_learner:
             edits = (*edits, SpecEdit("retire", as_hex(entry.id), moving))
         if moving:  # its new host is not known yet, so it is planned with the one that is gone
             command = Command("member promote")
