@@ -200,9 +200,11 @@ def explained_fault(crash: Crash, member: FailedMember) -> Crash:
     elif crash.fault is StartFault.DISK_FAILS and seen.is_read_only:
         sentence = f"the file system of {member.asked.data} is mounted read-only"
     elif crash.fault is StartFault.CERTIFICATE and not crash.values:
-        options = member.asked.options
-        paths = {options[name] for name in options if name.endswith(("cert-file", "key-file"))}
-        sentence += f" (see {', '.join(sorted(paths))})" if paths else ""
+        # etcd loads the pair for peers before it starts, and that for clients in a listener.
+        ports = {"discovery failed": ["peer-"], "listener failed": [""]}
+        for port in ports.get(crash.line.partition(":")[0], ["peer-", ""]):
+            if key := member.asked.options.get(f"{port}key-file"):
+                sentence += f"; see {key} and {member.asked.options.get(f'{port}cert-file')}"
     elif crash.fault is StartFault.RELEASE and member.data.version and member.log.version:
         sentence += (
             f" (the data is of etcd {member.data.version}, the binary is {member.log.version})"

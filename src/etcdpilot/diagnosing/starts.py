@@ -24,12 +24,10 @@ from etcdpilot.diagnosing.unit_edits import directives, failure_of, set_directiv
 from etcdpilot.diagnosing.unit_faults import files_at_fault
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.edits import AccessEdit, FileEdit, ServiceEdit, member_edits
-from etcdpilot.model.etcd.etcd_options import nearest, option
-from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.reports.starts import BadFile, Crash, FileState, StartFault
+from etcdpilot.model.reports.starts import BadFile, Crash, StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.rendering.unit_quoting import optional_path
 
@@ -74,7 +72,8 @@ def with_failed_starts(found: list[Finding], evidence: ClusterEvidence) -> list[
     stopped = [
         only_stopped(x, evidence)
         for x in failed
-        if x.seen.runs is False and not (x.faults or x.works or evidence.managed)
+        if x.seen.runs is False and not (x.faults or x.works)
+        if not evidence.managed or (x.changed_file and x.data.has_wal)
         if isinstance(x.seen.log, Known) or isinstance(x.seen.data, Known)
     ]
     if not causes and not stopped:
@@ -163,7 +162,8 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
             "If it has run before, do not start it empty: mount its disk, or look at all hosts: "
             + LOOK_AT_ALL,
             "If it is new:",
-            start(member, evidence),
+            start_commands(member, evidence),
+            edits=service_edits(member),
         )
         remedy = joining(member, evidence, None) if is_new else careful
     if member.asked.options.get("force-new-cluster") == "true":
@@ -186,13 +186,15 @@ def start_commands(
 ) -> Remedy:
     """systemd may have given up on the unit, and a start without a quorum would not return."""
     unit, name = member.seen.unit, member.asked.log.unit
-    has_given_up = unit.restarts and unit.properties.get("ActiveState") == "failed"
+    has_given_up = unit.restarts > 1 or unit.properties.get("Result") == "start-limit-hit"
     command = start(member, evidence)
     if unit.properties and not evidence.managed and (member.seen.runs or not member.is_supported):
         command = Command.shell("systemctl restart --no-block {}", name)
     return Remedy(
         reloading(member) if is_edited or unit.needs_reload else None,
-        Command.shell("systemctl reset-failed {}", name) if has_given_up else None,
+        Command.shell("systemctl reset-failed {}", name)
+        if has_given_up and not evidence.managed
+        else None,
         command,
     )
 
@@ -211,6 +213,8 @@ def remedy_for(crash: Crash, member: FailedMember, evidence: ClusterEvidence) ->
         return crash.todo
     repair = repair_of(crash, member, evidence)
     if member.is_spoiled:
+        if not member.is_supported and member.is_empty:  # every edit implies a start
+            repair = Remedy(Remedy(repair).parts)
         return Remedy(repair, "Do not start it yet: its data has a finding too.")
     if member.seen.unit.needs_reload and not member.works and not member_edits(repair):
         outdated = "systemd still uses an older version of its unit. First try the present one:"
@@ -223,11 +227,13 @@ def remedy_for(crash: Crash, member: FailedMember, evidence: ClusterEvidence) ->
     return Remedy(repair, "Then start it:", start_commands(member, evidence, is_edited=is_edited))
 
 
+SHARED_FILES = ("ExecStart", "trusted-ca-file", "peer-trusted-ca-file")
 ON_HOST = (StartFault.PERMISSION, StartFault.DISK_FULL, StartFault.DISK_FAILS)
 
 
 def repair_of(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice:
-    if crash.fault is StartFault.PERMISSION and (change := former_user(member, evidence)):
+    is_of_user = crash.fault is StartFault.PERMISSION or crash.failure in ("USER", "CHDIR")
+    if is_of_user and (change := former_user(member, evidence)):
         return change
     if files := files_at_fault(crash, member.seen):
         return Remedy(*dict.fromkeys(file_repair(each, member, evidence) for each in files))
@@ -259,8 +265,9 @@ def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
                 f"{there}, stop the other process that uses this data:",
                 Command.shell("fuser -v {}", asked.database),
             )
-        case StartFault.OPTION:
-            return correcting(crash, member, evidence)
+        case StartFault.OPTION if crash.entry == "foreign-address" and crash.values:
+            change = readdressing(crash.values[0].rpartition(":")[0], member, evidence)
+            return Remedy(change, "With TLS, its certificates need the new address too.")
         case StartFault.CERTIFICATE:
             renewal = evidence.manager_of(asked.name).renewal
             return Remedy(
@@ -287,38 +294,33 @@ def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
                 check if member.data.unchecked else "",
             )
         case _:
-            is_plain = not Remedy(crash.todo).commands and not crash.needs_cluster_file
-            if is_plain:
-                return crash.todo
-            return f"{there}, correct what this line names. See {asked.where}."
+            return crash.general_todo or f"{there}, correct what this line names in {asked.where}."
 
 
 def unit_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice:
     seen, failure, unit = member.seen, failure_of(crash), member.asked.log.unit
     culprit = next(iter(suspects(crash, seen)), None)
     name = culprit.line["name"] if culprit else ""
-    value, is_certain = failure.directives.get(name, ""), failure.is_certain
+    value = failure.directives.get(name, "")
+    is_certain = failure.is_certain and all(x.line["name"] == name for x in suspects(crash, seen))
     match crash.failure:
         case "masked":
             unmask = Command.shell("systemctl unmask {}", unit)
             intro = f"{on_host(member)}, unless it is meant to stay down:"
             return Remedy(intro, unmask, edits=service_edits(member, unmasks=True))
         case "start-limit-hit":
-            reset = Command.shell("systemctl reset-failed {}", unit)
-            return Remedy(f"{on_host(member)}:", reset, edits=service_edits(member))
+            return Remedy("Find out what has restarted it.", edits=service_edits(member))
         case "dependency":
             intro = f"{on_host(member)}, repair what it requires. Do not start it without its disk."
             return Remedy(intro, Command.shell("systemctl list-dependencies {}", unit))
-        case "USER" if change := former_user(member, evidence):
-            return change
         case "USER":
-            return Remedy(
-                f"{on_host(member)}, correct `User`, or create the user:",
-                Command.shell("useradd --system {}", member.asked.user),
-            )
+            create = Command.shell("useradd --system {}", member.asked.user)
+            return Remedy(f"{on_host(member)}, correct `User`, or create the user:", create)
+        case "NAMESPACE" if culprit and name == "ReadWritePaths":  # a dash allows a missing path
+            value, is_certain = re.sub(r"(?<!\S)/", "-/", culprit.line["value"]), True
         case "timeout":
             name, value = "TimeoutStartSec", "infinity"
-        case "read-only" if value:  # the rest of the sandbox stays
+        case "read-only" if not name.startswith("Inaccessible"):  # the rest of the sandbox stays
             name, culprit, is_certain = "ReadWritePaths", None, True
             value = " ".join(map(optional_path, data_folders(member)))
     if not name:
@@ -326,7 +328,7 @@ def unit_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
         return Remedy(f"{on_host(member)}, {task}:", member.asked.log.command)
     if evidence.managed and not (culprit and culprit.path.endswith(".conf")):
         change_of_file = f"set `{name}: {value}`" if value else f"remove `{name}`"
-        return f"If `hosts.service.settings` in the cluster file has it, {change_of_file} there."
+        return f"If the cluster file has it in `hosts.service.settings`, {change_of_file} there."
     edit = set_directive(seen, name, value, culprit, is_guess=not is_certain)
     return Remedy(
         "" if is_certain else "Provide what this directive needs, or do without it.", edit
@@ -362,20 +364,10 @@ def file_repair(file: BadFile, member: FailedMember, evidence: ClusterEvidence) 
     if evidence.managed:
         return ""  # `apply` writes it
     if file.role == "WorkingDirectory":  # its data may be on a disk that is not mounted
-        is_guess = not (member.data.has_wal or member.is_spoiled)
+        is_guess = is_of_data and not member.data.has_wal
         return Remedy(AccessEdit(target, file.path, user, creates=True, is_guess=is_guess))
-    port = "peer-" if file.role.startswith("peer-") else ""
-    certificate, key = f"{port}cert-file", f"{port}key-file"
-    paths = {(each.role, each.state): each.path for each in member.seen.bad_files}
-    swapped = {
-        key: paths.get((certificate, FileState.NO_CERTIFICATE)),
-        certificate: paths.get((key, FileState.NO_KEY)),
-    }
-    if all(swapped.values()):
-        return change_options(installed_as(member.asked, evidence), swapped)
-    return (
-        f"{on_host(member)}, put {file.path} back, or correct `{file.role}` if the path is wrong."
-    )
+    task = "copy it from another member" if file.role in SHARED_FILES else "put it back"
+    return f"{on_host(member)}, {file.path}: {task}, or correct `{file.role}` if the path is wrong."
 
 
 def data_folders(member: FailedMember) -> list[str]:
@@ -404,32 +396,9 @@ def readdressing(old: str, member: FailedMember, evidence: ClusterEvidence) -> A
     names = [name for name, urls in options.items() if f"//{old}:" in urls]
     if re.fullmatch(r"[\d.]+", new) and new != old:
         changes = {name: options[name].replace(f"//{old}:", f"//{new}:") for name in names}
-        is_known = f"//{new}:" in options.get("initial-advertise-peer-urls", "")
-        return change_options(installed_as(member.asked, evidence), changes, is_guess=not is_known)
+        return change_options(installed_as(member.asked, evidence), changes, is_guess=True)
     places = listed(tuple(f"`{name}`" for name in names)) if names else "its options"
     return f"{on_host(member)}, replace {old} with an address of the machine in {places}."
-
-
-def correcting(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice:
-    where = f"{on_host(member)}, in {member.asked.where} or a file that it names,"
-    if address := re.search(r"(\S+):\d+: bind: cannot assign requested address", crash.line):
-        change = readdressing(address[1], member, evidence)
-        return Remedy(change, "With TLS, its certificates need the new address too.")
-    if "flag provided but not defined" not in crash.line or not crash.values:
-        return f"{where} correct the option that this line names."
-    name, known = crash.values[0], option(crash.values[0])
-    if known is not None and known.until:
-        instead = (
-            f"replace `{name}` with `{known.renamed}`" if known.renamed else f"remove `{name}`"
-        )
-        if known.gate:
-            instead = f"replace `{name}` with `feature-gates={known.gate}={member.asked.options.get(name, 'true')}`"
-        v2 = " Clients of the v2 API need etcd 3.5." if "v2" in name else ""
-        return f"{where} {instead}: etcd {known.until} has removed this option.{v2}"
-    if known is not None:
-        return f"{where} remove `{name}`, or install a newer release of etcd."
-    meant = nearest(name, Version(3, 999, 0))
-    return f"{where} remove `{name}`" + (f", or correct it to `{meant}`." if meant else ".")
 
 
 def start_gaps(evidence: ClusterEvidence) -> Iterator[str]:

@@ -8,7 +8,14 @@ from dataclasses import replace
 
 from etcdpilot.diagnosing.unit_edits import directives, suspects
 from etcdpilot.libs.systemd_failures import failures
-from etcdpilot.model.reports.starts import BadFile, Crash, LogReport, StartEvidence, StartFault
+from etcdpilot.model.reports.starts import (
+    BadFile,
+    Crash,
+    FileState,
+    LogReport,
+    StartEvidence,
+    StartFault,
+)
 from etcdpilot.model.sentences import listed
 
 # By the directive or option that names a file: what it is called, and how systemd fails for it.
@@ -17,7 +24,9 @@ ROLES = {
     "WorkingDirectory": ("WorkingDirectory", "CHDIR"),
     "EnvironmentFile": ("environment file", "environment"),
     "config-file": ("configuration file", None),
+    "unit": ("unit file", None),
 }
+UNNOTICED = Crash("", StartFault.CERTIFICATE)  # etcd starts with an empty CA, or without options
 
 
 def last_failure(seen: StartEvidence, log: LogReport) -> Crash | None:
@@ -25,11 +34,18 @@ def last_failure(seen: StartEvidence, log: LogReport) -> Crash | None:
     unit, ending = seen.unit, seen.unit.ending
     if not seen.runs and ending and ending.failure in ("masked", "bad-setting"):
         return log.crash if log.crash and log.crash.failure == ending.failure else ending
-    if not seen.runs and unit.unmet:
+    has_lacked = log.crash is not None and log.crash.failure == "dependency"
+    if any(has_lacked or not each.endswith("(inactive)") for each in unit.unmet):
         sentence = f"it requires {listed(unit.unmet)}"
         return Crash("", StartFault.SERVICE, sentence, failure="dependency")
-    if log.crash:
+    if log.crash and not has_lacked:
         return log.crash
+    if seen.runs and directives(seen, ["PrivateNetwork"]):
+        return Crash(
+            "", StartFault.SERVICE, failures("symptoms")["network"].sentence, failure="network"
+        )
+    if seen.runs and files_at_fault(UNNOTICED, seen):
+        return UNNOTICED
     if log.was_stopped or log.awaits_quorum:
         return None
     crash = log.killed or ending
@@ -43,7 +59,9 @@ def changed_since(crash: Crash, seen: StartEvidence, log: LogReport) -> str:
     since = log.failed_at or log.written
     if not since or not crash.line or crash is seen.unit.ending or crash.fault.spoils_data:
         return ""
-    files = [each for each in seen.used_files if stat.S_ISREG(each.mode)]
+    files = [
+        each for each in seen.used_files if stat.S_ISREG(each.mode) or each.path.endswith(".d")
+    ]
     if crash.fault is StartFault.PERMISSION or crash.failure == "CHDIR":
         files = [*seen.used_files, *seen.files]
     return next((each.path for each in files if each.changed > since), "")
@@ -51,13 +69,19 @@ def changed_since(crash: Crash, seen: StartEvidence, log: LogReport) -> str:
 
 def files_at_fault(crash: Crash, seen: StartEvidence) -> list[BadFile]:
     """List the bad files that explain a failure. Others may be unused, or be in a container."""
+    has_urls = any(name.endswith("-urls") for name in seen.asked.options)
+    lacks_options = not has_urls and (seen.asked.is_data_guessed or crash is UNNOTICED)
 
     def explains(file: BadFile) -> bool:
+        if file.role in ("EnvironmentFile", "config-file", "unit") and lacks_options:
+            return True
         if file.role in ROLES:
             return crash.failure == ROLES[file.role][1] or f"{file.path}:" in crash.line
+        if crash is UNNOTICED:
+            return file.state not in (FileState.MISSING, FileState.DENIED)
         return crash.fault is (StartFault.PERMISSION if file.barrier else StartFault.CERTIFICATE)
 
-    return [*{each.path: each for each in reversed(seen.bad_files) if explains(each)}.values()]
+    return [*{x.barrier or x.path: x for x in reversed(seen.bad_files) if explains(x)}.values()]
 
 
 def with_culprits(crash: Crash, seen: StartEvidence) -> Crash:
@@ -79,5 +103,5 @@ def with_culprits(crash: Crash, seen: StartEvidence) -> Crash:
     lines = suspects(crash, seen)
     if crash.failure in ("EXEC", "core-dump", "bad-setting"):
         lines = [*directives(seen, ["ExecStart"]), *lines]
-    names = "; ".join(map(str, lines[:3]))
+    names = "; ".join(str(each) for each in lines[:3] if each.path == lines[0].path)
     return replace(crash, sentence=f"{crash.sentence} ({names})") if names else crash

@@ -86,11 +86,12 @@ if [ -n "$unit" ]; then
         [ -f "$part" ] && say part "$part" text && head -c 1048576 -- "$part" | tr -d '\0' && say ''
         check unit "$part" -n
     done
+    stat -L --printf "used\0$listing\0" -- "/etc/systemd/system/$(value Id).d" 2>/dev/null
     check ExecStart "$(value ExecStart '{ path=\([^;]*\) ;.*' | head -n 1)" -x
     check WorkingDirectory "$(value WorkingDirectory)" -x
     value 'EnvironmentFiles*' '\(.*\) (ignore.*' | while read -r each; do check EnvironmentFile "$each" -n; done
     [ "$(value MainPID)" != 0 ] || for other in $({ value Requires; value Requisite; value BindsTo; } | xargs); do
-        state=$(systemctl show -p LoadState -p ActiveState -- "$other" | grep -m 1 -oE 'not-found|masked|failed') &&
+        state=$(systemctl show -p LoadState -p ActiveState -- "$other" | grep -m 1 -oE 'not-found|masked|failed|inactive') &&
             say unmet "$other ($state)"
     done
 fi

@@ -127,6 +127,14 @@ def test_a_crash_loop_is_explained_with_the_last_words_of_etcd(namespace: Namesp
 
 
 @only_long
+def test_the_log_is_read_while_a_script_outlives_etcd(namespace: Namespace) -> None:
+    script = {"command": ["/bin/sh", "-c"], "args": ["etcd --enable-v3; sleep 600"]}
+    script["image"] = namespace.playground.etcd_image("3.5").replace("etcd:", "etcd-with-shell:")
+    namespace.apply(*charts.plain(namespace, "one", 1, persistent=False, **script))
+    until(lambda: "enable-v3" in finding(namespace, "one", "POD-004")["what"], PATIENCE)
+
+
+@only_long
 def test_pods_that_do_not_start_are_explained(namespace: Namespace) -> None:
     faults = {
         "POD-001": {"resources": {"requests": {"cpu": "1000"}}},

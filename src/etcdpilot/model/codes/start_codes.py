@@ -67,7 +67,7 @@ START_CODES: dict[str, Explanation] = {
     ),
     "CLU-037": Explanation(
         "A member ends for another known reason",
-        "Its log has a line that the troubleshooting page lists, or systemd cannot run it, or it ran out of memory.",
+        "Its log has a line that the troubleshooting page lists, or systemd cannot run it, or ends it at a limit.",
         IS_DOWN,
         "Correct what the finding names, then start the member.",
     ),

@@ -65,7 +65,6 @@ class PodReport:
     memory_limit: int = 0  # bytes
     log: Known[LogReport] | Unknown | None = None
     last_line: str = ""
-    is_ready: bool = True
     liveness: PodLiveness | None = None
     has_readiness: bool = False
     leaves_on_stop: bool = False  # a preStop hook removes its member

@@ -88,7 +88,6 @@ class Crash:
     sentence: str = ""
     todo: Advice = ""
     values: tuple[str, ...] = ()
-    needs_cluster_file: bool = False  # `todo` is an edit of it, without a command
     options: tuple[str, ...] = ()  # of etcd, which bear on it
     entry: str = ""  # its ID in the catalogue
     general_todo: Advice = ""  # without a cluster file
@@ -118,7 +117,7 @@ class UnitReport:
     properties: Mapping[str, str] = field(default_factory=dict)
     ending: Crash | None = None  # the failure that they show
     files: tuple[tuple[str, str], ...] = field(default=(), repr=False)  # path and text
-    unmet: tuple[str, ...] = ()  # required units that are missing or have failed, with their states
+    unmet: tuple[str, ...] = ()  # required units that are not active, with their states
 
     @property
     def restarts(self) -> int:

@@ -63,8 +63,10 @@ async def evidence_of(
     selector: str,
     pods: Sequence[KubeObject],
     members: Mapping[str, str],
+    *,
+    all_logs: bool = False,
 ) -> PodsEvidence:
-    """`members`: their names, by those of the pods."""
+    """`members`: their names, by those of the pods. `all_logs`: also of pods that never ended."""
     namespace = kubectl.namespace
     events, budgets = await asyncio.gather(
         answered(api.list(EVENT, namespace, fields="type=Warning")),
@@ -78,7 +80,7 @@ async def evidence_of(
     return PodsEvidence(
         kubectl,
         selector,
-        tuple(await asyncio.gather(*(with_log(api, namespace, each) for each in reports))),
+        tuple(await asyncio.gather(*(with_log(api, namespace, x, all_logs) for x in reports))),
         Known(budgets_of(pods, budgets.value)) if isinstance(budgets, Known) else budgets,
         tuple(unread),
     )
@@ -125,7 +127,6 @@ def report_of(pod: KubeObject, member: str, warnings: Sequence[KubeObject]) -> P
         if ended
         else None,
         bytes_in(str(part(container, "resources", "limits").get("memory"))),
-        is_ready=status.get("ready") is not False,
         liveness=liveness_of(part(container, "livenessProbe"), own),
         has_readiness=bool(container.get("readinessProbe")),
         leaves_on_stop=bool(LEAVES.search(str(part(container, "lifecycle", "preStop")))),
@@ -220,9 +221,9 @@ def liveness_of(probe: KubeObject, events: Sequence[KubeObject]) -> PodLiveness 
     return PodLiveness("its port", False, is_enough)
 
 
-async def with_log(api: KubeApi, namespace: str, pod: PodReport) -> PodReport:
-    """Add the logs of its last two containers, if one has ended or is not ready."""
-    is_sound = pod.last_end is None and pod.is_ready
+async def with_log(api: KubeApi, namespace: str, pod: PodReport, always: bool) -> PodReport:
+    """Add the logs of its last two containers."""
+    is_sound = pod.last_end is None and not always
     if is_sound or pod.condition not in (PodCondition.ENDED, PodCondition.RUNNING):
         return pod
     from etcdpilot.observing.starts.log_endings import NEXT_RUN, log_report, plain_lines

@@ -32,7 +32,6 @@ class FoundCause:
     outlook: Outlook = Outlook.LASTS
     fault: StartFault = StartFault.OTHER
     values: tuple[str, ...] = ()  # what the line names
-    needs_cluster_file: bool = False
     options: tuple[str, ...] = ()
     entry: str = ""  # its ID in the catalogue
     general_todo: Advice = ""  # without a cluster file
@@ -76,7 +75,6 @@ def cause_of(line: str, *, is_last: bool = False) -> FoundCause:
         entry.outlook,
         StartFault[entry.fault],
         match.values,
-        entry.with_file != entry.todo,
         match.options,
         entry.id,
         entry.todo,

@@ -6,12 +6,12 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
-from etcdpilot.libs.systemd_failures import failure_in, failures
+from etcdpilot.libs.systemd_failures import failure_in
 from etcdpilot.model.reports.starts import Crash, LogReport, StartFault
 from etcdpilot.model.sentences import clean
-from etcdpilot.observing.starts.causes import LONGEST, Outlook, explained, words_of
+from etcdpilot.observing.starts.causes import LONGEST, Outlook, cause_of, words_of
 
 SHOWN = 300  # characters of a line
 REPEATED = 2  # runs in a row
@@ -82,8 +82,6 @@ class EtcdRun:
         crash = supervisor_crash(self.account)
         if crash is None or (crash.failure == "timeout" and self.awaits_quorum):
             return None
-        if crash.failure == "timeout" and self.has_served:
-            return replace(crash, failure="protocol", sentence=failures()["protocol"].sentence)
         if crash.failure == "exit-code" and self.last_words and not self.has_served:
             return crash_of(self.last_words)
         return self.waiting if self.waiting and crash.failure == "timeout" else crash
@@ -147,6 +145,10 @@ def log_report(lines: Iterable[str]) -> LogReport:
     )
 
 
+def last_run(lines: tuple[str, ...]) -> tuple[str, ...]:
+    return lines[max((at for at, line in enumerate(lines) if BEGINS.search(line)), default=0) :]
+
+
 def runs_in(lines: list[str]) -> list[EtcdRun]:
     runs, last_fatal = [EtcdRun()], 0
     for number, whole in enumerate(lines):
@@ -170,7 +172,7 @@ def runs_in(lines: list[str]) -> list[EtcdRun]:
             if not run.was_stopped:  # etcd may panic while it shuts down
                 run.crashes.append(crash_of(whole))
         elif SERVES.search(line):
-            run.has_served, run.waiting = not failure_in(run.account), None
+            run.has_served, run.waiting = True, None
         elif STOPS.search(line):
             run.was_stopped = True
         elif WAITS.search(line):
@@ -197,11 +199,13 @@ def supervisor_crash(lines: list[str]) -> Crash | None:
 
 
 def crash_of(line: str) -> Crash:
-    cause, words = explained([line]), clean(" ".join(words_of(line, with_path=True).split()))
+    cause, words = (
+        cause_of(line, is_last=True),
+        clean(" ".join(words_of(line, with_path=True).split())),
+    )
     shown = words if len(words) <= SHOWN else f"{words[:SHOWN]}…"
     if cause.sentence and cause.outlook is not Outlook.HIDES_ANOTHER:
         sentence = cause.sentence.removesuffix(f": {words_of(line)}")[:SHOWN]
-        return Crash(
-            shown, cause.fault, clean(sentence), cause.todo, cause.values, cause.needs_cluster_file
-        )
+        details = (cause.todo, cause.values, cause.options, cause.entry, cause.general_todo)
+        return Crash(shown, cause.fault, clean(sentence), *details)
     return Crash(shown)

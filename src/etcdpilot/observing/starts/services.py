@@ -22,7 +22,7 @@ from etcdpilot.observing.starts.causes import (
     for_member,
     words_of,
 )
-from etcdpilot.observing.starts.log_endings import BEGINS, log_report
+from etcdpilot.observing.starts.log_endings import last_run, log_report
 
 POD_DNS = "Check the DNS of Kubernetes, and that no NetworkPolicy keeps the members from it."
 PLACING = (
@@ -43,7 +43,7 @@ async def why_not_running(member: MemberSpec, hosts: ClusterHosts) -> FoundCause
     answer = await look_at_service(member, hosts)
     tail = answer.service.log_tail
     if answer.process is not None and not answer.service.restarts:  # older runs are over
-        tail = tail[max((at for at, line in enumerate(tail) if BEGINS.search(line)), default=0) :]
+        tail = last_run(tail)
     lines = etcds_own(tail)
     if answer.pod is not None and answer.pod.obstacle:
         return FoundCause(answer.pod.obstacle, PLACING if answer.pod.is_unscheduled else "")

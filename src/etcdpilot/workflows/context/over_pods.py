@@ -170,7 +170,9 @@ def notes_on(api: KubeApi, pods: Sequence[PodSettings], used: Sequence[str]) -> 
         yield f"{error.what} Pass --cacert, --cert, --key or --user if etcd needs them."
 
 
-async def look_again(api: KubeApi, kubectl: Kubectl, name: str) -> PodsEvidence:
+async def look_again(
+    api: KubeApi, kubectl: Kubectl, name: str, *, all_logs: bool = False
+) -> PodsEvidence:
     """The pods as they are now, for each look of `doctor`."""
     from etcdpilot.observing.pods.pod_reports import evidence_of, reason_of
 
@@ -185,7 +187,7 @@ async def look_again(api: KubeApi, kubectl: Kubectl, name: str) -> PodsEvidence:
     members = await asyncio.to_thread(
         lambda: {name: each.options.get("name", "") for name, each in pods.items()}
     )
-    found = await evidence_of(api, kubectl, group.selector, group.pods, members)
+    found = await evidence_of(api, kubectl, group.selector, group.pods, members, all_logs=all_logs)
     reports = (replace(x, data_volume=short_lived_volume(pods[x.name])) for x in found.pods)
     return replace(found, pods=tuple(reports))
 

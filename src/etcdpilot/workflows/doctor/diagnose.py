@@ -127,6 +127,8 @@ async def diagnose_external_cluster(
         probes=tuple(x for at, each in files.items() if here or hosts for x in probes_in(at, each)),
     )
     evidence = await with_names_and_elections(evidence, known_before, connection)
+    if config.pods and not all(standing(each, evidence).works for each in evidence.members):
+        evidence = replace(evidence, pods=await config.pods(all_logs=True))
     evidence = await with_installed_starts(evidence, earlier)
     if is_in_doubt(evidence):
         async with open_endpoints(config) as connection:
@@ -366,13 +368,14 @@ def with_cause(name: str, host: Known[HostObservation] | Unknown) -> HostEvidenc
         for_member,
         words_of,
     )
+    from etcdpilot.observing.starts.log_endings import last_run
 
     if isinstance(host, Unknown):
         return HostEvidence(name, host)
     host = Known(replace(host.value, files=()))  # some of them hold passwords
     if host.value.process is not None:
         return HostEvidence(name, host)
-    lines = etcds_own(host.value.service.log_tail)
+    lines = etcds_own(last_run(host.value.service.log_tail))
     about_it = [line for line in lines if not ABOUT_OTHERS.search(words_of(line))]
     cause = explained(about_it)
     if cause.outlook is Outlook.HIDES_ANOTHER:

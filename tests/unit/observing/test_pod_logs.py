@@ -1,0 +1,48 @@
+"""Both logs of a pod explain why it does not work, also while its container runs."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from etcdpilot.diagnosing.rules import diagnose
+from etcdpilot.observing.pods.pod_reports import with_log
+from tests.unit.pod_evidence import RUNNING, failing, in_pods, pod, reported, waiting
+from tests.unit.start_evidence import SERVES, fatal
+
+ENDED = waiting("CrashLoopBackOff", exitCode=1)
+AGAIN = ENDED | RUNNING | {"restartCount": 1}
+INFO = "etcd 10:00:01.20 INFO  ==> Stopping etcd"
+SCRIPT = f"etcd 10:00:00.10 \x1b[38;5;1mERROR\x1b[0m ==> No active endpoints\n{INFO}"
+DENIED = fatal("open /data/member: permission denied")
+LOCKED = '{"level":"info","msg":"db file is flocked by another process, or taking too long"}'
+
+
+async def logged(status, older, current):
+    async def logs(*_, previous, **__):
+        return older if previous else current
+
+    return await with_log(SimpleNamespace(logs=logs), "apps", reported(pod(2, status)), True)
+
+
+@pytest.mark.parametrize(
+    ("status", "older", "current", "words"),
+    [
+        (AGAIN, DENIED, INFO, "permission denied"),
+        (RUNNING, "", f"{DENIED}\n{INFO}", "permission denied"),
+        (RUNNING, "", LOCKED, "flocked"),
+        (AGAIN, DENIED, LOCKED, "flocked"),
+        (ENDED, "", SCRIPT, "No active endpoints"),
+        (AGAIN, SCRIPT, INFO, "No active endpoints"),
+        (RUNNING, "", SCRIPT, "No active endpoints"),
+    ],
+    ids=range(7),
+)
+async def test_the_cause_is_quoted(status, older, current, words):
+    first = diagnose(failing(await logged(status, older, current)))[0]
+    assert first.rule == "POD-004" and words in first.why
+
+
+async def test_a_cured_error_is_not_repeated():
+    report = await logged(AGAIN, DENIED, SERVES)
+    for evidence in (in_pods(report), failing(report)):
+        assert "POD-004" not in [each.rule for each in diagnose(evidence)]
