@@ -44,6 +44,12 @@ class MessageTally:
         return self.match.entry
 
     @property
+    def kind(self) -> MessageKind:
+        """A refused handshake stops only its caller, who can be anybody."""
+        is_handshake = self.entry.cure == "handshakes" and self.entry.kind is MessageKind.FAILURE
+        return MessageKind.WARNING if is_handshake else self.entry.kind
+
+    @property
     def is_over(self) -> bool:
         return not self.lasting
 
@@ -78,7 +84,7 @@ class LogSummary:
 
     def ordered(self) -> list[MessageTally]:
         """Return what lasts before what is over, and causes before their consequences."""
-        waiting = sorted(self._tallies, key=lambda x: (x.is_over, x.entry.kind.value))
+        waiting = sorted(self._tallies, key=lambda x: (x.is_over, x.kind.value))
         result = []
         while waiting:
             result.append(next(x for x in waiting if not any(map(x.can_follow, waiting))))
@@ -90,7 +96,7 @@ class LogSummary:
             self.has_levels = True
             if not match_at_info(info[1]):  # most lines end here, unparsed
                 return
-        envelope = unwrap(line.strip())
+        envelope = unwrap(line.replace("\N{NO-BREAK SPACE}", " ").strip())
         is_rest, self._is_continued = self._is_continued, envelope.is_partial
         record = parse_record(envelope)
         self.has_levels |= bool(record.level)

@@ -23,10 +23,10 @@ def show_summary(summary: LogSummary, *, as_json: bool) -> bool:
     """Print it, and tell whether everything was recognised."""
     tallies = summary.ordered()
     is_log = bool(tallies) or summary.has_levels
-    unknown = sum(x.count for x in tallies if x.entry.kind is MessageKind.UNKNOWN)
+    unknown = sum(x.count for x in tallies if x.kind is MessageKind.UNKNOWN)
     unknown = unknown if is_log else summary.lines
     if summary.lines > 1:
-        tallies = [x for x in tallies if x.entry.kind is not MessageKind.HARMLESS]
+        tallies = [x for x in tallies if x.kind is not MessageKind.HARMLESS]
     if as_json:
         messages = [tally_document(each, tallies) for each in tallies]
         document = {"lines": summary.lines, "unknown_lines": unknown, "messages": messages}
@@ -42,7 +42,7 @@ def show_summary(summary: LogSummary, *, as_json: bool) -> bool:
 def tally_document(tally: MessageTally, tallies: list[MessageTally]) -> dict[str, Any]:
     return {
         "id": tally.entry.id,
-        "kind": tally.entry.kind.name.lower(),
+        "kind": tally.kind.name.lower(),
         "meaning": safe_line(tally.match.sentence),
         "example": safe_line(tally.example),
         "line": tally.line,
@@ -61,7 +61,7 @@ def tally_lines(
     tally: MessageTally, tallies: list[MessageTally], summary: LogSummary
 ) -> Iterator[str]:
     number = f"{tallies.index(tally) + 1}. " if len(tallies) > 1 else ""
-    label = "over" if tally.is_over else tally.entry.kind.name.lower()
+    label = "over" if tally.is_over else tally.kind.name.lower()
     yield click.style(f"{number}{label}: {safe_line(tally.match.sentence)}", bold=True)
     if summary.lines > 1:
         yield f"Line {tally.line}: {safe_line(tally.example)}"
