@@ -65,6 +65,7 @@ SIMULATED = {
     "recover nospace": ("recover nospace",),
     "recover password": ("recover password",),
     "recover quorum": ("!lose_two", "recover quorum --lost etcd-0 --lost etcd-1"),
+    "repair": ("down", "repair --yes"),
     "restart": ("restart",),
     "restore": ("restore latest",),
     "state export": ("state export {home}/copy",),

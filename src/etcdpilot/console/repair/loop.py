@@ -27,7 +27,7 @@ from etcdpilot.console.repair.dialog import RepairDialog
 from etcdpilot.console.repair.questions import ACCEPT_LOSS, Option, answer_to
 from etcdpilot.console.repair.report import RepairReport
 from etcdpilot.console.restores import after_text
-from etcdpilot.console.text import wrapped
+from etcdpilot.console.text import indented, wrapped
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import FileEdit, ServiceEdit, member_edits, spec_edits
 from etcdpilot.model.errors import Busy, EtcdpilotError, LeftUnhealthy, LockLost, Refused
@@ -48,8 +48,9 @@ from etcdpilot.workflows.repair.next_step import next_step
 from etcdpilot.workflows.repair.trials import after_edits
 
 MOST_ROUNDS = 40
-SETTLING_PAUSES = (1.0, 2.0, 4.0)  # seconds, for members that have just started
-LOCK_PAUSES = (5.0,) * 7  # the lock of a killed command lasts for 30 s
+SETTLING_SECONDS = 8.0  # for members that have just started
+LOCK_SECONDS = 40.0  # the lock of a killed command lasts for 30
+PAUSE_SECONDS = 3.0
 DECLINED = ("REF-001", "REF-002")
 LATE_TOPICS = {"REF-043": Topic.DATA_LOSS, "CLU-001": Topic.HISTORY, "CLU-002": Topic.HISTORY}
 ADOPTION = (
@@ -70,8 +71,8 @@ class RepairLoop:
     report: RepairReport = field(default_factory=RepairReport)
     # A repair is tried once for each set of faults.
     tried: dict[frozenset[str], list[Repair]] = field(default_factory=lambda: defaultdict(list))
-    pauses: list[float] = field(default_factory=list)
-    lock_pauses: list[float] = field(default_factory=lambda: list(LOCK_PAUSES))
+    began_at: float = field(default_factory=time.monotonic)
+    settled_at: float = 0.0
 
     def run(self) -> None:
         """Return when nothing needs a repair. Otherwise raise what is left to do."""
@@ -81,16 +82,17 @@ class RepairLoop:
             ctx.meta.pop(endpoints.ON_HOSTS, None)
             ctx.meta.pop(endpoints.IN_PODS, None)
             with click.Context(ctx.command, ctx.parent, ctx.info_name):
+                is_settled = time.monotonic() > self.settled_at
                 self.choose_cluster()
                 diagnosis, step = asyncio.run(self.look())
                 if self.continue_adoption(diagnosis):
                     continue
                 if step is None:
                     return
-                if self.pauses and (not isinstance(step, Repair) or step.command == REPAIR):
-                    time.sleep(self.pauses.pop(0))
-                else:
+                if is_settled or (isinstance(step, Repair) and step.command != REPAIR):
                     self.take(step, diagnosis)
+                else:
+                    time.sleep(PAUSE_SECONDS)
         raise LeftUnhealthy("The faults keep changing.", remedy=Remedy(Command("doctor --watch")))
 
     def choose_cluster(self) -> None:
@@ -142,7 +144,7 @@ class RepairLoop:
             raise LeftUnhealthy("The last round has made no progress.", remedy=cause.remedy)
         for edit in dict.fromkeys(repair.remedy.edits):
             if not isinstance(edit, ServiceEdit):
-                say(wrapped("", edit.wording))
+                say(Remedy(*indented("", edit.wording)))
         if self.dry_run and repair.command != REPAIR:
             asyncio.run(self.preview(repair))
             raise LeftUnhealthy("A repair is needed. This dry run has changed nothing.")
@@ -150,10 +152,10 @@ class RepairLoop:
         try:
             self.carry_out(repair, diagnosis)
         except Busy as busy:
-            if not self.lock_pauses:
+            if time.monotonic() > self.began_at + LOCK_SECONDS:
                 raise
             endpoints.print_note(f"{busy.what} Waiting for its lock.")
-            time.sleep(self.lock_pauses.pop())
+            time.sleep(PAUSE_SECONDS)
             self.tried_for(diagnosis).pop()
         except EtcdpilotError as error:
             is_restore = repair.command is not None and repair.command.verb in RESTORES
@@ -193,7 +195,6 @@ class RepairLoop:
             self.use(asyncio.run(adopt(diagnosis.evidence, self.adoption, self.home)))
             say(wrapped("! ", ADOPTION.format(state_home() / "adopted")))
             return
-        self.pauses = list(SETTLING_PAUSES)
         dialog = self.dialog(saves=not (command and command.verb in RESTORES))
         if command is None:
             edits = member_edits(repair.remedy)
@@ -206,6 +207,7 @@ class RepairLoop:
             self.recover(repair, command, dialog)
         else:
             asyncio.run(self.execute(repair, command, dialog))
+        self.settled_at = time.monotonic() + SETTLING_SECONDS
 
     async def execute(self, repair: Repair, command: Command, dialog: RepairDialog) -> None:
         managed = endpoints.if_managed(self.cluster)
