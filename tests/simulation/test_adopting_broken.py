@@ -37,3 +37,13 @@ def test_the_first_command_that_adopt_suggests_brings_the_quorum_back(begin, sta
     assert user.type_literally(words).code in (0, 1), user.transcript[-1]
     assert user.world.leader
     settle(user, hosts_return=hosts_return)
+
+
+def test_members_with_certificates_get_no_new_ca_if_its_key_is_not_named(begin):
+    user = begin(origin="adopted")
+    adopt_broken(user, 1)
+    document = user.site.read()
+    del document["adopted"]["ca-key"]
+    user.site.write(document)
+    assert user.type_literally(("plan",)).code == 2
+    assert "adopted.ca-key is missing" in str(user.transcript)

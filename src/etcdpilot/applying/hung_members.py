@@ -11,6 +11,7 @@ from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.member_state import Port
 from etcdpilot.observing.probes.ports import ask_peer
+from etcdpilot.platforms.registry import platform_of
 
 FROZEN_SECONDS = 8.0
 STUCK_SECONDS = 30.0
@@ -43,7 +44,7 @@ class HangDetector:
         if overdue < 0 or overdue < await time_for_data(context, name):
             return False
         members = await context.membership()
-        is_unready = host.pod is not None and not host.pod.is_ready
+        is_unready = platform_of(context.wanted).is_unready(host)
         return name in members.unusable and (is_unready or members.directly_reached.quorum.holds)
 
     def _seconds_with(self, name: str, sign: bytes | int) -> float:

@@ -17,11 +17,12 @@ from etcdpilot.diagnosing.cluster_state import (
     standing,
     statuses_of,
 )
+from etcdpilot.diagnosing.option_edits import installed_as, target_of
 from etcdpilot.diagnosing.thresholds import LAGGING, LEARNER_MINUTES
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.edits import EditTarget, ServiceEdit
+from etcdpilot.model.edits import ServiceEdit
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
@@ -132,14 +133,11 @@ def restart_advice(name: str, evidence: ClusterEvidence) -> Remedy:
     if evidence.managed:
         restart = Command("restart --member {}", name)
         return f"This restarts {name}, unless it loads or defragments its database: " + restart
-    advice = (
-        f"Restart etcd on {name}, unless its log shows that it loads or defragments its database."
-    )
-    for member in evidence.installed:
-        if member.name == name and member.log.unit and not member.manager.owns_members:
-            host = member.machine.name if member.machine.is_remote else ""
-            edit = ServiceEdit(EditTarget(name, host, member.where), member.log.unit, is_guess=True)
-            return Remedy(advice, edits=[edit])
+    advice = f"Restart {name}, unless its log shows that it loads or defragments its database."
+    member = installed_as(name, evidence)
+    if member and member.log.unit and not member.manager.owns_members:
+        edit = ServiceEdit(target_of(member), member.log.unit, is_guess=True)
+        return Remedy(advice, edits=[edit])
     return Remedy(advice)
 
 
@@ -173,9 +171,11 @@ def on_its_host(member: MemberEvidence, evidence: ClusterEvidence) -> Advice:
         )
     if any(standing(each, evidence).is_out_of_reach for each in members_of(evidence)):
         command = Command("member remove {}", member.name)
+    elif signs.client_port.is_closed or signs.client_port.accepts:  # so its machine is there
+        return start + " If its data is lost: " + Command("member replace {}", member.name)
     else:
-        command = Command("member replace {}", member.name)
-        command = command if evidence.pods else command.plus("HOST")
+        host = "HOST" if evidence.manager.can_be_adopted else ""
+        command = Command("member replace {}", member.name).plus(host)
     return start + " If its machine is gone for good: " + command
 
 

@@ -44,10 +44,8 @@ def with_files(evidence: ClusterEvidence) -> dict[str, Mapping[str, str]]:
 
 def shared_options(evidence: ClusterEvidence) -> tuple[tuple[str, str], ...]:
     """List the timers and limits that a new member needs to behave like the others."""
-    options = {name: x for each in with_files(evidence).values() for name, x in each.items()}
-    return tuple(
-        (name, x) for name, x in options.items() if name.startswith(SHARED) and x.isalnum()
-    )
+    plain = {x: y for each in with_files(evidence).values() for x, y in each.items() if y.isalnum()}
+    return tuple((name, value) for name, value in plain.items() if name.startswith(SHARED))
 
 
 def is_on(options: Mapping[str, str], name: str) -> bool:

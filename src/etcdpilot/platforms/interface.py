@@ -109,6 +109,10 @@ class Platform(ABC):
 
     # What has become of its process.
 
+    def is_unready(self, host: HostObservation) -> bool:
+        """Whether the platform's own probe has found that it serves no clients."""
+        return False
+
     @abstractmethod
     def ignores_start(self, host: HostObservation) -> bool:
         """Tell whether a start would leave it running as it is."""

@@ -107,6 +107,9 @@ class MemberPods(Platform):
     def ignores_start(self, host: HostObservation) -> bool:
         return host.pod is not None and host.pod.is_ready
 
+    def is_unready(self, host: HostObservation) -> bool:
+        return host.pod is not None and not host.pod.is_ready
+
     def process_mark(self, host: HostObservation) -> str:
         """Use its start, because each process in a pod has the same PID."""
         return f"{host.started} {host.service.restarts}"

@@ -11,6 +11,7 @@ from etcdpilot.model.spec.abilities import OF_SYSTEMD
 from etcdpilot.model.state.member_state import Port
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.observing.probes.ports import PeerAnswer
+from etcdpilot.platforms.kubernetes import MemberPods
 
 NEVER = None
 CASES = {
@@ -80,6 +81,7 @@ async def test_a_silent_member_is_restarted_only_if_it_hangs(case, monkeypatch):
         ("time_for_data", member.data_seconds),
     ):
         monkeypatch.setattr(hung_members, name, lambda *_, answer=answer: asyncio.sleep(0, answer))
+    monkeypatch.setattr(hung_members, "platform_of", MemberPods)
     detector = hung_members.HangDetector(member)
     while member.now < 1000 and not await detector.hangs("a"):
         member.now += 10

@@ -755,6 +755,18 @@ def test_connections_below_the_limit_do_not_explain_a_mute_member() -> None:
     assert [each.rule for each in diagnose(cluster_evidence(mute, reached=True))] == ["CLU-004"]
 
 
+def test_frozen_members_are_to_be_restarted_and_not_started() -> None:
+    signs = Signs(client_port=Port.HANGS, peer_port=Port.HANGS)
+    frozen = [replace(dead(number, MUTE), signs=signs) for number in (2, 3)]
+    first = diagnose(cluster_evidence(member(1, read=MUTE), *frozen, managed=True))[0]
+    assert first.rule == "CLU-003" and "restart --member m2" in str(first.remedy)
+    assert "Start" not in str(first.remedy)
+
+
+def test_a_member_whose_machine_is_gone_is_replaced_on_another_host() -> None:
+    assert "member replace m2 HOST" in str(diagnose(cluster_evidence(dead(2, MUTE)))[0].remedy)
+
+
 @pytest.mark.parametrize(("keys", "is_named"), [(4, True), (900, False)])
 def test_history_is_named_only_if_most_records_of_a_full_database_are_old(keys, is_named) -> None:
     full = Known((Alarm(1, AlarmType.NOSPACE),))

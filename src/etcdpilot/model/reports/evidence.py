@@ -335,7 +335,7 @@ class ClusterEvidence:
     def log_files(self, member: str) -> int:
         if (host := self.host(member)) and isinstance(host.observed, Known):
             return host.observed.value.data.log_files
-        return 0
+        return next((each.seen.log_files for each in self.installed if each.name == member), 0)
 
     def host(self, member: str) -> HostEvidence | None:
         return next((each for each in self.hosts if each.name == member), None)

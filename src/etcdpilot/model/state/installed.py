@@ -89,6 +89,7 @@ class HostView:
     unresolved: frozenset[str] = frozenset()  # host names in its URLs
     data_folders: frozenset[str] = frozenset()  # those with a WAL, at or near its data directory
     running: Mapping[str, str] | None = field(default=None, repr=False)  # options of its process
+    log_files: int = 0  # of its WAL and its raft snapshots
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,6 +17,7 @@ say() { printf '%s\0' "$@"; }
 data=$1 directory=$2 unit=$3
 shift 3
 free=$(stat -f -c '%a*%S' -- "$data") && say free "$(($free))"
+for each in "$data"/member/wal/*.wal "$data"/member/snap/*.snap; do [ -e "$each" ] && say log 1; done
 say addresses "$(hostname -I)"
 for each in "$data" "$data"/* "${data%/*}" "${data%/*}"/*etcd* "${directory%/}"/*.etcd /var/lib/etcd /var/lib/etcd/*; do
     [ "$each" -ef "$data" ] && each=$data
@@ -46,6 +47,7 @@ async def with_host_view(member: InstalledMember) -> InstalledMember:
         addresses=frozenset(" ".join(said["addresses"]).split()),
         unresolved=frozenset(said["unresolved"]),
         data_folders=frozenset(said["data"]),
+        log_files=len(said["log"]),
         running=options if is_comparable else None,
     )
     return replace(member, seen=view)

@@ -33,6 +33,7 @@ from etcdpilot.planning.checks.ownership import unreachable_refusals, unseen_war
 from etcdpilot.planning.checks.scattered import new_address_refusals
 from etcdpilot.planning.checks.sources import source_refusals, source_warnings
 from etcdpilot.planning.checks.versions import version_refusals
+from etcdpilot.planning.commands.space import disarm_steps
 from etcdpilot.planning.commands.up import (
     STARTS_FIRST,
     at_old_addresses,
@@ -65,7 +66,6 @@ from etcdpilot.planning.converge.new_cluster import (
     hardware_warnings,
     room_refusals,
 )
-from etcdpilot.planning.converge.quota import disarm_steps
 from etcdpilot.planning.converge.repair_first import WHOLE, before_other_removals, repair_first
 from etcdpilot.planning.converge.returned import (
     once_set_aside,

@@ -13,7 +13,10 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
 from etcdpilot.model.etcd.space import (
+    DEFAULT_QUOTA,
     FREE_SHARE,
+    FULL,
+    QUOTA_OPTION,
     is_nearly_full,
     is_worth_defragmenting,
     least_free_bytes,
@@ -34,7 +37,9 @@ from etcdpilot.model.steps.space_steps import (
 from etcdpilot.model.steps.steps import SaveSnapshot, Step
 from etcdpilot.planning.checks import proof
 from etcdpilot.planning.checks.general_checks import NO_HOST_CHANGES, OptOuts, plan_of
+from etcdpilot.planning.checks.last_runs import running_releases
 from etcdpilot.planning.converge.members import hand_over, leader_last
+from etcdpilot.planning.converge.services import differing_options
 
 MIB = 2**20
 ALARM = "of the alarm NOSPACE"  # follows `because`
@@ -292,3 +297,21 @@ def is_risky(status: MemberStatus) -> bool:
     mended = {(3, 4): Version(3, 4, 38), (3, 5): Version(3, 5, 23), (3, 6): Version(3, 6, 5)}
     first = mended.get(version.line)
     return first is not None and version < first
+
+
+def disarm_steps(inputs: PlanningInput) -> Iterator[DisarmNoSpace]:
+    """End NOSPACE if `apply` raises the quota. This follows the last restart, or the alarm would
+    come back. After an interruption at that point, only the rollout's record shows the change."""
+    wanted, etcd = inputs.wanted, inputs.observed.etcd
+    if {alarm.type for alarm in etcd.alarms} != {AlarmType.NOSPACE}:
+        return
+    if wanted.version and set(running_releases(inputs.observed).values()) != {wanted.version}:
+        return
+    sizes = [status.value.db_size for _, status in etcd.statuses if isinstance(status, Known)]
+    quotas = (member.quota or DEFAULT_QUOTA for member in wanted.members)
+    if any(0 < FULL * quota <= max(sizes, default=0) for quota in quotas):
+        return
+    running = {name for name, host in inputs.observed.reachable.items() if host.runs} & wanted.names
+    changes = any(QUOTA_OPTION in differing_options(inputs, name) for name in running)
+    if changes or inputs.recorded.rollout is not None:
+        yield DisarmNoSpace((wanted.name,))
