@@ -1,5 +1,7 @@
 """Disasters that hit all members at once, although none loses its data."""
 
+import re
+
 OLD_RELEASE = "3.4.23"
 
 
@@ -25,7 +27,7 @@ def renumber(user):
 
     def moved(text):
         for old, new in moves.items():
-            text = text.replace(old, new)
+            text = re.sub(rf"{re.escape(old)}\b", new, text)
         return text
 
     for old, new in moves.items():

@@ -42,7 +42,6 @@ def test_a_pause_of_the_user_stays_although_etcdpilot_has_paused_before(begin):
 
 CHANGES = {
     "moved": lambda user: user.type("migrate " + " ".join(f"--to {each}" for each in HOSTS[3:6])),
-    "data moved": lambda user: edit(user, "data", 0),
     "rotated": lambda user: user.type("pki rotate-ca"),
     "restored": lambda user: user.type("restore latest"),
 }
@@ -71,6 +70,15 @@ def test_an_adopted_cluster_is_started_without_its_state(begin, tls):
     user.type("restart")
     for number in range(3):
         fault(user, "stop", number)
+    lose_state(user)
+    assert user.type("apply").code == 0, user.transcript[-1]
+    assert why_unhealthy(user) == ""
+
+
+def test_an_adopted_cluster_is_found_although_its_file_has_a_new_data_directory(begin):
+    user = begin(origin="adopted")
+    user.type("restart")
+    edit(user, "data", 0)
     lose_state(user)
     assert user.type("apply").code == 0, user.transcript[-1]
     assert why_unhealthy(user) == ""

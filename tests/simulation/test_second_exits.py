@@ -7,9 +7,10 @@ from etcdpilot.planning.commands.open_operations import second_exit
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.places import LAST_COPY_FILE
 from etcdpilot.state.records import IMPORTING
-from tests.extent import QUICK
+from tests.extent import QUICK, only_long
 from tests.simulation.actions import fault, lose_state
-from tests.simulation.sequence import followable, settle
+from tests.simulation.drawing import draw
+from tests.simulation.sequence import HEALTHY, followable, live, settle
 from tests.simulation.story_steps import must
 from tests.simulation.terminal import KILLED
 from tests.simulation.variants import HOSTS, PATRONI_HOST
@@ -190,3 +191,10 @@ def test_doctor_sees_the_members_although_the_cluster_cannot_be_opened(begin, ca
     fault(user, "lose", 0)
     text = must(user, "doctor", 1)
     assert "TOOL-007" in text and "2 of 3 voters" in text and "etcd-0  CLU-004" in text, text
+
+
+@pytest.mark.parametrize("seed", [30035, 40068, 50200, 50392, 50505, 50830, 50889, 50926])
+@only_long
+def test_sequences_that_lacked_a_move_end_healthy(site, seed):
+    run = live(site, draw(seed))
+    assert run.ending == HEALTHY, run.transcript

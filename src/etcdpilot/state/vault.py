@@ -32,6 +32,7 @@ from etcdpilot.state.shared_document import (
 from etcdpilot.state.shared_problems import StateFault, StateProblem
 from etcdpilot.state.shelf import ShelfFile, StateShelf, overwrite
 
+BEGUN = "sharing-begun"  # a local file, while the cluster file may name a state that is missing
 PRESENT, VERSIONS = "state.age", "versions"
 KEPT_NAME = re.compile(r"([0-9]{8})-[0-9a-f]{8}\.age")
 
@@ -106,6 +107,9 @@ class Vault:
         except NewerFormat:
             return VaultSight(file, None, copy, problems.newer_format(url))
         except NotOpened as error:
+            is_first = copy is None and self.local.copies.exists(BEGUN)
+            if is_first and not any(self.authentic_versions()):  # `state share` begins again
+                return VaultSight(file, None, None, problems.empty(url, has_copy=True))
             return VaultSight(file, None, copy, problems.damaged(url, str(error)))
         if not self.is_authentic(stored):
             return VaultSight(file, None, copy, problems.not_signed(url))

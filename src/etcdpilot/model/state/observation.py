@@ -15,7 +15,6 @@ from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.returned import OfFormerCluster, ReturnedMember
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
-    from etcdpilot.model.reports.starts import DataReport
     from etcdpilot.model.spec.certificates import CertificateFacts
     from etcdpilot.model.spec.consumers import ConsumerObservation
     from etcdpilot.model.spec.files import FileObservation
@@ -106,6 +105,15 @@ class DataObservation:
     def has_files(self) -> bool:
         """Of a member, whether or not that can start with them."""
         return self.has_member or self.lacks_wal
+
+
+@dataclass(frozen=True, slots=True)
+class StoredData:
+    """Holds what the data of a member expects. Values that are not known are empty."""
+
+    peer_urls: tuple[str, ...]  # its own in its member list, unless it is alone there
+    version: str  # a minor release
+    own_release: str  # what the unit with which it was adopted would start
 
 
 @dataclass(frozen=True, slots=True)
@@ -270,8 +278,7 @@ class Observation:
     membership: Membership
     consumers: tuple[tuple[str, Known[ConsumerObservation] | Unknown], ...] = ()  # by title
     users: Known[AuthObservation] | Unknown = Unknown("etcd was not asked for its users")
-    stored: tuple[tuple[str, DataReport], ...] = ()  # of members that are down, if it was read
-    own_releases: tuple[tuple[str, str], ...] = ()  # that the units of adopted ones would start
+    stored: tuple[tuple[str, StoredData], ...] = ()  # of members that are down, if it was read
 
     def host(self, member: str) -> Known[HostObservation] | Unknown:
         return dict(self.hosts).get(member, Unknown("it is not in the cluster file"))

@@ -8,12 +8,13 @@ from dataclasses import replace
 
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.membership import MemberState
-from etcdpilot.model.state.observation import Observation
+from etcdpilot.model.state.observation import HostObservation, Observation, StoredData
 from etcdpilot.observing.installed.adoptable_members import program_release
 from etcdpilot.observing.starts.failed_starts import examine
 
@@ -23,16 +24,22 @@ async def with_stored_data(
 ) -> Observation:
     down = (x for x in wanted.names if observed.membership.state_of(x) is MemberState.DOWN)
     names = sorted(observed.reachable.keys() & down)
-    reports = await asyncio.gather(*(stored_data(wanted, name, hosts) for name in names))
-    releases = []
-    for name in names:
-        host = observed.reachable[name]
-        run = driver_of(wanted, name, hosts).run_script
-        for etcd in (x for x in host.etcds if x.program and x.member_id == host.data.member_id):
-            with suppress(HostFailed):
-                releases.append((name, await program_release(run, etcd.program)))
-    stored = tuple(zip(names, reports, strict=True))
-    return replace(observed, stored=stored, own_releases=tuple(releases))
+    stored = await asyncio.gather(
+        *(read_member(wanted, x, observed.reachable[x], hosts) for x in names)
+    )
+    return replace(observed, stored=tuple(zip(names, stored, strict=True)))
+
+
+async def read_member(
+    wanted: ClusterSpec, name: str, host: HostObservation, hosts: ClusterHosts
+) -> StoredData:
+    data = await stored_data(wanted, name, hosts)
+    own = (each.peer_urls for each in data.stored if as_hex(each.id) == data.member_id)
+    release = ""
+    for etcd in (x for x in host.etcds if x.program and x.member_id == data.member_id):
+        with suppress(HostFailed):
+            release = await program_release(driver_of(wanted, name, hosts).run_script, etcd.program)
+    return StoredData(next(own, ()) if len(data.stored) > 1 else (), data.version, release)
 
 
 async def stored_data(wanted: ClusterSpec, name: str, hosts: ClusterHosts) -> DataReport:

@@ -96,7 +96,8 @@ def cannot_start_as_found(inputs: PlanningInput, name: str) -> bool:
         for old in wanted.before
     )
     as_found = is_as_found(wanted, inputs.observed.reachable[name])
-    has_wrong_binary = must_give_way(inputs, name, dict(inputs.observed.own_releases).get(name, ""))
+    data = dict(inputs.observed.stored).get(name)
+    has_wrong_binary = data is not None and must_give_way(inputs, name, data.own_release)
     return as_found and (moves_alone or has_wrong_binary or has_missed_a_rescue(inputs, name))
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
@@ -13,10 +12,9 @@ from etcdpilot.model.sentences import listed
 def moved_members(inputs: PlanningInput) -> Iterator[str]:
     """Name the members that are down, and whose data lists them at another address."""
     for name, data in inputs.observed.stored:
-        own = (each for each in data.stored if as_hex(each.id) == data.member_id)
-        old = {url.partition("://")[2] for each in own for url in each.peer_urls}
+        old = {url.partition("://")[2] for url in data.peer_urls}
         new = {url.partition("://")[2] for url in inputs.wanted.member(name).advertise_peer_urls}
-        if old and old.isdisjoint(new) and len(data.stored) > 1:
+        if old and old.isdisjoint(new):
             yield name
 
 

@@ -38,6 +38,7 @@ from etcdpilot.state.shelf import require_conditional_writes
 from etcdpilot.state.store import keep_elsewhere
 from etcdpilot.state.upkeep import HISTORY, NOTICES, PROPOSALS, TASKS
 from etcdpilot.state.users import password_record
+from etcdpilot.state.vault import BEGUN
 from etcdpilot.workflows.context.shared_places import records_of
 
 if TYPE_CHECKING:
@@ -50,9 +51,6 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 COMMAND = "state share"
-BEGUN = (
-    "sharing-begun"  # in the local folder, while the cluster file may name a state that is missing
-)
 
 
 def shared_records(chosen: SelectedCluster) -> RecordVault:
@@ -157,9 +155,7 @@ def source_of(sight: VaultSight, store: RecordVault) -> tuple[SharedFrom, Shared
             remedy=f"{PULL} Otherwise get the line from whoever has shared the state.{known}",
             code="TOOL-006",
         )
-    begins_again = problem.fault is StateFault.DAMAGED and store.folder.read(BEGUN) is not None
-    begins_again = begins_again and not any(vault.authentic_versions())
-    if problem.fault not in (StateFault.EMPTY, StateFault.NO_SIGNER) and not begins_again:
+    if problem.fault not in (StateFault.EMPTY, StateFault.NO_SIGNER):
         raise problem
     if sight.copy is not None:
         return SharedFrom.LAST_COPY, sight.copy

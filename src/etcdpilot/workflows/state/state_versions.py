@@ -60,7 +60,6 @@ def newest_intact(vault: Vault, sight: VaultSight) -> SharedDocument:
             remedy=Remedy(
                 "Check the cluster file and your key. Or run this on the machine that made the last change:",
                 Command("state revert"),
-                "If the move to the store was interrupted, begin again: " + Command("state share"),
             ),
             code="TOOL-006",
         )
