@@ -133,7 +133,8 @@ class LogSummary:
             variant = "…"
             match = Match(entry, ("…", "…"), match.is_fallback)
         if variant not in variants:
-            until = entry.until or ("serves" if record.level == "fatal" else "")
+            ends_with_start = record.level == "fatal" or entry.cure == "no-answer"
+            until = entry.until or ("serves" if ends_with_start else "")
             variants[variant] = MessageTally(match, record.words, self.lines, until, time)
             self._tallies.append(variants[variant])
         variants[variant].add(time, origin)

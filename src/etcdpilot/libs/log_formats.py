@@ -53,7 +53,8 @@ def unwrap(line: str) -> Envelope:
     line = COLOUR.sub("", line).removeprefix("\ufeff")
     if line.startswith('{"log":'):
         fields = fields_of(line)
-        envelope = Envelope(str(fields.get("log")).rstrip("\r\n"), str(fields.get("time", "")))
+        text = str(fields.get("log", line)).rstrip("\r\n")
+        envelope = Envelope(text, str(fields.get("time", "")))
     elif line.startswith("{") and '"MESSAGE"' in line:
         envelope = journal_entry(fields_of(line))
     elif (prefix := PREFIX.match(line)) and prefix.end():

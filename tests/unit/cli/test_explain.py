@@ -62,6 +62,7 @@ def test_every_wording_is_found_in_every_form_of_a_log(form):
 SAVED = {
     "utf-16": lambda x: x.replace("\n", "\r\n").encode("utf-16"),
     "bom": lambda x: x.encode("utf-8-sig"),
+    "from a web page": lambda x: x.replace(" ", "\xa0").encode(),
     "gzip": lambda x: gzip.compress(x.encode()),
     "after a crash": lambda x: x.encode().replace(b"\n", b"\n" + bytes(40_000)),
 }

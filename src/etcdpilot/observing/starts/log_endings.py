@@ -3,11 +3,11 @@ may the beginning of the next run."""
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
+from etcdpilot.libs.log_formats import unwrap
 from etcdpilot.libs.systemd_failures import failure_in
 from etcdpilot.model.reports.starts import Crash, LogReport, StartFault
 from etcdpilot.model.sentences import clean
@@ -15,9 +15,6 @@ from etcdpilot.observing.starts.causes import LONGEST, Outlook, cause_of, words_
 
 SHOWN = 300  # characters of a line
 REPEATED = 2  # runs in a row
-CRI = re.compile(r"\d{4}-\d\d-\d\dT\S+ std(?:out|err) ([FP]) ?(.*)", re.DOTALL)
-# k0s puts each line of its etcd into one of its own.
-WRAPPED = re.compile(r'time="[^"]*" level=\w+ msg=("(?:[^"\\]|\\.)*") component=etcd\b')
 NEXT_RUN = "-- another invocation --"
 BEGINS = re.compile(rf'"msg":"Running: "|etcdmain: etcd Version: |^{NEXT_RUN}$|^Starting .*\.\.\.$')
 # The process ends before it has printed anything else, or systemd starts none.
@@ -100,23 +97,11 @@ def plain_lines(text: str) -> Iterator[str]:
     """As etcd wrote them: without what a container runtime has added."""
     begun = ""
     for line in text.removeprefix("\ufeff").replace("\r\n", "\n").split("\n"):
-        if found := CRI.match(line):
-            begun += found[2]
-            if found[1] == "P":
-                continue
-            line, begun = begun, ""
-        elif line.startswith('{"log":'):
-            line = unquoted(line, "log") or line
-        elif found := WRAPPED.match(line[:LONGEST]):
-            line = unquoted(f'{{"msg":{found[1]}}}', "msg") or line
-        yield line.rstrip("\n")
-
-
-def unquoted(document: str, key: str) -> str:
-    try:
-        return str(json.loads(document)[key])
-    except (ValueError, RecursionError):
-        return ""
+        envelope = unwrap(line)
+        begun += envelope.text
+        if not envelope.is_partial:
+            yield begun
+            begun = ""
 
 
 def log_report(lines: Iterable[str]) -> LogReport:

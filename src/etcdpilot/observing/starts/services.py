@@ -55,10 +55,8 @@ async def why_not_running(member: MemberSpec, hosts: ClusterHosts) -> FoundCause
         todo = "To see which file or directive causes this: " + Command("doctor")
         return FoundCause(f"{crash.sentence} ({crash.line})", todo, fault=crash.fault)
     if crash is not None and crash.fault is StartFault.UNKNOWN:
-        return FoundCause(
-            f"etcd ended with a line that etcdpilot does not know: {crash.line}",
-            "To check its data: " + Command("doctor"),
-        )
+        sentence = crash.sentence or "etcd ended with a line that etcdpilot does not know"
+        return FoundCause(f"{sentence}: {crash.line}", "To check its data: " + Command("doctor"))
     cause = explained(lines)
     # DNS learns of a new pod late.
     if answer.pod is not None and cause.outlook is Outlook.DEPENDS_ON_DNS:
