@@ -47,6 +47,8 @@ def outdated_peer_urls(evidence: ClusterEvidence) -> Iterator[Finding]:
     if evidence.desired is not None and evidence.desired.is_changing:
         return
     members = members_of(evidence)
+    quorum = quorum_of(evidence)
+    blocks_repair = quorum.tolerance == 0 and not quorum.is_complete
     for member in members:
         real = real_peer_url(member, evidence)
         if real is None or member.entry is None or (member.peer and member.peer.has_other_scheme):
@@ -54,7 +56,7 @@ def outdated_peer_urls(evidence: ClusterEvidence) -> Iterator[Finding]:
         listed = ",".join(member.entry.peer_urls)
         yield Finding(
             "CLU-028",
-            Severity.ERROR,
+            Severity.CRITICAL if blocks_repair else Severity.ERROR,
             member.name,
             f"The member list has the peer URL {quoted(listed)}, but the member listens at {quoted(str(real))}.",
             "etcd does not change the list when a member starts with other URLs. "

@@ -114,7 +114,8 @@ def free(
 
 def is_started(wanted: ClusterSpec, host: HostObservation) -> bool:
     """Whether it runs, or will without etcdpilot."""
-    return host.runs or host.is_starting or (wanted.abilities.starts_at_boot and host.is_enabled)
+    has_process = host.runs or host.is_starting or host.is_stopping
+    return has_process or (wanted.abilities.starts_at_boot and host.is_enabled)
 
 
 def free_hosts(inputs: PlanningInput, machines: list[MemberSpec]) -> FreeHosts:
