@@ -52,6 +52,7 @@ LOOKING = (
 )
 LOOKING_WHEN_SHARED = ("state history",)
 
+REPAIRING = ("repair",)  # see repairs.py
 PROTECTING = ("backup stream",)  # see protecting.py
 BEFORE_THE_FIRST_ACTION = ("adopt", "state new-key")
 LEFT_OUT = {

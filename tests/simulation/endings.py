@@ -88,6 +88,13 @@ QUESTIONS = (
         lambda user, end: user.site.variant.tls == "given" and needs_expired_member(user, end),
     ),
     Ending(
+        "certificates-for-new-host",
+        "The key of the CA was lost with a host. Who issues the certificates for its successor?",
+        lambda user, end: (
+            user.site.variant.origin == "adopted" and lost_hosts(user) and reported(end, "REF-025")
+        ),
+    ),
+    Ending(
         "backups-or-auth",
         "Shall the members get a certificate of root, or stop taking backups?",
         lambda _, end: reported(end, "REF-032"),

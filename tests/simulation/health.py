@@ -10,6 +10,15 @@ def why_unhealthy(user):
 
 
 def problems(user):
+    yield from faults(user)
+    leader = user.world.leader
+    if leader and user.site.variant.origin != "external":
+        group = [each for each in user.world.processes if each.leader is leader]
+        yield from differences(user, user.site.read(), leader.store, group)
+
+
+def faults(user):
+    """Yield what needs a repair, whatever the cluster file says."""
     world, leader = user.world, user.world.leader
     if leader is None:
         yield "there is no quorum"
@@ -23,8 +32,6 @@ def problems(user):
         yield "a learner is left"
     if store.is_full:
         yield "the database is full"
-    if user.site.variant.origin != "external":
-        yield from differences(user, user.site.read(), store, group)
 
 
 def host_of(world, process):

@@ -34,6 +34,8 @@ from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.etcd.v2_api import V2Store
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.state.old_logs import LogEnd
+from types import SimpleNamespace
+from etcdpilot.console.repair import loop
 from etcdpilot.observing import clock
 from etcdpilot.observing.installed import adoptable_members, consumers, own_machine, stored_data
 from etcdpilot.observing.probes import handshake, listeners
@@ -175,6 +177,7 @@ def of_others(stage):
         (prompts, "threading", threads),
         # No other command waits for the Lease, so it is only renewed when it is confirmed.
         (lease, "threading", SimpleNamespace(**vars(threading) | {"Thread": lambda **_: idle})),
+        (loop, "time", SimpleNamespace(sleep=lambda seconds: stage.world.pass_time(seconds))),
         (lease.LeaseClock, "sleep", lambda _, seconds: stage.world.pass_time(seconds)),
         (fast_stream, "threading", threads),
         (Stored, "value_of", lru_cache(1024)(Stored.value_of)),

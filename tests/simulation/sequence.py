@@ -12,6 +12,7 @@ from tests.simulation.drawing import simpler
 from tests.simulation.editing import edit_as_advised, edit_for
 from tests.simulation.endings import EXCLUSIONS, QUESTIONS
 from tests.simulation.health import why_unhealthy
+from tests.simulation.repairs import repair
 from tests.simulation.user import Failure, User
 
 MOST_COMMANDS = 25  # of the advice, at the end
@@ -75,6 +76,9 @@ def act(user, action):
             there = partial(act, user, replace(action, outdated="", then=""))
             second_machine.act_there(user, action.outdated, there, catches_up=bool(action.then))
         return
+    if action.name == "repair":
+        repair(user, killed_at=action.killed_at, answers=bool(action.then))
+        return
     if action.name == "fatal change":
         fatal_changes.try_and_correct(user, action)
         return
@@ -106,7 +110,7 @@ def act(user, action):
 def follow(user, words, adviser):
     """Type a command. As the first suggestion of `adviser`, it may be refused only to ask."""
     first = advice.first_suggestion(adviser) if adviser else ()
-    if not first or filled_in(user, first) != words:
+    if not first or filled_in(user, first) != words or advice.parse(words)[0] in LOOKING:
         return user.type_literally(words)
     for step in adviser.documents.steps:
         edit_for(user, step)
@@ -142,6 +146,8 @@ def filled_in(user, words):
             return ("restore", "latest", *rest)
         case ("state", "take-over", *_) if needs_recovery_key(user):
             return tuple(f"{user.site.home}/recovery.key" if x == "FILE" else x for x in words)
+        case ("member", "update", *_):  # no machine has a new address
+            return words
         case ("pki", "import", *rest):
             others = (word for word in rest if word not in ("--ca", "CA.crt", "FILE", "FILES…"))
             return ("pki", "import", *user.site.signed_files, *others)

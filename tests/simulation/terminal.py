@@ -43,7 +43,7 @@ class Keyboard:
         self.screen = screen
 
     def isatty(self):
-        return True
+        return sys.argv[1:2] != ["repair"]  # it gets its answers as options
 
     def readline(self):
         question = self.screen.getvalue().rpartition("\n")[2]

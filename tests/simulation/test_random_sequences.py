@@ -20,7 +20,7 @@ def test_after_random_commands_and_faults_the_advice_leads_to_a_healthy_cluster(
 
 def test_every_command_is_drawn_or_left_out_for_a_reason():
     left_out = [name for names in commands.LEFT_OUT.values() for name in names]
-    left_out += commands.PROTECTING
+    left_out += (*commands.PROTECTING, *commands.REPAIRING)
     known = {*commands.CHANGING, *commands.LOOKING, *commands.BEFORE_THE_FIRST_ACTION, *left_out}
     known |= {*commands.WHEN_SHARED, *commands.LOOKING_WHEN_SHARED}
     real = {name if name in known else name.split()[0] for name in advice.all_commands()}

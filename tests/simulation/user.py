@@ -106,9 +106,14 @@ class User:
         promises.may_stop = name in STOPPING or self.is_expired()
         promises.may_stop |= "--allow-interruption" in words
         promises.is_destroyed |= name == "destroy"
+        if name == "repair":
+            is_answered = bool({"--lost", "--rebuild", "--accept-data-loss"} & set(words))
+            promises.may_stop |= is_answered or "--new-ca" in words
+            promises.may_stop |= bool(sharing.begun(StateFolder(self.site.state)))
+            name = "recover data" if is_answered else name
         if name not in ("recover quorum", "recover data", "restore"):
             return
-        if "--accept-data-loss" in words:
+        if "--accept-data-loss" in words or (name == "restore" and "latest" in words):
             promises.begin_recovery({})
         elif not sharing.begun(StateFolder(self.site.state)):
             promises.begin_recovery({} if name == "restore" else dict(self.data_of_members()))

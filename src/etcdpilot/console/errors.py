@@ -55,10 +55,10 @@ def add_next_step(error: EtcdpilotError, call: dict[str, object]) -> None:
     is_failed_repair = isinstance(error, ClusterFailed) and failed.verb in PURPOSES
     if cluster is None or failed.verb in ("doctor", "status", "repair"):
         return
-    if not (advised or is_failed_repair):
+    if isinstance(error, SpecError) or not (advised or is_failed_repair):
         return
-    asks = advised and advised.verb == failed.verb and any(map(is_option, advised.words))
-    if advised and asks and not cluster.wanted.names <= set(advised.values_of("--lost")):
+    is_variant = advised and advised.verb == failed.verb and advised.arguments
+    if advised and is_variant and not cluster.wanted.names <= set(advised.values_of("--lost")):
         return  # it asks for a decision about the command that the user has chosen
     import asyncio
 

@@ -107,4 +107,6 @@ async def step_after(error: EtcdpilotError, cluster: SelectedCluster) -> NextSte
 
         context.hosts.given_up = error.failed_logins
         diagnosis = await diagnose_cluster(context, effort=Effort.NONE)
+        if diagnosis.inputs is None or not diagnosis.inputs.has_formed:
+            return None
         return await next_step(replace(cluster, wanted=wanted), context, diagnosis)

@@ -57,6 +57,8 @@ async def next_step(
     if not desired.restoring and (question := question_about_histories(diagnosis)):
         return question
     operations = tuple(binding_operations(context.state, inputs.observed.membership))
+    if not desired.exists and not operations:
+        return Task(cause, Remedy(cause.remedy))  # to build a cluster is no repair
     situation = Situation(diagnosis, inputs, operations)
     if inputs.wanted.names <= set(situation.gone) and desired.exists:
         remedy = Remedy(f"Write new members into the cluster file, then use {mention('restore')}.")
@@ -68,8 +70,6 @@ async def next_step(
     step = await choice.best_of(situation.first_choices())
     if step is None or (isinstance(step, Question) and situation.gone and diagnosis.quorum.holds):
         step = await choice.best_of(situation.last_resorts(), asks_at_once=True) or step
-    if step and not desired.exists and not operations:
-        return Task(cause, Remedy(cause.remedy))  # to build a cluster is no repair
     chosen = in_words_of_cause(step) if step else choice.task()
     stops = situation.stops_of_returned()
     if stops and not isinstance(chosen, Repair):  # they must not run on while a person decides
