@@ -109,7 +109,17 @@ def draw(seed, *, only_pods=False, second=False):
         actions.insert(0, draw_command("fatal change", fatal))
     elif fatal.random() < 0.05 and all(each.name != "adopt" for each in actions):
         actions.insert(0, Action("disaster", fatal.randrange(PICKS)))
+    actions += final_repair(faults, random.Random(f"repair {seed}"))
     return Sequence(variant, tuple(actions), chance.random() < 0.7)
+
+
+def final_repair(faults, chance):
+    """Two of five sequences end with more faults, and `repair`."""
+    if chance.random() > 0.4:
+        return []
+    names = [weighted(chance, faults) for _ in range(chance.randint(0, 2))]
+    more = [Action(name, chance.randrange(PICKS)) for name in names]
+    return [*more, replace(draw_command("repair", chance), meanwhile=None)]
 
 
 def with_second_machine(actions, weights, chance, always):

@@ -24,6 +24,7 @@ from cryptography.hazmat.primitives.kdf import scrypt
 
 import etcdpilot
 from etcdpilot.applying import outside_signer
+from etcdpilot.console.repair import loop
 from etcdpilot.etcd import cluster_connection, connections, fast_stream, v2_api
 from etcdpilot.hosts import consumer_host, install, ssh, wal_extent
 from etcdpilot.kube import api_factory, port_forward
@@ -34,8 +35,6 @@ from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.etcd.v2_api import V2Store
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.state.old_logs import LogEnd
-from types import SimpleNamespace
-from etcdpilot.console.repair import loop
 from etcdpilot.observing import clock
 from etcdpilot.observing.installed import adoptable_members, consumers, own_machine, stored_data
 from etcdpilot.observing.probes import handshake, listeners

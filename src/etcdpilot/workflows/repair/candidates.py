@@ -79,7 +79,8 @@ class Situation:
         """Yield the repairs that give up a member, or the cluster."""
         abilities = self.inputs.wanted.abilities
         if self.members.quorum.holds:
-            for name in sorted({*self.gone, *self.spoiled} & self.inputs.wanted.names):
+            lost = {*self.gone, *self.spoiled} & self.inputs.wanted.names
+            for name in sorted(lost & self.members.voters or lost):
                 if not abilities.needs_host:
                     yield Command("member replace {}", name)
                 elif name in self.gone and not abilities.follows_manager:
@@ -161,8 +162,12 @@ class Situation:
         subject = f"Is the {machine}" if len(gone) == 1 else f"Are the {machine}s"
         text = f"{subject} of {listed(gone)} gone for good?"
         waiting = Task(step.cause, Remedy("No: Start what is down. That loses nothing."))
-        giving_up = replace(step, remedy="Yes: " + step.remedy)
-        return Question(step.cause, Topic.LOST_HOST, text, (waiting, giving_up))
+        answers = [waiting, replace(step, remedy="Yes: " + step.remedy)]
+        if isinstance(step, Repair) and step.command and step.command.placeholders:
+            remove = Command("member remove {}", gone[0])
+            remedy = Remedy("Yes, and there is no other host:", remove)
+            answers.append(Repair(step.cause, remedy, remove))
+        return Question(step.cause, Topic.LOST_HOST, text, tuple(answers))
 
 
 def keeps_cluster(command: Command) -> bool:
