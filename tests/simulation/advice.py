@@ -27,6 +27,10 @@ def first_suggestion(result):
     steps = result.documents.steps
     if steps and all(each["inline"] for each in steps[0]["commands"]):
         return ()
+    answers = steps[0].get("answers", ()) if steps else ()
+    is_for_person = answers and all(each["kind"] == "task" for each in answers)
+    if is_for_person or "setting" in result.error.get("facts", {}):
+        return ()  # an edit comes first, whose value only the user knows
     return next(iter(advised(result)), ())
 
 
@@ -74,6 +78,8 @@ def why_unusable(words, typed):
         return ""
     except click.ClickException as error:
         return f"does not parse: {error.format_message()}"
+    if words[:2] == ("repair", "--host"):  # it asks for more access than endpoints give
+        return ""
     expected = parse(typed)[1]
     if "--endpoints" in options and "--endpoints" not in expected:  # an example for clients
         return ""

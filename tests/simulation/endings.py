@@ -95,6 +95,19 @@ QUESTIONS = (
         ),
     ),
     Ending(
+        "password-of-backup",
+        "The password of root was destroyed with the cluster. Which one has the backup?",
+        lambda user, end: user.world.promises.is_destroyed and reported(end, "REF-028"),
+    ),
+    Ending(
+        "newer-cluster-file",
+        "Another machine has applied a change that cannot be taken back now. Where is its file?",
+        lambda user, end: (
+            code_of(end.last) == "TOOL-005"
+            and any("--allow-revert" in x.words and x.error for x in user.results)
+        ),
+    ),
+    Ending(
         "backups-or-auth",
         "Shall the members get a certificate of root, or stop taking backups?",
         lambda _, end: reported(end, "REF-032"),

@@ -23,6 +23,8 @@ WITHOUT_STEPS = ("pki import", "destroy")
 # history is right.
 ASKING = ("I18", "REF-003", "REF-043", "CLU-001", "CLU-002")
 FOR_NEW_HOST = ("REF-025", "REF-026")  # Who signs the certificates for the host that was named?
+# Where is the password of a backup, or an intact state?
+FOR_WHAT_IS_LOST = (("restore", "REF-028"), ("state revert", "TOOL-006"))
 VARYING = re.compile(r"etcd-\d+|\b[0-9a-f]{12,}\b|\d[\d.]*")
 
 
@@ -119,7 +121,8 @@ def follow(user, words, adviser):
     user.counts["first suggestion", "refused" if is_refused else "accepted"] += 1
     code = result.error.get("code")
     asks_for_certificates = "HOST" in first and code in FOR_NEW_HOST
-    if is_refused and code not in ASKING and not asks_for_certificates:
+    asks_for_secret = (advice.parse(words)[0], code) in FOR_WHAT_IS_LOST
+    if is_refused and not (code in ASKING or asks_for_certificates or asks_for_secret):
         names = [advice.parse(each.words)[0] for each in (adviser, result)]
         raise Failure(
             "`{}` suggests `{}`, which is refused: ".format(*names) + result.error["what"]

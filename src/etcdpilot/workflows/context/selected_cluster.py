@@ -31,6 +31,9 @@ def require_records(chosen: SelectedCluster, impossible: str) -> None:
     done without the records of it."""
     built_here = chosen.wanted.has_hosts and chosen.wanted.adopted is None
     if built_here and StateFolder(chosen.state).identity() is None:
+        for operation in StateFolder(chosen.state).operations():
+            why = f"The {operation.kind.value} is not finished."
+            raise SpecError(impossible, why=why, remedy=Remedy("Finish it:", operation.command))
         raise SpecError(
             impossible,
             why=f"There are no records of {chosen.wanted.name} in {chosen.places.whole}.",

@@ -76,9 +76,11 @@ class Situation:
         yield from sorted(filter(keeps_cluster, commands), key=lambda each: each.verb in DISCARDING)
 
     def last_resorts(self) -> Iterator[Command]:
-        """Yield the repairs that give up a member, or the cluster."""
+        """Yield the repairs that give up old revisions, a member, or the cluster."""
         abilities = self.inputs.wanted.abilities
         if self.members.quorum.holds:
+            if self.inputs.observed.etcd.alarms:
+                yield Command("recover nospace --keep-history 0")
             lost = {*self.gone, *self.spoiled} & self.inputs.wanted.names
             for name in sorted(lost & self.members.voters or lost):
                 if not abilities.needs_host:
@@ -152,6 +154,9 @@ class Situation:
             text = "Too few members have sound data for a quorum. Do you accept a loss of writes?"
             return Question(cause, Topic.DATA_LOSS, text, (repair,))
         is_waiver = any(str(word).startswith("--allow-") for word in command.words)
+        if "--keep-history" in command.words:
+            text = "May the history of the keys be deleted? Their present values stay."
+            return Question(cause, Topic.CONSENT, text, (repair,))
         if edits or is_waiver or command.verb in ("member remove", "pki rotate-ca", *RESTORES):
             text = "No smaller repair is possible now. Do you accept this one?"
             return Question(cause, Topic.CONSENT, text, (repair,))

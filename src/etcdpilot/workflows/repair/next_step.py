@@ -31,7 +31,7 @@ from etcdpilot.workflows.change.plan_loop import require_no_refusals
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.repair.candidates import Situation, keeps_cluster
-from etcdpilot.workflows.repair.trials import Trials
+from etcdpilot.workflows.repair.trials import Trials, input_for_trials
 
 MOST_TRIALS = 8  # for the first choices, and again for the last resorts
 Candidate = tuple[Command, tuple[SpecEdit, ...]]
@@ -59,6 +59,7 @@ async def next_step(
     operations = tuple(binding_operations(context.state, inputs.observed.membership))
     if not desired.exists and not operations:
         return Task(cause, Remedy(cause.remedy))  # to build a cluster is no repair
+    inputs = await input_for_trials(context, inputs)
     situation = Situation(diagnosis, inputs, operations)
     if inputs.wanted.names <= set(situation.gone) and desired.exists:
         remedy = Remedy(f"Write new members into the cluster file, then use {mention('restore')}.")
@@ -146,7 +147,8 @@ class Choice:
         """Return None if the command would not help. Raises its refusal."""
         plan = await self.trials.plan(command, edits)
         require_no_refusals(plan)
-        if not (edits or self.situation.is_helped_by(command, plan)):
+        is_cured_by_edit = bool(edits) and self.situation.can_have_quorum
+        if not (is_cured_by_edit or self.situation.is_helped_by(command, plan)):
             return None
         leaving = voters_given_up(plan)
         if command.verb == "member remove" and set(leaving) - set(command.arguments):

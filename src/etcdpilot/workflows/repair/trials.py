@@ -28,6 +28,7 @@ from etcdpilot.workflows.change.edited_file import read_and_edit
 from etcdpilot.workflows.change.interface import Change, CurrentFile
 from etcdpilot.workflows.change.open_operations import require_allowed
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed
+from etcdpilot.workflows.change.planning_input import look
 from etcdpilot.workflows.commands.table import open_change
 from etcdpilot.workflows.context.cluster_context import ClusterContext, open_through
 from etcdpilot.workflows.context.cluster_file import interpret
@@ -49,10 +50,6 @@ class Trials:
         """Return the first plan of a command. Raises what the command would raise before that."""
         state = self.context.state.draft()
         context = replace(self.context, state=state, shared_look=self.inputs.observed)
-        statuses = self.inputs.observed.etcd.statuses
-        answering = {name for name, status in statuses if isinstance(status, Known)}
-        if not answering <= context.connection.endpoints.keys():
-            context.shared_look = None  # plans have other names for these members
         if command.verb in RECOVERIES or command.words[:2] == ("restore", "latest"):
             return await self.plan_without_data(command, context)
         moving = str(command.arguments[0]) if command.placeholders else ""
@@ -96,6 +93,15 @@ class Trials:
                 raise refusal.error
         ids = identity_of(staying(inputs.wanted, lost), ANY_TOKEN)
         return restore_plan(inputs, Restore(command.verb, ANY_DATA, ANY_TOKEN, *ids, 0, lost))
+
+
+async def input_for_trials(context: ClusterContext, diagnosed: PlanningInput) -> PlanningInput:
+    """Look once more if members are leaving: plans need their hosts, and give them other names."""
+    statuses = diagnosed.observed.etcd.statuses
+    answering = {name for name, status in statuses if isinstance(status, Known)}
+    if context.wanted.former or not answering <= context.connection.endpoints.keys():
+        return await look(context, diagnosed.recorded)
+    return diagnosed
 
 
 def after_edits(change: Change, edits: Sequence[SpecEdit]) -> Change:

@@ -1,0 +1,81 @@
+"""All commands show the same next step: the least loss that the planner accepts."""
+
+import json
+
+import pytest
+
+from etcdpilot.observing.members import cluster
+from etcdpilot.workflows.repair.trials import Trials
+from tests.extent import only_long
+from tests.simulation.actions import edit, fault
+from tests.simulation.health import why_unhealthy
+from tests.simulation.repairs import repair
+
+
+def broken(user, faults):
+    for member, name in enumerate(faults.split()):
+        fault(user, name, member)
+    return user
+
+
+def document_of(user, command):
+    return json.loads(user.site.run((*command.split(), "-o", "json")).out)
+
+
+@pytest.mark.parametrize(
+    ("faults", "topic", "command"),
+    [
+        ("wipe stop", None, "apply"),
+        ("damage", None, "member replace etcd-0"),
+        ("lose wipe", "lost-host", "recover quorum --lost etcd-0"),
+        ("wipe wipe wipe", "data-loss", "restore latest"),
+    ],
+)
+def test_doctor_and_status_agree_on_a_step_that_is_accepted(begin, faults, topic, command):
+    user = broken(begin(), faults)
+    diagnosis = document_of(user, "doctor")
+    step = diagnosis["next_step"]
+    assert step.get("topic") == topic
+    assert step["commands"][0]["line"] == f"etcdpilot {command}"
+    assert diagnosis["findings"][0]["commands"][0] == step["commands"][0]
+    assert document_of(user, "status")["next_step"] == step
+    assert user.type(command).events("done") and user.world.leader
+
+
+@pytest.mark.parametrize("command", ["apply", "plan"])
+def test_without_any_data_no_refusal_advises_a_recovery(begin, command):
+    said = broken(begin(), "wipe wipe wipe").type(command).text
+    assert "etcdpilot restore latest" in said and "recover quorum" not in said
+
+
+def test_a_healthy_cluster_tries_no_plan(begin, monkeypatch):
+    user = begin()
+    monkeypatch.delattr(Trials, "plan")
+    assert document_of(user, "doctor")["next_step"] is None
+    assert "next_step" not in user.type("recover quorum").error
+
+
+def test_the_trials_for_a_cluster_without_quorum_do_not_observe_again(begin, monkeypatch):
+    user = broken(begin(), "lose wipe")
+    monkeypatch.delattr(cluster, "ask")
+    assert user.type("doctor").documents.steps[0]["topic"] == "lost-host"
+
+
+def test_a_member_is_replaced_whose_pod_is_being_evicted_from_a_silent_node(begin):
+    user = broken(begin(in_pods=True), "lose")
+    edit(user, "option", 0)
+    user.world.pass_time(400)
+    assert user.type("member replace etcd-0").code == 0, user.transcript[-1]
+    assert why_unhealthy(user) == ""
+
+
+def test_repair_asks_before_it_deletes_the_whole_history(begin):
+    error = repair(broken(begin(), "fill")).error
+    assert error["facts"]["topic"] == "consent"
+    assert error["commands"][0]["line"] == "etcdpilot recover nospace --keep-history 0"
+
+
+@only_long
+def test_a_rescue_that_stops_no_member_does_not_ask_to_stop_all(begin):
+    result = broken(begin(), "stop").type("pki rescue")
+    assert result.code == 0 and "Stop every member" not in result.text
