@@ -100,11 +100,15 @@ class SentFiles:
 
     async def fetch(self, paths: Sequence[str]) -> None:
         mark = os.urandom(16).hex()
-        printed = await SentFiles.run(self, "looking for etcd", SEND, mark, self._units, *paths)
+        printed = await self._script("looking for etcd", SEND, mark, self._units, *paths)
         parts = (each.partition(b"\0") for each in printed.split(mark.encode())[1:])
         sent = {path.decode(errors="surrogateescape"): content for path, _, content in parts}
         self._files |= dict.fromkeys(paths) | sent
         self._units = ""
+
+    async def _script(self, doing: str, script: str, *arguments: str) -> bytes:
+        """Run it in this event loop, which is that of the connection."""
+        return await SentFiles.run(self, doing, script, *arguments)
 
     def read(self, path: str) -> bytes:
         self.expect((path,))
