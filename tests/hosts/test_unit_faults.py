@@ -6,7 +6,7 @@ from lab.probes import until
 from tests.extent import only_long
 from tests.hosts.adopted_clusters import ETCD, NEW
 from tests.hosts.foreign_layouts import DEBIAN, build
-from tests.hosts.host_option import lines_of, problems_over_ssh
+from tests.hosts.host_option import lines_of, problems, problems_over_ssh
 from tests.hosts.site import Site
 
 OLDEST = "3.4.23"  # it writes bare messages to the journal
@@ -125,3 +125,20 @@ def test_waiting_for_a_quorum_is_no_fault_and_cancels_an_older_crash(lab, tmp_pa
     assert waited["rule"] == "CLU-004" and "waited for a quorum" in waited["what"]
     member.host.run("systemctl restart --no-block etcd")
     assert "10.77.0.99" not in str(problems_over_ssh(member.site, [member.host]))
+
+
+@only_long
+def test_a_failed_step_and_doctor_name_the_timeout_of_a_built_cluster(three_hosts, tmp_path):
+    site, host = Site(three_hosts, tmp_path), three_hosts.hosts[2]
+    site.init().apply()
+    host.run(f"systemctl stop etcd; mkdir -p $(dirname {DROP_IN})")
+    host.run(rf"printf '[Service]\nExecStartPre=\nTimeoutStartSec=5ms\n' > {DROP_IN}")
+    host.run("systemctl daemon-reload")
+    said = site.run("apply", "--yes", code=None).stderr
+    assert "start timeout" in said, said
+    first = problems(site.run("doctor", "-o", "json", code=None).stdout)[0]
+    assert f"`TimeoutStartSec=5ms` in {DROP_IN}" in first["what"]
+    host.run(f"sed -i s/5ms/infinity/ {DROP_IN}")
+    for line in lines_of(first):
+        site.apply() if line.startswith("etcdpilot apply") else host.run(line)
+    assert site.healthy()

@@ -22,6 +22,7 @@ from etcdpilot.diagnosing.option_edits import change_options, installed_as, targ
 from etcdpilot.diagnosing.start_faults import FailedMember, denied_path, failed_members, is_full
 from etcdpilot.diagnosing.unit_edits import directives, failure_of, set_directive, suspects
 from etcdpilot.diagnosing.unit_faults import files_at_fault
+from etcdpilot.libs.systemd_failures import failures
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.edits import AccessEdit, FileEdit, ServiceEdit, member_edits
 from etcdpilot.model.findings import Finding, Severity
@@ -122,7 +123,7 @@ def finding(
         remedy: Advice = data_remedy(member, failed, evidence)
     else:
         remedy = remedy_for(crash, member, evidence)
-    source = "systemd" if crash is member.seen.unit.ending else "Its log"
+    source = "systemd" if crash.failure in failures() else "Its log"
     why = f"{source} says: {crash.line}" if crash.line else "Its host shows this."
     if member.seen.unit.restarts:
         why = f"Restarts by systemd: {member.seen.unit.restarts}. {why}"
@@ -190,8 +191,9 @@ def start_commands(
     command = start(member, evidence)
     if unit.properties and not evidence.managed and (member.seen.runs or not member.is_supported):
         command = Command.shell("systemctl restart --no-block {}", name)
+    reload = Command.shell("systemctl daemon-reload") if unit.properties else reloading(member)
     return Remedy(
-        reloading(member) if is_edited or unit.needs_reload else None,
+        reload if is_edited or unit.needs_reload else None,
         Command.shell("systemctl reset-failed {}", name)
         if has_given_up and not evidence.managed
         else None,
@@ -227,6 +229,11 @@ def remedy_for(crash: Crash, member: FailedMember, evidence: ClusterEvidence) ->
     return Remedy(repair, "Then start it:", start_commands(member, evidence, is_edited=is_edited))
 
 
+TASKS = {
+    "oom-kill": "free memory, or add some",
+    "bad-setting": "correct the unit. In a drop-in, an empty `ExecStart=` must precede a new one",
+    **dict.fromkeys(("EXEC", "core-dump"), "install the same release of etcd again"),
+}
 SHARED_FILES = ("ExecStart", "trusted-ca-file", "peer-trusted-ca-file")
 ON_HOST = (StartFault.PERMISSION, StartFault.DISK_FULL, StartFault.DISK_FAILS)
 
@@ -324,8 +331,8 @@ def unit_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
             name, culprit, is_certain = "ReadWritePaths", None, True
             value = " ".join(map(optional_path, data_folders(member)))
     if not name:
-        task = "free memory" if crash.failure == "oom-kill" else "correct what its log names"
-        return Remedy(f"{on_host(member)}, {task}:", member.asked.log.command)
+        task = TASKS.get(crash.failure, "correct what its log names")
+        return Remedy(f"{on_host(member)}, {task}. Its log:", member.asked.log.command)
     if evidence.managed and not (culprit and culprit.path.endswith(".conf")):
         change_of_file = f"set `{name}: {value}`" if value else f"remove `{name}`"
         return f"If the cluster file has it in `hosts.service.settings`, {change_of_file} there."

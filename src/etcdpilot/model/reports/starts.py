@@ -125,7 +125,8 @@ class UnitReport:
 
     @property
     def needs_reload(self) -> bool:
-        return self.properties.get("NeedDaemonReload") == "yes"
+        is_loaded = self.properties.get("LoadState") == "loaded"  # a refused unit always says yes
+        return is_loaded and self.properties.get("NeedDaemonReload") == "yes"
 
 
 @dataclass(frozen=True, slots=True)
