@@ -4,9 +4,7 @@ hand, and ends with the command that these tests then run."""
 from __future__ import annotations
 
 import re
-import shlex
 from dataclasses import replace
-from itertools import dropwhile
 from pathlib import Path
 
 import pytest
@@ -26,7 +24,6 @@ from tests.hosts.foreign_layouts import (
     Layout,
     clear,
 )
-from tests.hosts.site import ETCD
 from tests.hosts.tutorial_cluster import Tutorial
 
 long = pytest.mark.skipif(not LONG, reason="runs only with ETCDPILOT_LONG=1")
@@ -313,29 +310,3 @@ def test_a_single_member_gets_the_new_address_of_its_machine(
     assert update == ["member", "update", "etcd-1", host.address]
     site.follow(update)
     assert site.is_repaired()
-
-
-@long
-@pytest.mark.parametrize("fault", ["expired", "no quorum"])
-def test_doctor_suggests_the_two_commands(fault: str, three_hosts: Lab, tmp_path: Path) -> None:
-    site = Tutorial(three_hosts, tmp_path, ETCDADM)
-    if fault == "expired":
-        site.stop()
-        site.expire()
-        site.start()
-    for host in site.hosts[1:] if fault == "no quorum" else ():
-        host.power_cut()
-
-    def suggested() -> list[list[str]]:
-        report = site.json_output("doctor", "--host", f"admin@{site.hosts[0].address}")
-        lines = [x["line"] for each in report["findings"] for x in each["commands"]]
-        print(*(each["remedy"] for each in report["findings"]), sep="\n")
-        return [shlex.split(x)[1:] for x in dropwhile(lambda x: " adopt " not in x, lines)]
-
-    until(suggested, 60)
-    adoption, repair, *_ = suggested()
-    assert sorted(adoption[1:4]) == [f"admin@{each.address}" for each in site.hosts]
-    assert adoption[4:] == [">", "cluster.yaml"]
-    site.write(site.run(*adoption[:4], "--etcd-dir", str(ETCD.directory)).stdout)
-    site.follow(repair)
-    assert site.has_its_keys()

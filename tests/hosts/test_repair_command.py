@@ -165,7 +165,7 @@ def test_most_hosts_are_gone(site):
     for host in site.hosts[1:]:
         host.power_cut()
     assert "--lost etcd-2 --lost etcd-3" in site.repair("--accept-data-loss", code=3)
-    site.repair("--lost", "etcd-2", "--lost", "etcd-3", code=None)
+    site.repair("--lost", "etcd-2", "--lost", "etcd-3", code=1)  # they need new hosts
     site.hosts = site.hosts[:1]
     site.assert_whole(adopted=True)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import signal
 import subprocess
 from collections.abc import Iterable
@@ -27,6 +28,24 @@ def adopt(cluster: Kubeadm, folder: Path, nodes: Iterable[Host]) -> tuple[Site, 
     hosts = (f"admin@{node.address}" for node in nodes)
     done = site.run("adopt", *hosts, "--etcd-dir", str(cluster.etcd), timeout=PATIENCE)
     return site.write(done.stdout), done.stderr
+
+
+def repair(
+    cluster: Kubeadm, folder: Path, nodes: Iterable[Host], *answers: str, killed_at: str = ""
+) -> tuple[Site, str]:
+    """Run `repair --host`. Return the place of the cluster file that it wrote, and its output."""
+    adopted = cluster.lab.home / ".local/state/etcdpilot/adopted"
+    shutil.rmtree(adopted, ignore_errors=True)  # other tests have changed the cluster since
+    laptop = Site(cluster.lab, folder)
+    hosts = ",".join(f"admin@{node.address}" for node in nodes)
+    words = ("repair", "--host", hosts, "--etcd-dir", str(cluster.etcd), "--yes", *answers)
+    if killed_at:
+        done = kill_and_repeat(laptop, killed_at, *words)
+    else:
+        done = laptop.run(*words, timeout=2 * PATIENCE)
+    print(done.stdout, done.stderr)
+    (place,) = adopted.iterdir()
+    return Site(cluster.lab, place), done.stdout
 
 
 def kill_and_repeat(site: Site, moment: str, *words: str) -> subprocess.CompletedProcess[str]:

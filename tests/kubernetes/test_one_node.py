@@ -37,6 +37,7 @@ from tests.kubernetes.repairs import (
     kill_and_repeat,
     let_all_expire,
     manifests_of,
+    repair,
 )
 from tests.redating import redated
 
@@ -230,8 +231,7 @@ def test_expired_certificates_are_rescued_with_their_names(
     before = names()
     let_all_expire([node])
 
-    site, advice = adopt(cluster, tmp_path, [node])
-    site.run(*printed(advice, "rescue").split()[1:], "--yes", timeout=2 * PATIENCE)
+    site, _ = repair(cluster, tmp_path, [node])
 
     assert "kube-root-ca.crt" in config_maps(node) and names() == before
     assert "<invalid>" not in node.output_of("kubeadm certs check-expiration")
@@ -268,8 +268,7 @@ def test_a_node_that_has_booted_with_a_damaged_database_is_restored(
     node.kill("kube-apiserver")
     node.run("systemctl restart kubelet")
 
-    site, _ = adopt(cluster, tmp_path, [node])
-    site.run("restore", "etcd.db", *MEANT, timeout=2 * PATIENCE)
+    repair(cluster, tmp_path, [node], "--backup", "etcd.db", "--rebuild", killed_at="after:13")
 
     assert "before-damage" in config_maps(node)
     wait_until_well(cluster, node)

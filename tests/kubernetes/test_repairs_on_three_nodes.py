@@ -13,7 +13,7 @@ from lab.kubernetes.cluster import PATIENCE, Kubeadm, use_api_server
 from lab.probes import until
 from lab.site import Site
 from tests.extent import only_long
-from tests.kubernetes.nodes import printed, problems_in
+from tests.kubernetes.nodes import problems_in
 from tests.kubernetes.repairs import (
     MEANT,
     adopt,
@@ -21,6 +21,7 @@ from tests.kubernetes.repairs import (
     kill_and_repeat,
     let_all_expire,
     manifests_of,
+    repair,
 )
 
 pytestmark = only_long
@@ -88,9 +89,7 @@ def test_a_rescue_is_finished_after_all_certificates_have_expired(
     cluster.wait_for("create configmap before-expiry")
     let_all_expire(nodes)
 
-    site, advice = adopt(cluster, tmp_path, nodes)
-    assert printed(advice, "rescue") == "etcdpilot pki rescue"
-    kill_and_repeat(site, "after:1+0.5", "pki", "rescue", "--yes")
+    site, _ = repair(cluster, tmp_path, nodes, killed_at="after:1+0.5")
 
     for node in nodes:
         assert "before-expiry" in config_maps(node)
@@ -110,12 +109,11 @@ def test_a_lost_quorum_is_recovered_and_the_nodes_that_return_are_stopped(
         each.power_cut()
         each.unplug()
 
-    site, advice = adopt(cluster, tmp_path, [node])
-    words = printed(advice, "recover quorum").split()[1:]
-    done = kill_and_repeat(site, "after:11", *words, *MEANT)  # the old data is renamed
+    lost = ("--lost", "h2", "--lost", "h3")
+    site, said = repair(cluster, tmp_path, [node], *lost, killed_at="after:11")
 
     assert "last" in config_maps(node)
-    for line in (x for x in done.stdout.splitlines() if "delete node" in x):
+    for line in (x for x in said.splitlines() if "delete node" in x):
         node.run(line, timeout=PATIENCE)
     cluster.join(new)
     assert members_of(site) == ["h1", "h4"]

@@ -131,7 +131,7 @@ def test_a_dead_node_is_replaced_by_the_printed_commands(cluster: Kubeadm) -> No
     assert cluster.kubectl("get nodes -o name").split() == ["node/h1", "node/h2", "node/h4"]
 
 
-def test_without_a_quorum_the_advice_leads_to_adopt(cluster: Kubeadm) -> None:
+def test_without_a_quorum_the_advice_leads_to_repair(cluster: Kubeadm) -> None:
     node, *others = cluster.lab.hosts
     for other in others:
         other.power_cut()
@@ -139,7 +139,6 @@ def test_without_a_quorum_the_advice_leads_to_adopt(cluster: Kubeadm) -> None:
     wait_for_first_finding(node, "CLU-003", "cluster")
 
     refusal = node.run("etcdpilot recover quorum", check=False).stderr
-    for advice in (refusal, others_on(node)[0]["remedy"]):
-        adoption = printed(advice, "adopt")
-        assert node.address in adoption.split() and adoption.endswith(" > cluster.yaml")
-        assert printed(advice, "recover quorum") == "etcdpilot recover quorum"
+    adoption = printed(refusal, "adopt")
+    assert node.address in adoption.split() and adoption.endswith(" > cluster.yaml")
+    assert printed(others_on(node)[0]["remedy"], "repair") == "etcdpilot repair"

@@ -6,7 +6,6 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.adoption import with_adoption
 from etcdpilot.diagnosing.managers import for_manager
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.answers import MemberStatus
@@ -135,7 +134,6 @@ def with_workable_advice(findings: Iterable[Finding], evidence: ClusterEvidence)
     """Rules advise new members whatever the release is. Before 3.4, an upgrade comes first. If
     kubeadm or the like manages the members, they join through it."""
     first, fitted = upgrade_first(evidence), for_manager(findings, evidence.manager)
-    fitted = with_adoption(fitted, evidence)
     return [replace(each, remedy=workable(each.remedy, first)) for each in fitted]
 
 

@@ -20,7 +20,6 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.managers import Kubeadm
 
 MOUNT_FIRST = "If its disk is not mounted, or `data-dir` has changed, correct that and start it. That loses nothing."
 NOT_ITS_OWN = (StartFault.FOREIGN_DATA, StartFault.REMOVED)
@@ -276,9 +275,8 @@ def last_resort(
         return with_cluster_file(spoiled, bool(damaged), voters)
     manager = evidence.manager_of(member.asked.name)
     has_others = len(spoiled) < voters
-    is_adoptable = manager.can_be_adopted or isinstance(manager, Kubeadm)
-    if is_adoptable and (damaged or has_others) and (voters > 1 or member.asked.host):
-        return after_adopting(member, spoiled, voters, evidence)
+    if manager.allows_repair and (damaged or has_others) and (voters > 1 or member.asked.host):
+        return by_repair(member, spoiled, evidence)
     if has_others:
         return with_survivors(spoiled, evidence)
     is_sure = member.entry is not None or member.data.voters >= max(1, len(member.first_peers))
@@ -316,18 +314,13 @@ def with_cluster_file(spoiled: tuple[FailedMember, ...], is_damaged: bool, voter
     )
 
 
-def after_adopting(
-    member: FailedMember, spoiled: tuple[FailedMember, ...], voters: int, evidence: ClusterEvidence
+def by_repair(
+    member: FailedMember, spoiled: tuple[FailedMember, ...], evidence: ClusterEvidence
 ) -> Remedy:
-    hosts = sorted({each.asked.host for each in evidence.starts} - {""})
-    adopt = Command("adopt HOST… > cluster.yaml")
-    if len(hosts) >= voters:
-        adopt = Command("adopt {} > cluster.yaml", hosts)
     return Remedy(
-        f"Without {listed(tuple(each.name for each in spoiled))}, too few members have sound data for a quorum. Write "
-        "a cluster file. Then examine the data of all members, which says what would be lost, and asks:",
-        adopt,
-        Command("recover data -f cluster.yaml"),
+        f"Without {listed(tuple(each.name for each in spoiled))}, too few members have sound data for a quorum. "
+        "This examines the data of all members, says what would be lost, and asks:",
+        Command("repair"),
         Remedy(
             f"To only save the keys of this member as a snapshot, {on_host(member).replace('On', 'on', 1)}:",
             saving(member, evidence),

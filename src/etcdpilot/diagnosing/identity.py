@@ -139,11 +139,10 @@ def regaining(voters: dict[str, Standing], quorum: Quorum, evidence: ClusterEvid
             "Only if most machines are gone for good, do the following.",
             evidence.manager,
         )
-        if manager.owns_members:
+        if evidence.installed and manager.allows_repair:
+            last = Remedy(gone, Command("repair"))
+        elif manager.owns_members:
             last = Remedy(gone, manager.recovery)
-        elif evidence.installed and manager.can_be_adopted:
-            repair = Command("recover quorum").option("--lost", *unseen(voters, evidence))
-            last = Remedy(gone, manager.through_adoption(repair))
         return Remedy(f"{start} That loses nothing. {keep}".strip(), restarts, last)
     recover = "If most machines are gone for good: " + Command("recover quorum")
     if len(running) + len(stopped) < quorum.needed:
@@ -191,12 +190,6 @@ def only_member_again(name: str, evidence: ClusterEvidence, *, is_serving: bool)
         "First save a backup: " + Command("backup save before-recovery.db") if is_serving else "",
         alone_again(member, evidence, is_saved=is_serving),
     )
-
-
-def unseen(voters: dict[str, Standing], evidence: ClusterEvidence) -> list[str]:
-    """Those that do not run, and whose hosts were not read."""
-    seen = {each.name for each in evidence.installed}
-    return [name for name, each in voters.items() if not each.runs_in_vain and name not in seen]
 
 
 def without_hosts(answering: tuple[str, ...]) -> Remedy:

@@ -321,6 +321,7 @@ class Remedy:
         return f"Remedy({str(self)!r})"
 
 
+REPAIR_ON_HOSTS = Command("repair --host HOST…", selects=False)
 Advice = Remedy | str  # a string has no commands in it
 
 

@@ -148,8 +148,9 @@ def test_on_a_kubeadm_node_the_commands_name_the_files_and_how_kubeadm_renews_th
         said = " ".join((ended.out + ended.err).split())
         assert ended.code and "expired on" in said and "kubeadm certs renew etcd-peer" in said, said
         assert "To use it, run this as root" not in said
-    first = node.run("doctor", "-o", "json").document["findings"][0]
-    assert first["commands"][-1]["line"] == "etcdpilot pki rescue" and "adopt" in first["remedy"]
+    report = node.run("doctor", "-o", "json").document
+    first = report["findings"][0]
+    assert report["next_step"]["commands"][0]["line"] == "etcdpilot repair"
     assert node.follow(first) == {*OF_KUBEADM}
     node.is_well()
 

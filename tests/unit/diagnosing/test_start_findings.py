@@ -183,10 +183,8 @@ def test_without_a_sound_majority_the_cluster_is_adopted_and_all_members_are_exa
     damaged,
 ) -> None:
     found = diagnose(all_down(*(seen(n, data={"damage": BAD_WAL}) for n in damaged)))
-    adopt, recover, only_saving = commands(found[0])
-    assert (
-        adopt.startswith("etcdpilot adopt ") and recover == "etcdpilot recover data -f cluster.yaml"
-    )
+    repair, only_saving = commands(found[0])
+    assert repair == "etcdpilot repair"
     assert only_saving.startswith("etcdpilot recover data /var/lib/etcd --out /var/lib/etcd-")
     assert not [line for each in found for line in commands(each) if "restore" in line]
 

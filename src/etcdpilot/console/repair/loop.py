@@ -158,9 +158,15 @@ class RepairLoop:
             time.sleep(PAUSE_SECONDS)
             self.tried_for(diagnosis).pop()
         except EtcdpilotError as error:
+            if repair.command == REPAIR:
+                error.advice = Remedy(
+                    error.advice, "" if self.typed.hosts else external.MORE_ACCESS
+                )
+                raise
             is_restore = repair.command is not None and repair.command.verb in RESTORES
             is_declined = isinstance(error, Refused) and error.code in DECLINED
-            if is_restore or is_declined or isinstance(error, LockLost):
+            has_fallback = self.backup is not None and isinstance(error, Refused)
+            if (is_restore and not has_fallback) or is_declined or isinstance(error, LockLost):
                 raise
             say(wrapped("! ", error.whole))
             if error.advice.edits:

@@ -10,7 +10,7 @@ import click
 from etcdpilot.console.dialog import ask, prompting
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import Refused
+from etcdpilot.model.errors import LeftUnhealthy, Refused
 from etcdpilot.model.next_step import Question, Repair, Task, Topic
 from etcdpilot.model.reports.survivors import RECOVERIES
 
@@ -44,24 +44,33 @@ def options_for(question: Question, answer: Repair | Task) -> list[Option]:
 def answer_to(question: Question, given: Collection[Option], again: Command | None) -> Repair:
     """Return the chosen repair. Without a terminal, refuse with the ways to answer `again`."""
     ways = []
-    repairs = [each for each in question.answers if isinstance(each, Repair)]
-    for repair in repairs:
-        if options := options_for(question, repair):
-            if all(each in given for each in options):
-                return repair
-            missing = [word for each in options if each not in given for word in each]
-            ways.append(again and again.plus("{}", missing))
+    for answer in question.answers:
+        options = options_for(question, answer)
+        missing = [word for each in options if each not in given for word in each]
+        if isinstance(answer, Repair) and options and not missing:
+            return answer
+        ways.append(
+            Remedy(label_of(answer), again.plus("{}", missing))
+            if again and missing
+            else answer.remedy
+        )
     if again is None:
-        return ask_on_terminal(question, repairs)
-    remedy = Remedy(*(each.remedy for each in question.answers))
-    if ways:
-        remedy = Remedy(remedy, "To give this answer, and go on with the repair:", *ways)
-    raise Refused(question.text, remedy=remedy, code="REF-001").with_facts(
-        topic=question.topic.value
-    )
+        return ask_on_terminal(question)
+    for command in Remedy(*ways).commands:
+        if command.verb == "member replace" and ("--lost", command.arguments[0]) in given:
+            raise LeftUnhealthy("A lost member needs a new host.", remedy=Remedy(command))
+    refusal = Refused(question.text, remedy=Remedy(*ways), code="REF-001")
+    raise refusal.with_facts(topic=question.topic.value)
 
 
-def ask_on_terminal(question: Question, repairs: list[Repair]) -> Repair:
+def label_of(answer: Repair | Task) -> Remedy:
+    """Leave out the line with its command, because `repair` runs that."""
+    command = answer.command if isinstance(answer, Repair) else None
+    return Remedy(*(line for line in answer.remedy.lines() if command not in line)) or answer.remedy
+
+
+def ask_on_terminal(question: Question) -> Repair:
+    repairs = [each for each in question.answers if isinstance(each, Repair)]
     click.echo(wrapped("? ", question.text, err=True), err=True)
     for answer in question.answers:
         is_numbered = isinstance(answer, Repair) and len(repairs) > 1

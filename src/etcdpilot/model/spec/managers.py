@@ -95,6 +95,10 @@ class Manager:
         return self.name == PLAIN.name
 
     @property
+    def allows_repair(self) -> bool:
+        return self.can_be_adopted or isinstance(self, Kubeadm)
+
+    @property
     def serves_only_its_node(self) -> bool:
         """Whether its members accept clients only on the loopback address, by design."""
         return False

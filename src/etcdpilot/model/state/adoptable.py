@@ -14,16 +14,13 @@ from etcdpilot.model.state.installed import InstalledMember
 ANY_HOSTS = Placeholder("HOST…")
 
 
-def with_hosts(
-    advice: Advice, installed: Sequence[InstalledMember], listed: Iterable[Sequence[str]] = ()
-) -> Advice:
-    """With the hosts in each `adopt HOST…`. `listed`: the peer URLs of each member, if a member
-    list is known."""
+def with_hosts(advice: Advice, installed: Sequence[InstalledMember]) -> Advice:
+    """Put the hosts into each `adopt HOST…`."""
 
     def filled(command: Command) -> Command:
         if command.verb != "adopt" or command.arguments[:1] != (ANY_HOSTS,):
             return command
-        words = hosts_of(installed, listed)
+        words = hosts_of(installed, ())
         return replace(command, words=("adopt", *words, *command.arguments[1:]))
 
     return advice.replacing(filled) if isinstance(advice, Remedy) and installed else advice

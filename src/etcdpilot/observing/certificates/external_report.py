@@ -15,7 +15,6 @@ from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.certificate_rows import LIFETIME, CertificateReport, CertificateRow
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
-from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import THIS_MACHINE
 from etcdpilot.observing.certificates.certificates_here import CertificatesHere
 from etcdpilot.observing.certificates.used_certificates import collect_used, is_of_another_cluster
@@ -103,8 +102,6 @@ def with_kubeadm_remedy(report: CertificateReport, here: CertificatesHere) -> Ce
         here.kubeadm_directory,
         [name for path, name in names.items() if path in due],
     )
-    if any(names[row.path] == kubeadm.PEER and row.has_expired(report.now) for row in of_kubeadm):
-        remedy = Remedy(remedy, "Or for all nodes at once.", Kubeadm().rescue)
 
     def advised(row: CertificateRow) -> CertificateRow:
         if row not in of_kubeadm or row.purpose == "authority":

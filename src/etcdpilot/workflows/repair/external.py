@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator, Sequence
 
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.etcd.cluster_connection import ClientConfig
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import REPAIR_ON_HOSTS, Command, Remedy
 from etcdpilot.model.edits import Rejoin, member_edits, spec_edits
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.findings import Finding, Severity
@@ -26,14 +26,14 @@ from etcdpilot.workflows.members.in_place import preview_correction, unfinished_
 
 REPAIR = Command("repair")  # as the command of a step, it stands for an adoption
 BY_API = ("recover nospace", "defrag", "member update", "member promote")
-WITH_FILE = ("adopt", "recover quorum", "recover data", "restore", "pki rescue")
+WITH_FILE = ("repair", "adopt", "recover quorum", "recover data", "restore", "pki rescue")
 ABSENT = ("CLU-004", "CLU-006", "CLU-007")
 SEPARATE = ("CLU-001", "CLU-002")
 INTERRUPTED = Finding("TOOL-001", Severity.ERROR, "cluster", "A repair was interrupted.")
 OWN_FILE = Remedy("If etcdpilot manages it, name its cluster file:", Command("repair -f FILE"))
 MORE_ACCESS = Remedy(
     "To start and correct members, etcdpilot needs SSH access to the hosts of all of them:",
-    Command("repair --host HOST…", selects=False),
+    REPAIR_ON_HOSTS,
 )
 
 
@@ -103,9 +103,7 @@ def is_ours(config: ClientConfig) -> bool:
 
 def may_change_hosts(diagnosis: Diagnosis) -> bool:
     """Tell whether systemd or kubeadm runs the members. Other managers have their own steps."""
-    manager = diagnosis.evidence.manager
-    is_known = manager.can_be_adopted or isinstance(manager, Kubeadm)
-    return is_known and diagnosis.evidence.pods is None
+    return diagnosis.evidence.manager.allows_repair and diagnosis.evidence.pods is None
 
 
 def needs_adoption(diagnosis: Diagnosis, faults: Sequence[Finding]) -> bool:
