@@ -176,7 +176,14 @@ def of_others(stage):
         (prompts, "threading", threads),
         # No other command waits for the Lease, so it is only renewed when it is confirmed.
         (lease, "threading", SimpleNamespace(**vars(threading) | {"Thread": lambda **_: idle})),
-        (loop, "time", SimpleNamespace(sleep=lambda seconds: stage.world.pass_time(seconds))),
+        (
+            loop,
+            "time",
+            SimpleNamespace(
+                sleep=lambda seconds: stage.world.pass_time(seconds),
+                monotonic=lambda: stage.world.seconds,
+            ),
+        ),
         (lease.LeaseClock, "sleep", lambda _, seconds: stage.world.pass_time(seconds)),
         (fast_stream, "threading", threads),
         (Stored, "value_of", lru_cache(1024)(Stored.value_of)),

@@ -18,7 +18,7 @@ from tests.simulation.user import Failure, User
 MOST_COMMANDS = 25  # of the advice, at the end
 HEALTHY, FAILED = "healthy", "FAILED"
 # If one of these succeeds, it has achieved something without any step.
-WITHOUT_STEPS = ("pki import", "destroy")
+WITHOUT_STEPS = ("pki import", "state import", "destroy")
 # These refusals ask whether a host is lost, a member shall leave, a loss is accepted, or which
 # history is right.
 ASKING = ("I18", "REF-003", "REF-043", "CLU-001", "CLU-002")

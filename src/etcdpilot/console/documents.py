@@ -68,7 +68,7 @@ def next_step_document(step: NextStep | None, cluster: Selection | None = None) 
     if step is None:
         return None
     document = {
-        "kind": type(step).__name__.lower(),
+        "kind": {Repair: "repair", Question: "question"}.get(type(step), "task"),
         "cause": fields_of(step.cause, "rule", "where", "what"),
         **remedy_fields(step.remedy, cluster or selection()),
     }

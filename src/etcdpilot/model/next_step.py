@@ -53,7 +53,7 @@ class Repair:
 
 
 @dataclass(frozen=True, slots=True)
-class Task:
+class ManualTask:
     """Stands for something that a person must do."""
 
     cause: Finding
@@ -67,7 +67,7 @@ class Question:
     cause: Finding
     topic: Topic
     text: str
-    answers: tuple[Repair | Task, ...]
+    answers: tuple[Repair | ManualTask, ...]
     wording: Advice = ""  # of all answers together, if a finding has it already
 
     @property
@@ -76,7 +76,7 @@ class Question:
         return Remedy(self.text, self.wording or answers)
 
 
-NextStep = Repair | Question | Task
+NextStep = Repair | Question | ManualTask
 
 
 def first_repair(advice: Advice) -> Command | None:

@@ -31,7 +31,7 @@ from etcdpilot.console.text import indented, wrapped
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import FileEdit, ServiceEdit, member_edits, spec_edits
 from etcdpilot.model.errors import Busy, EtcdpilotError, LeftUnhealthy, LockLost, Refused
-from etcdpilot.model.next_step import RESTORES, NextStep, Question, Repair, Task, Topic
+from etcdpilot.model.next_step import RESTORES, ManualTask, NextStep, Question, Repair, Topic
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.state.directory import state_home
@@ -71,7 +71,7 @@ class RepairLoop:
     report: RepairReport = field(default_factory=RepairReport)
     # A repair is tried once for each set of faults.
     tried: dict[frozenset[str], list[Repair]] = field(default_factory=lambda: defaultdict(list))
-    began_at: float = field(default_factory=time.monotonic)
+    began_at: float = field(default_factory=lambda: time.monotonic())
     settled_at: float = 0.0
 
     def run(self) -> None:
@@ -134,7 +134,7 @@ class RepairLoop:
         cause = step.cause
         is_new = (cause.rule, cause.where) not in self.report.causes
         self.report.causes.setdefault((cause.rule, cause.where), cause)
-        if isinstance(step, Task):
+        if isinstance(step, ManualTask):
             say("\n" + finding_text(replace(cause, remedy="") if diagnosis.inputs else cause))
             raise LeftUnhealthy("etcdpilot cannot repair this by itself.", remedy=step.remedy)
         if is_new:

@@ -11,16 +11,16 @@ from etcdpilot.console.dialog import ask, prompting
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import LeftUnhealthy, Refused
-from etcdpilot.model.next_step import Question, Repair, Task, Topic
+from etcdpilot.model.next_step import ManualTask, Question, Repair, Topic
 from etcdpilot.model.reports.survivors import RECOVERIES
 
 Option = tuple[str, ...]  # its name, and its value unless it is a flag
 ACCEPT_LOSS = "--accept-data-loss"
 
 
-def options_for(question: Question, answer: Repair | Task) -> list[Option]:
+def options_for(question: Question, answer: Repair | ManualTask) -> list[Option]:
     """Return the options of `repair` that give this answer. Some need their own command."""
-    if isinstance(answer, Task) or (answer.command and answer.command.placeholders):
+    if isinstance(answer, ManualTask) or (answer.command and answer.command.placeholders):
         return []
     command = answer.command or Command()
     if ACCEPT_LOSS in command.words:
@@ -63,7 +63,7 @@ def answer_to(question: Question, given: Collection[Option], again: Command | No
     raise refusal.with_facts(topic=question.topic.value)
 
 
-def label_of(answer: Repair | Task) -> Remedy:
+def label_of(answer: Repair | ManualTask) -> Remedy:
     """Leave out the line with its command, because `repair` runs that."""
     command = answer.command if isinstance(answer, Repair) else None
     return Remedy(*(line for line in answer.remedy.lines() if command not in line)) or answer.remedy

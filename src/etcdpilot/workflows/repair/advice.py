@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused
-from etcdpilot.model.next_step import RESTORES, NextStep, Repair, Task, agrees, first_repair
+from etcdpilot.model.next_step import RESTORES, ManualTask, NextStep, Repair, agrees, first_repair
 from etcdpilot.workflows.change.status import status_of_cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext, open_cluster
 from etcdpilot.workflows.context.cluster_file import read_file
@@ -68,7 +68,7 @@ async def advised_status(
         diagnosis = await with_next_step(cluster, context, status.diagnosis)
         return replace(status.judged_by(diagnosis.findings), next_step=diagnosis.next_step)
     if status.worst is not None and status.is_bad:  # no host was asked, so nothing can be planned
-        return replace(status, next_step=Task(status.worst, Remedy(status.worst.remedy)))
+        return replace(status, next_step=ManualTask(status.worst, Remedy(status.worst.remedy)))
     return status
 
 

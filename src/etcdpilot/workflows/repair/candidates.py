@@ -9,7 +9,7 @@ from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.next_step import PURPOSES, RESTORES, Question, Repair, Task, Topic
+from etcdpilot.model.next_step import PURPOSES, RESTORES, ManualTask, Question, Repair, Topic
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.starts import StartFault
@@ -147,7 +147,7 @@ class Situation:
         if gone := tuple(name for name in self.gone if name in command.arguments):
             return self.question_about_hosts(gone, repair)
         if loses == NEW_CA:
-            copy = Task(cause, Remedy("If so, import it:", Command("state import FILE")))
+            copy = ManualTask(cause, Remedy("If so, import it:", Command("state import FILE")))
             text = "Is there a copy of the state, with the key of a valid CA?"
             return Question(cause, Topic.STATE, text, (copy, repair))
         if loses:
@@ -162,11 +162,11 @@ class Situation:
             return Question(cause, Topic.CONSENT, text, (repair,))
         return repair
 
-    def question_about_hosts(self, gone: tuple[str, ...], step: Repair | Task) -> Question:
+    def question_about_hosts(self, gone: tuple[str, ...], step: Repair | ManualTask) -> Question:
         machine = self.inputs.wanted.abilities.machine
         subject = f"Is the {machine}" if len(gone) == 1 else f"Are the {machine}s"
         text = f"{subject} of {listed(gone)} gone for good?"
-        waiting = Task(step.cause, Remedy("No: Start what is down. That loses nothing."))
+        waiting = ManualTask(step.cause, Remedy("No: Start what is down. That loses nothing."))
         answers = [waiting, replace(step, remedy="Yes: " + step.remedy)]
         if isinstance(step, Repair) and step.command and step.command.placeholders:
             remove = Command("member remove {}", gone[0])

@@ -14,7 +14,7 @@ from etcdpilot.model.advice import REPAIR_ON_HOSTS, Command, Remedy
 from etcdpilot.model.edits import Rejoin, member_edits, spec_edits
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.next_step import NextStep, Question, Repair, Task, Topic
+from etcdpilot.model.next_step import ManualTask, NextStep, Question, Repair, Topic
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.certificate_rows import is_blocking
 from etcdpilot.model.reports.diagnosis import Diagnosis
@@ -64,7 +64,7 @@ async def next_external_step(
     lacks_hosts = len(config.installed) < max(diagnosis.quorum.voters, 1)
     access = MORE_ACCESS if lacks_hosts and may_change_hosts(diagnosis) else None
     follow = f"Follow the finding {faults[0].rule} of {faults[0].where}."
-    return Task(faults[0], Remedy(follow, obstacle, OWN_FILE if is_ours(config) else access))
+    return ManualTask(faults[0], Remedy(follow, obstacle, OWN_FILE if is_ours(config) else access))
 
 
 async def plan_of_repair(config: ClientConfig, repair: Repair) -> Plan:
@@ -131,7 +131,7 @@ def question_about_guess(fault: Finding) -> Question:
 
 def question_about_host(fault: Finding) -> Question:
     remove = Command("member remove {}", fault.where)
-    start = Task(fault, Remedy("If not, start the member. That loses nothing.", MORE_ACCESS))
+    start = ManualTask(fault, Remedy("If not, start the member. That loses nothing.", MORE_ACCESS))
     give_up = Repair(fault, Remedy("If so, remove it. The others keep the data:", remove), remove)
     text = f"Is the host of {fault.where} gone for good?"
     return Question(fault, Topic.LOST_HOST, text, (start, give_up))

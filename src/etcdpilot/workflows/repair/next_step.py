@@ -15,10 +15,10 @@ from etcdpilot.model.edits import SpecEdit, spec_edits
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.next_step import (
     RESTORES,
+    ManualTask,
     NextStep,
     Question,
     Repair,
-    Task,
     Topic,
     agrees,
     first_repair,
@@ -50,20 +50,20 @@ async def next_step(
     inputs = diagnosis.inputs
     desired = diagnosis.evidence.desired
     if inputs is None or desired is None or desired.outdated or desired.being_destroyed:
-        return Task(cause, Remedy(cause.remedy))
+        return ManualTask(cause, Remedy(cause.remedy))
     if desired.state_problem:
         what, _, advice = desired.state_problem
-        return Task(cause, Remedy(what, advice))
+        return ManualTask(cause, Remedy(what, advice))
     if not desired.restoring and (question := question_about_histories(diagnosis)):
         return question
     operations = tuple(binding_operations(context.state, inputs.observed.membership))
     if not desired.exists and not operations:
-        return Task(cause, Remedy(cause.remedy))  # to build a cluster is no repair
+        return ManualTask(cause, Remedy(cause.remedy))  # to build a cluster is no repair
     inputs = await input_for_trials(context, inputs)
     situation = Situation(diagnosis, inputs, operations)
     if inputs.wanted.names <= set(situation.gone) and desired.exists:
         remedy = Remedy(f"Write new members into the cluster file, then use {mention('restore')}.")
-        question = situation.question_about_hosts(situation.gone, Task(cause, remedy))
+        question = situation.question_about_hosts(situation.gone, ManualTask(cause, remedy))
         if len(situation.gone) == 1 and not operations:
             return replace(question, wording=cause.remedy)
         return question
@@ -74,7 +74,7 @@ async def next_step(
     chosen = in_words_of_cause(step) if step else choice.task()
     stops = situation.stops_of_returned()
     if stops and not isinstance(chosen, Repair):  # they must not run on while a person decides
-        return Task(cause, Remedy(stops, chosen.remedy))
+        return ManualTask(cause, Remedy(stops, chosen.remedy))
     return chosen
 
 
@@ -158,14 +158,16 @@ class Choice:
             command = command.option("--allow-removal", *leaving)
         return self.situation.step_for(command, edits)
 
-    def task(self) -> Task:
+    def task(self) -> ManualTask:
         """Return the first advice that does not begin with a refused command."""
         faults = self.situation.faults
         for command, error in self.refused.items():
             if self.is_open(error.advice) or first_repair(error.advice) == command:
-                return Task(self.situation.cause_of(command), Remedy(error.what, error.advice))
+                return ManualTask(
+                    self.situation.cause_of(command), Remedy(error.what, error.advice)
+                )
         cause = next((each for each in faults if self.is_open(each.remedy)), faults[0])
-        return Task(cause, Remedy(cause.remedy))
+        return ManualTask(cause, Remedy(cause.remedy))
 
     def is_open(self, advice: Advice) -> bool:
         first = Remedy(advice).commands[:1]
