@@ -10,6 +10,7 @@ from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.places import RecordPlaces
+from etcdpilot.state.records import IMPORTING
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +32,7 @@ def require_records(chosen: SelectedCluster, impossible: str) -> None:
     done without the records of it."""
     built_here = chosen.wanted.has_hosts and chosen.wanted.adopted is None
     if built_here and StateFolder(chosen.state).identity() is None:
-        for operation in StateFolder(chosen.state).operations():
+        if operation := StateFolder(chosen.state).read(IMPORTING):
             why = f"The {operation.kind.value} is not finished."
             raise SpecError(impossible, why=why, remedy=Remedy("Finish it:", operation.command))
         raise SpecError(
