@@ -189,6 +189,9 @@ def explained_fault(crash: Crash, member: FailedMember) -> Crash:
     seen, sentence = member.seen, crash.sentence
     if (named := with_culprits(crash, seen)) != crash:
         return named
+    minors = re.findall(r"\b3\.(\d+)", f"{member.data.version} {member.log.version}")
+    if crash.fault is StartFault.UNKNOWN and minors and int(minors[-1]) > int(minors[0]) + 1:
+        crash, sentence = replace(crash, fault=StartFault.RELEASE), "its binary is too new"
     if crash.fault is StartFault.PERMISSION:
         path = denied_path(crash) or "one of its files"
         sentence = wrong_owner(member) or f"it may not read or write {path} (permission denied)"

@@ -374,7 +374,7 @@ def file_repair(file: BadFile, member: FailedMember, evidence: ClusterEvidence) 
         is_guess = is_of_data and not member.data.has_wal
         return Remedy(AccessEdit(target, file.path, user, creates=True, is_guess=is_guess))
     task = "copy it from another member" if file.role in SHARED_FILES else "put it back"
-    return f"{on_host(member)}, {file.path}: {task}, or correct `{file.role}` if the path is wrong."
+    return f"{on_host(member)}, {file.path}: {task}, or correct its path."
 
 
 def data_folders(member: FailedMember) -> list[str]:

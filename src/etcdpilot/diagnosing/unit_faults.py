@@ -102,6 +102,6 @@ def with_culprits(crash: Crash, seen: StartEvidence) -> Crash:
         return crash
     lines = suspects(crash, seen)
     if crash.failure in ("EXEC", "core-dump", "bad-setting"):
-        lines = [*directives(seen, ["ExecStart"]), *lines]
+        lines = [*lines, *directives(seen, ["ExecStart"])]
     names = "; ".join(str(each) for each in lines[:3] if each.path == lines[0].path)
     return replace(crash, sentence=f"{crash.sentence} ({names})") if names else crash

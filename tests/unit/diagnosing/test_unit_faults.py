@@ -86,3 +86,9 @@ def test_the_priority_marks_a_fatal_line_in_the_invocation_after_a_stop():
     )
     text = "\n".join(json.dumps({"__REALTIME_TIMESTAMP": "1", **each}) for each in entries)
     assert first(log=Known(journal_report(f'cut"}}\n{text}'))).why == "Its log says: p: new?"
+
+
+def test_an_unknown_panic_is_blamed_on_a_skipped_release():
+    lines = ('{"msg":"starting an etcd server","etcd-version":"3.7.3"}', LINES["CLU-038"])
+    assert first(*lines, data={"version": "3.4"}).rule == "DATA-019"
+    assert first(*lines, data={"version": "3.6"}).rule == "CLU-038"

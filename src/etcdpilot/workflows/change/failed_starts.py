@@ -14,7 +14,7 @@ from etcdpilot.diagnosing.thresholds import JUST_STARTED, MANY_RESTARTS
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import StartEvidence, StartQuestion
-from etcdpilot.model.state.installed import InstalledMember, LogSource
+from etcdpilot.model.state.installed import FileRole, InstalledMember, LogSource
 
 if TYPE_CHECKING:
     from etcdpilot.drivers.interface import Driver
@@ -42,12 +42,13 @@ async def with_installed_starts(
 def question_about(etcd: InstalledMember) -> StartQuestion:
     options = {name: value for name, value in etcd.options.items() if value}
     paths = (name for name in options if name.endswith("-file") or name == "wal-dir")
+    config = next(({"config-file": x.path} for x in etcd.files if x.role is FileRole.CONFIG), {})
     outputs = (
         x for x in etcd.urls("log-outputs") if x.startswith("/") and not x.startswith("/dev/")
     )
     return StartQuestion(
         etcd.name,
-        {**options, **{name: etcd.path(name).rstrip("/") for name in paths}},
+        {**options, **{name: etcd.path(name).rstrip("/") for name in paths}, **config},
         etcd.data.rstrip("/"),
         replace(etcd.log, file=next(outputs, etcd.log.file)),
         host=etcd.machine.name if etcd.machine.is_remote else "",
