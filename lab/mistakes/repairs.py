@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 import time
 from contextlib import suppress
@@ -17,6 +18,7 @@ from lab.mistakes.program import TIME_LIMIT, Program
 
 HEALED, EXPLAINED, UNEXPLAINED = "healed", "explained", "unexplained"
 FALSE_SUCCESS, WORSE, LOST = "false success", "worse", "lost writes"
+TASK = r"To do:|etcdpilot repair .*--"  # advice, or the answer to a question
 # A repair changes one of these paths. etcd itself changes none.
 WATCHED = (
     "etc/etcd*/**/*",
@@ -57,7 +59,8 @@ def repair(program: Program, client: Client, before: Health, *, kills: bool) -> 
 
 
 def outcome_of(case: Case, before: Health, after: Health, code: int | None, output: str) -> str:
-    """Compare the health before and after. If it is not healed, the output must name a mistake."""
+    """Compare the health before and after. If it is not healed, the output must name a mistake,
+    and what a person can do."""
     if not after.problem:
         return HEALED
     served_without_keys = before.serving - before.complete
@@ -68,6 +71,8 @@ def outcome_of(case: Case, before: Health, after: Health, code: int | None, outp
         return WORSE
     if code == 0:
         return FALSE_SUCCESS
+    if "Internal error" in output or not re.search(TASK, output):
+        return UNEXPLAINED
     text = " ".join(output.split())
     clues = [clue for each in case.mistakes for clue in each.clues.values()]
     return EXPLAINED if any(matches(clue, text) for clue in clues) else UNEXPLAINED

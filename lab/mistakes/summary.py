@@ -34,6 +34,8 @@ def summary(records: list[Record]) -> Iterator[str]:
         for kind in [*sorted({each["kind"] for each in broken}), "all"]:
             group = [each for each in broken if kind in (each["kind"], "all")]
             yield f"  {kind:<9}{share([each['doctor'][program]['named'] for each in group])}"
+        single = [each["doctor"][program]["named"] for each in broken if each["kind"] != "two"]
+        yield f"  of those with one mistake: {share(single)}"
         yield f"  seeds with harmful advice: {harmful(records, program)}"
         yield f"  sound seeds with an error: {false_alarms(records, program)}"
     if repaired := [each for each in broken if "repair" in each]:

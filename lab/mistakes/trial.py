@@ -38,8 +38,10 @@ def try_case(lab: Lab, case: Case, asked: Namespace, *, kills: bool) -> dict[str
 
 
 def verdict(case: Case, findings: list[Finding]) -> dict[str, Any]:
+    """Judge all findings. One with harmful advice has misunderstood what it mentions."""
+    named = any(names_a_mistake(case, x) and not any(harms_of(case, x)) for x in findings[:1])
     return {
-        "named": bool(findings) and names_a_mistake(case, findings[0]),
+        "named": named,
         "errors": sum(map(is_error, findings)),
         "harms": sorted({f"{x['rule']} {harm}" for x in findings for harm in harms_of(case, x)}),
         "findings": findings,

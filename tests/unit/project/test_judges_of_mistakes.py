@@ -104,10 +104,11 @@ TWO_SERVE = health("infra2 infra3", "infra2 infra3")
     ("after", "code", "output", "outcome"),
     [
         (health(ALL, ALL), 0, "", "healed"),
-        (TWO_SERVE, 1, "peer.key is missing. Put it back.", "explained"),
-        (TWO_SERVE, 1, "infra1 is down.", "unexplained"),
-        (TWO_SERVE, 0, "peer.key is missing. Put it back.", "false success"),
-        (health("", ""), 1, "peer.key is missing. Put it back.", "worse"),
+        (TWO_SERVE, 1, "peer.key is missing. To do: Put it back.", "explained"),
+        (TWO_SERVE, 1, "infra1 is down. To do: Start it.", "unexplained"),
+        (TWO_SERVE, 1, "peer.key is missing.", "unexplained"),
+        (TWO_SERVE, 0, "peer.key is missing. To do: Put it back.", "false success"),
+        (health("", ""), 1, "peer.key is missing. To do: Put it back.", "worse"),
         (health(ALL, ""), 0, "", "lost writes"),
     ],
 )

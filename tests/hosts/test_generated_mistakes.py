@@ -1,0 +1,34 @@
+"""A fixed sample of `lab/broken`. `make faults-installations` runs hundreds of cases."""
+
+import json
+import subprocess
+import sys
+
+import pytest
+
+from lab.mistakes.command import what_is_missing
+from tests.paths import ROOT
+
+pytestmark = pytest.mark.skipif(bool(what_is_missing()), reason=what_is_missing() or "")
+
+
+def records_of(folder, *options):
+    file = folder / "records.jsonl"
+    argv = [sys.executable, ROOT / "lab/broken", "--into", file, *options]
+    done = subprocess.run(argv, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return [json.loads(line) for line in file.read_text().splitlines()]
+
+
+def test_doctor_names_a_mistake_in_each_layout_and_finds_no_error_without_one(tmp_path):
+    *broken, sound = records_of(tmp_path, "--seed", "101,129,158,168,176,140")
+    assert sound["state"] == "sound"
+    for record in broken:
+        (verdict,) = record["doctor"].values()
+        assert (record["state"], verdict["named"]) == ("broken", True), record["case"]
+
+
+def test_repair_heals_a_mistake_and_keeps_the_keys(tmp_path):
+    case = ("--mistake", "option/shadowed/name", "--layout", "package", "--moment", "later")
+    (record,) = records_of(tmp_path, *case, "--size", "1", "--repair")
+    assert record["repair"]["outcome"] == "healed"
