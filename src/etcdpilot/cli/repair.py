@@ -19,20 +19,20 @@ PATH = click.Path(exists=True, resolve_path=True)
 @invocation.shared(invocation.FILE, invocation.OUTPUT, invocation.YES, invocation.DIFF)
 @click.option("--dry-run", is_flag=True, help="Show the cause and the first plan. Change nothing.")
 @LOST
-@click.option("--member", multiple=True, help="Of separate clusters, keep this member's data.")
+@click.option("--member", help="Of separate clusters, keep this member's data.")
 @click.option("--rebuild", is_flag=True, help="Allow a new cluster from the data that is left.")
 @click.option("--accept-data-loss", is_flag=True, help="Allow a repair that loses writes.")
 @click.option("--accept-guess", is_flag=True, help="Allow corrections that are only likely.")
 @click.option("--new-ca", is_flag=True, help="Allow a new CA. Clients then need new certificates.")
-@click.option("--backup", type=PATH, help="Snapshot to use if the data is lost or damaged.")
-@click.option("--etcd-dir", type=FOLDER, help="For an adoption: etcd's binaries, not downloaded.")
-@click.option("--ca-key", type=PATH, help="For an adoption: the CA key, if no host has it.")
+@click.option("--backup", type=PATH, help="If data is lost, take the keys from this backup.")
+@click.option("--etcd-dir", type=FOLDER, help="For an adoption: directory with etcd's binaries.")
+@click.option("--ca-key", type=PATH, help="For an adoption: the key of the cluster's CA.")
 @invocation.shared(invocation.ENDPOINTS)
 def repair(
     call: invocation.Invocation,
     dry_run: bool,
     lost: tuple[str, ...],
-    member: tuple[str, ...],
+    member: str | None,
     backup: str | None,
     etcd_dir: str | None,
     ca_key: str | None,
@@ -49,10 +49,8 @@ def repair(
     from etcdpilot.state.directory import state_home
     from etcdpilot.workflows.members.adopt import AdoptionOptions
 
-    if len(member) > 1:
-        raise click.UsageError("Name one --member: etcd cannot merge separate clusters.")
     answers: list[tuple[str, ...]] = [("--lost", name) for name in lost]
-    answers += [("--member", name) for name in member]
+    answers += [("--member", member)] if member else []
     answers += [("--" + name.replace("_", "-"),) for name, is_set in allowed.items() if is_set]
     call = replace(call, external=call.external.with_password())
     user, password = call.external.login()

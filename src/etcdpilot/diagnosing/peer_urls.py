@@ -8,7 +8,7 @@ from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, quorum_of
 from etcdpilot.diagnosing.options import with_files
 from etcdpilot.diagnosing.start_faults import entries_of, failed_members
 from etcdpilot.model.addresses import MemberUrl, is_address
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import REPAIR_ON_HOSTS, Advice, Command, Remedy
 from etcdpilot.model.etcd.peer_urls import options_contradict, other_peer_url, urls_in
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
@@ -106,7 +106,8 @@ def with_moved_members(found: list[Finding], evidence: ClusterEvidence) -> list[
         return found
     what = f"The members have new addresses, but their member list has {clean(', '.join(urls))}."
     why = "They call each other there, so they elect no leader. Without one, etcd cannot change the list."
-    remedy = evidence.manager.through_adoption(Command("recover quorum"))
+    repair = Command("repair") if evidence.installed else REPAIR_ON_HOSTS
+    remedy = Remedy("Rebuild the cluster from their data:", repair)
     rest = (each for each in found if each.rule not in ("CLU-003", "CLU-004", "CLU-022", "CLU-023"))
     return [Finding("CLU-028", Severity.CRITICAL, CLUSTER, what, why, remedy), *rest]
 

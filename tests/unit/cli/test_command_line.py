@@ -71,7 +71,7 @@ CLUSTER = "name: prod\nmembers:\n  - {name: etcd-0, host: a}\n  - {name: etcd-1,
 @pytest.mark.parametrize(
     ("typed", "offered"),
     [
-        ("re", ["restart", "restore", "recover"]),
+        ("re", ["repair", "restart", "restore", "recover"]),
         ("member remove ", ["etcd-0", "etcd-1"]),
         ("-f other.yaml member remove ", []),
         ("restore ", ["latest", "20300101T000000Z-7-abcd1234"]),

@@ -19,6 +19,7 @@ OF_OTHERS = ("confd", "pki bundle", "pki gencert", "pki info", "pki print-defaul
 
 # A name whose help differs between commands needs its meaning here: each help must match it.
 MEANINGS = {
+    "--accept-data-loss": "loses writes|writes that cannot be recovered",
     "--accept-new-host-keys": "keys of hosts that are not in known_hosts",
     "--api": "etcd's old API",
     "--at": "at this time",
@@ -50,6 +51,7 @@ MEANINGS = {
     "--members": "number of members",
     "--name": "name (of|for) the cluster",
     "--namespace": "namespace",
+    "--new-ca": "a new CA",
     "--only": "^only",
     "--only-missing": "keep the value|change no other",
     "--out": "write|files|copy",

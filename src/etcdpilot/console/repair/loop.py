@@ -148,6 +148,10 @@ class RepairLoop:
         if self.dry_run and repair.command != REPAIR:
             asyncio.run(self.preview(repair))
             raise LeftUnhealthy("A repair is needed. This dry run has changed nothing.")
+        self.attempt(repair, diagnosis)
+
+    def attempt(self, repair: Repair, diagnosis: Diagnosis) -> None:
+        """A failure leads to the next repair, but a failed recovery not to an older backup."""
         self.tried_for(diagnosis).append(repair)
         try:
             self.carry_out(repair, diagnosis)
@@ -170,7 +174,8 @@ class RepairLoop:
                 raise
             say(wrapped("! ", error.whole))
             if error.advice.edits:
-                self.take(question_about_guess(replace(cause, remedy=error.advice)), diagnosis)
+                cause = replace(repair.cause, remedy=error.advice)
+                self.take(question_about_guess(cause), diagnosis)
 
     def answer(self, question: Question) -> Repair:
         if sys.stdin.isatty() and not self.dry_run:

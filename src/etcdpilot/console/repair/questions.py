@@ -9,7 +9,7 @@ import click
 
 from etcdpilot.console.dialog import ask, prompting
 from etcdpilot.console.text import wrapped
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Command, Remedy, is_option
 from etcdpilot.model.errors import LeftUnhealthy, Refused
 from etcdpilot.model.next_step import ManualTask, Question, Repair, Topic
 from etcdpilot.model.reports.survivors import RECOVERIES
@@ -27,7 +27,7 @@ def options_for(question: Question, answer: Repair | ManualTask) -> list[Option]
         return [(ACCEPT_LOSS,)]
     options: list[Option] = [("--lost", name) for name in command.values_of("--lost")]
     if question.topic is Topic.LOST_HOST and not options:
-        options.append(("--lost", str(command.arguments[0])))
+        options = [("--lost", str(word)) for word in command.arguments if not is_option(word)]
     if question.topic is Topic.HISTORY:
         options += [("--member", name) for name in command.values_of("--member")]
     if "--new-ca" in command.words:

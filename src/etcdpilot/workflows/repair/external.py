@@ -27,8 +27,9 @@ from etcdpilot.workflows.members.in_place import preview_correction, unfinished_
 REPAIR = Command("repair")  # as the command of a step, it stands for an adoption
 BY_API = ("recover nospace", "defrag", "member update", "member promote")
 WITH_FILE = ("repair", "adopt", "recover quorum", "recover data", "restore", "pki rescue")
-ABSENT = ("CLU-004", "CLU-006", "CLU-007")
-SEPARATE = ("CLU-001", "CLU-002")
+STUCK_LEARNER = "CLU-007"
+ABSENT = ("CLU-004", "CLU-006")
+OF_WHOLE_CLUSTER = ("CLU-001", "CLU-002", "DATA-019")  # separate histories, another release
 INTERRUPTED = Finding("TOOL-001", Severity.ERROR, "cluster", "A repair was interrupted.")
 OWN_FILE = Remedy("If etcdpilot manages it, name its cluster file:", Command("repair -f FILE"))
 MORE_ACCESS = Remedy(
@@ -41,7 +42,7 @@ async def next_external_step(
     config: ClientConfig, diagnosis: Diagnosis, tried: Collection[Repair] = ()
 ) -> NextStep | None:
     """Return None if nothing needs a repair. The repairs in `tried` have not helped."""
-    faults = [each for each in diagnosis.findings if each.severity.is_bad]
+    faults = [x for x in diagnosis.findings if x.severity.is_bad or x.rule == STUCK_LEARNER]
     if not faults and not unfinished_edits(config):
         return None
     faults = faults or [INTERRUPTED]
@@ -108,12 +109,10 @@ def may_change_hosts(diagnosis: Diagnosis) -> bool:
 
 def needs_adoption(diagnosis: Diagnosis, faults: Sequence[Finding]) -> bool:
     verbs = {command.verb for each in faults for command in Remedy(each.remedy).commands}
-    if verbs.intersection(WITH_FILE) or any(map(is_blocking, faults)):
-        return True
-    if any(each.rule in (*SEPARATE, "DATA-019") for each in faults):
-        return True
+    is_large = any(each.rule in OF_WHOLE_CLUSTER or is_blocking(each) for each in faults)
     managers = (each.manager for each in diagnosis.evidence.installed)
-    if any(isinstance(each, Kubeadm) and each.parked for each in managers):
+    is_parked = any(isinstance(each, Kubeadm) and each.parked for each in managers)
+    if is_large or is_parked or verbs.intersection(WITH_FILE):
         return True
     lacks_data = any(each.is_spoiled for each in failed_members(diagnosis.evidence))
     return lacks_data and not diagnosis.quorum.holds
