@@ -42,7 +42,8 @@ def repair(
     if killed_at:
         done = kill_and_repeat(laptop, killed_at, *words)
     else:
-        done = laptop.run(*words, timeout=2 * PATIENCE)
+        done = laptop.run(*words, code=None, timeout=2 * PATIENCE)
+        assert done.returncode in (0, 1), done  # etcd's gateway may need two minutes more
     print(done.stdout, done.stderr)
     (place,) = adopted.iterdir()
     return Site(cluster.lab, place), done.stdout

@@ -86,15 +86,18 @@ def candidates(
         remedy = Remedy("Correct and start the members in place:", REPAIR, edits=edits)
         yield Repair((certain or faults)[0], remedy)
     for fault in faults:
+        if fault in editable and fault not in certain:
+            yield question_about_guess(fault)
         for command in Remedy(fault.remedy).commands[:1]:
             if command.verb in BY_API and not command.placeholders:
                 yield Repair(fault, Remedy("Repair it through etcd's API:", command), command)
-    yield from (question_about_guess(each) for each in editable if each not in certain)
     if has_hosts and needs_adoption(diagnosis, faults):
         yield Repair(faults[0], Remedy("Adopt the cluster, and repair it:", REPAIR), REPAIR)
     if diagnosis.quorum.holds and may_change_hosts(diagnosis):
-        reached = {each.name for each in (*config.installed, *failed_members(diagnosis.evidence))}
-        absent = (each for each in faults if each.rule in ABSENT and each.where not in reached)
+        reached = {each.name for each in config.installed}
+        reached |= {each.name for each in failed_members(diagnosis.evidence)}
+        unseen = {each.name for each in diagnosis.evidence.members} - reached
+        absent = (each for each in faults if each.rule in ABSENT and each.where in unseen)
         yield from map(question_about_host, absent)
 
 
