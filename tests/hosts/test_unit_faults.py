@@ -7,6 +7,7 @@ from tests.extent import only_long
 from tests.hosts.adopted_clusters import ETCD, NEW
 from tests.hosts.foreign_layouts import DEBIAN, build
 from tests.hosts.host_option import lines_of, problems, problems_over_ssh
+from tests.hosts.printed_remedies import edit_files
 from tests.hosts.site import Site
 
 OLDEST = "3.4.23"  # it writes bare messages to the journal
@@ -58,12 +59,7 @@ class Member:
 
     def follow(self, finding):
         assert finding["edits"]
-        for edit in (each for each in finding["edits"] if each["kind"] == "file"):
-            file = self.host.root / edit["path"][1:]
-            lines = file.read_text().splitlines() if file.exists() else []
-            for change in reversed(edit["changes"]):
-                lines[change["line"] - 1 : change["line"] - 1 + len(change["old"])] = change["new"]
-            file.write_text("\n".join(lines) + "\n")
+        edit_files(finding, self.host)
         self.host.run(" && ".join(lines_of(finding)))
         until(lambda: self.host.show("etcd", "ActiveState") == "active", 30)
 

@@ -90,6 +90,12 @@ def with_culprits(crash: Crash, seen: StartEvidence) -> Crash:
         parts = (f"its {ROLES.get(x.role, (x.role,))[0]} {x.path} {x.problem}" for x in files)
         fault = StartFault.SERVICE if files[0].role in ROLES else crash.fault
         return replace(crash, fault=fault, sentence=", and ".join(parts))
+    if crash.fault is StartFault.PERMISSION and "mkdir default.etcd" in crash.line:
+        sentence = (
+            f"it gets no `name` and no `data-dir`: its options are missing from {seen.asked.where}"
+        )
+        todo = "Put its options back. In a drop-in, they must follow a line `[Service]`."
+        return Crash(crash.line, StartFault.OPTION, sentence, general_todo=todo)
     for symptom in failures("symptoms").values():
         caused = Crash(crash.line, StartFault.SERVICE, symptom.sentence, failure=symptom.name)
         is_disk = symptom.name == "read-only" and seen.is_read_only

@@ -48,7 +48,7 @@ class ClientConfig:
     password: str = field(default="", repr=False)
     installed: tuple[InstalledMember, ...] = ()
     unread_hosts: tuple[tuple[str, str], ...] = ()  # of --host, each with the reason
-    pods: Callable[..., Awaitable[PodsEvidence]] | None = None  # of --pods: looks at them
+    pods: Callable[[Awaitable[bool]], Awaitable[PodsEvidence]] | None = None  # of --pods
 
     @property
     def urls(self) -> dict[str, str]:

@@ -11,7 +11,7 @@ from etcdpilot.model.edits import member_edits
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.starts import BadFile, FileState
 from etcdpilot.observing.starts.units import journal_report, unit_report
-from tests.unit.start_evidence import BEGINS, LINES, SERVES, STOPS, one_down, seen
+from tests.unit.start_evidence import BEGINS, LINES, SERVES, STOPS, fatal, one_down, seen
 
 RESULTS = "protocol timeout exit-code signal core-dump watchdog exec-condition oom-kill start-limit-hit resources"
 TIMEOUT = "etcd.service: start operation timed out. Terminating."
@@ -92,3 +92,7 @@ def test_an_unknown_panic_is_blamed_on_a_skipped_release():
     lines = ('{"msg":"starting an etcd server","etcd-version":"3.7.3"}', LINES["CLU-038"])
     assert first(*lines, data={"version": "3.4"}).rule == "DATA-019"
     assert first(*lines, data={"version": "3.6"}).rule == "CLU-038"
+
+
+def test_a_member_without_options_is_not_told_to_change_permissions():
+    assert first(fatal("mkdir default.etcd: permission denied")).rule == "CLU-035"

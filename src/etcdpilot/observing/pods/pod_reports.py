@@ -63,10 +63,9 @@ async def evidence_of(
     selector: str,
     pods: Sequence[KubeObject],
     members: Mapping[str, str],
-    *,
-    all_logs: bool = False,
+    has_failure: Awaitable[bool] | None = None,
 ) -> PodsEvidence:
-    """`members`: their names, by those of the pods. `all_logs`: also of pods that never ended."""
+    """`members`: their names, by those of the pods. If a member fails, all logs are read."""
     namespace = kubectl.namespace
     events, budgets = await asyncio.gather(
         answered(api.list(EVENT, namespace, fields="type=Warning")),
@@ -77,6 +76,7 @@ async def evidence_of(
     unread = [f"the events of the pods: {events.why}"] if isinstance(events, Unknown) else []
     if isinstance(budgets, Unknown):
         unread.append(f"the disruption budget: {budgets.why}")
+    all_logs = has_failure is not None and await has_failure
     return PodsEvidence(
         kubectl,
         selector,

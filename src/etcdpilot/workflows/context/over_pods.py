@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import posixpath
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
@@ -171,7 +171,7 @@ def notes_on(api: KubeApi, pods: Sequence[PodSettings], used: Sequence[str]) -> 
 
 
 async def look_again(
-    api: KubeApi, kubectl: Kubectl, name: str, *, all_logs: bool = False
+    api: KubeApi, kubectl: Kubectl, name: str, has_failure: Awaitable[bool]
 ) -> PodsEvidence:
     """The pods as they are now, for each look of `doctor`."""
     from etcdpilot.observing.pods.pod_reports import evidence_of, reason_of
@@ -187,7 +187,7 @@ async def look_again(
     members = await asyncio.to_thread(
         lambda: {name: each.options.get("name", "") for name, each in pods.items()}
     )
-    found = await evidence_of(api, kubectl, group.selector, group.pods, members, all_logs=all_logs)
+    found = await evidence_of(api, kubectl, group.selector, group.pods, members, has_failure)
     reports = (replace(x, data_volume=short_lived_volume(pods[x.name])) for x in found.pods)
     return replace(found, pods=tuple(reports))
 

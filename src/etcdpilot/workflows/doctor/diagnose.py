@@ -87,10 +87,12 @@ async def diagnose_external_cluster(
     """Of a cluster that is known by its endpoints."""
     known = known_before = with_recent_certificates(earlier)
     viewing = asyncio.gather(*map(with_host_view, config.installed))
-    pods = asyncio.ensure_future(config.pods()) if config.pods else None
+    has_failure: asyncio.Future[bool] = asyncio.Future()
+    pods = asyncio.ensure_future(config.pods(has_failure)) if config.pods else None
     async with open_endpoints(config) as connection:
         effort = effort or effort_after(earlier)
         evidence = await ask_members(connection, effort=effort)
+        has_failure.set_result(not all(standing(x, evidence).works for x in evidence.members))
         if any(each.no_answer is NoAnswer.PERMISSION_DENIED for each in evidence.members):
             await require_permission(connection)
         if deep:
@@ -127,8 +129,6 @@ async def diagnose_external_cluster(
         probes=tuple(x for at, each in files.items() if here or hosts for x in probes_in(at, each)),
     )
     evidence = await with_names_and_elections(evidence, known_before, connection)
-    if config.pods and not all(standing(each, evidence).works for each in evidence.members):
-        evidence = replace(evidence, pods=await config.pods(all_logs=True))
     evidence = await with_installed_starts(evidence, earlier)
     if is_in_doubt(evidence):
         async with open_endpoints(config) as connection:
