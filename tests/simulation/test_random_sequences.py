@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.extent import QUICK
+from tests.extent import QUICK, only_long
 from tests.simulation import advice, commands
 from tests.simulation.drawing import draw
-from tests.simulation.sequence import FAILED, live, shrink, story
+from tests.simulation.sequence import FAILED, HEALTHY, live, shrink, story
 
 SEEDS = range(1, 16 if QUICK else 61)
 
@@ -16,6 +16,12 @@ def test_after_random_commands_and_faults_the_advice_leads_to_a_healthy_cluster(
         run = live(site, draw(seed))
         if run.ending == FAILED:
             pytest.fail(story(seed, *shrink(site, draw(seed), run)), pytrace=False)
+
+
+@only_long
+def test_a_half_moved_state_keeps_its_ca_keys_although_the_store_is_damaged(site):
+    run = live(site, draw(50505))
+    assert run.ending == HEALTHY and "--new-ca" not in run.transcript, run.transcript
 
 
 def test_every_command_is_drawn_or_left_out_for_a_reason():

@@ -133,12 +133,20 @@ def unlock(agreed: Plan, wanted: ClusterSpec, state: StateFolder) -> None:
     for signer in wanted.tls.issuer.signers:
         if signer.key and not kept and is_sealed(key := read(signer.key, is_key=True)):
             load_key(key.encode(), ca_passphrase(), source=signer.key)
-    rotates = any(isinstance(each.step, AdvanceCaRotation) for each in agreed.steps)
-    for name, pair in kept.items():
-        if pair.key == KEY_IS_OUTSIDE and not (rotates or state.rotation()):
-            issuing(name, pair, wanted)
+    require_signers(agreed, wanted, state)
     if wanted.tls.issuer.signers:
         try_outside_signers(wanted)
+
+
+def require_signers(plan: Plan, wanted: ClusterSpec, state: StateFolder) -> None:
+    """Raise SignerChanged if the plan needs an outside CA that the cluster file no longer has."""
+    rotates = any(isinstance(each.step, AdvanceCaRotation) for each in plan.steps)
+    if rotates or not any(each.step.signs for each in plan.steps) or state.rotation():
+        return
+    for name in state.authorities():
+        pair = state.authority(name)
+        if pair is not None and pair.key == KEY_IS_OUTSIDE:
+            issuing(name, pair, wanted)
 
 
 def read(path: str, *, is_key: bool = False) -> str:

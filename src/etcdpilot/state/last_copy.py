@@ -20,6 +20,9 @@ from etcdpilot.state.store import RecordDirectory, alone_in
 
 OF_A_USER = re.compile(r"[^.~#]+")  # not a file of an editor
 
+# While the records of the state directory are set aside, only this file has all of them.
+FIRST_COPY_FILE = f"first-{LAST_COPY_FILE}"
+
 
 class LocalCopy:
     """`tell` gets a line for the user if files were moved."""
@@ -35,7 +38,7 @@ class LocalCopy:
 
     def read(self) -> SharedDocument | None:
         """None also if it is damaged, or for another key: the store replaces it then."""
-        content = self.folder.read(LAST_COPY_FILE)
+        content = self.folder.read(LAST_COPY_FILE) or self.folder.read(FIRST_COPY_FILE)
         with suppress(NotOpened):
             return None if content is None else self._opened(content)
         return None
@@ -48,6 +51,7 @@ class LocalCopy:
             if before and before.follows(document) and not document.follows(before):
                 return
             if not self.path.exists():
+                self.folder.write(FIRST_COPY_FILE, content)
                 self._set_aside(document)
             elif before and not document.has_had(before.signer):
                 self._keep_replaced(before)
@@ -60,6 +64,7 @@ class LocalCopy:
                     self.copies.write(name, now)
             if self.folder.read(LAST_COPY_FILE) != content:
                 self.folder.write(LAST_COPY_FILE, content)
+                self.folder.write(FIRST_COPY_FILE, None)
 
     def edited_passwords(self, contents: Mapping[str, bytes]) -> dict[str, bytes]:
         """As in a state directory, people change a password by editing its file."""

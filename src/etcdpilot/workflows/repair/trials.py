@@ -10,6 +10,7 @@ from collections.abc import Collection, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
 
+from etcdpilot.applying.ca_signer import require_signers
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import SpecEdit
@@ -68,6 +69,7 @@ class Trials:
             self.require_lock(context.wanted, change.lost, moving)
             context.waived = change.waived
             plan = await plan_if_allowed(context, change)
+            require_signers(plan, context.wanted, state)
         refusals = (x for x in plan.refusals if not (moving and x.code in WITHOUT_NEW_HOST))
         return replace(plan, refusals=tuple(refusals))
 
