@@ -18,7 +18,7 @@ from lab.mistakes.program import TIME_LIMIT, Program
 
 HEALED, EXPLAINED, UNEXPLAINED = "healed", "explained", "unexplained"
 FALSE_SUCCESS, WORSE, LOST = "false success", "worse", "lost writes"
-TASK = r"To do:|etcdpilot repair .*--"  # advice, or the answer to a question
+TASK = r"To do:|etcdpilot [a-z ]+ -"  # advice, or a command with its options
 # A repair changes one of these paths. etcd itself changes none.
 WATCHED = (
     "etc/etcd*/**/*",
