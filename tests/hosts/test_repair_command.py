@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from lab.kubernetes.cluster import install_etcdpilot
 from lab.probes import until
 from tests.extent import only_long
 from tests.hosts.adopted_clusters import ETCD as RELEASES
@@ -60,6 +61,15 @@ def test_an_option_that_is_both_flag_and_variable_is_corrected_in_place(site):
     site.restart_after(f"sed -i 's/$DAEMON_ARGS/--name=${{ETCD_NAME}}/' {USUAL.unit}")
     site.wait_for_failure()
     site.repair()
+    site.assert_whole(adopted=False)
+
+
+@only_long
+def test_root_on_the_host_of_a_stopped_member_needs_no_option(site):
+    host = site.hosts[1]
+    install_etcdpilot(host)
+    site.stop(host)
+    host.run("etcdpilot repair --yes", timeout=300)
     site.assert_whole(adopted=False)
 
 

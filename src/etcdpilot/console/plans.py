@@ -33,7 +33,7 @@ from etcdpilot.model.reports.progress import report
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.member_state import described
-from etcdpilot.model.steps.correction_steps import CorrectMembers
+from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import FreeHosts, Step, WriteFiles
 from etcdpilot.model.units import plural, size
 
@@ -51,7 +51,8 @@ def plan_text(plan: Plan, *, details: bool = False) -> str:
         return "\n".join([*lines, nothing_text(plan)])
     steps = plural(len(plan.steps), "step") if plan.steps else "nothing can be changed yet"
     now = "now " if plan.start.states else ""
-    exists = any(isinstance(each.step, FreeHosts | CorrectMembers) for each in plan.steps)
+    exists = any(isinstance(each.step, FreeHosts) for each in plan.steps)
+    exists |= any(Trait.PAUSES_MEMBER in each.step.traits for each in plan.steps)
     quorum = "" if exists and not plan.start.states else quorum_text(plan.start.quorum)
     lines.append(wrapped("", f"{plan.cluster}: {steps}    {now}{quorum}".rstrip()))
     lines += [f"  {each}" for each in option_changes(plan.changes)]

@@ -93,6 +93,28 @@ def test_yes_accepts_no_loss_and_the_printed_option_does(cluster):
     cluster.assert_healthy_and_unchanged(*NAMES)
 
 
+@only_long
+def test_a_recovery_that_is_killed_at_its_last_check_is_finished(cluster):
+    lose_two_members(cluster)
+    steps = repair(cluster, "--rebuild", code=3)["plans"][0]["steps"]
+    cluster.run_and_kill(f"after:{2 * len(steps) - 1}", "repair", "--yes", "--rebuild")
+    assert steps[-1]["title"] in repair(cluster, "--yes", "--rebuild")["changes"]
+    cluster.assert_healthy_and_unchanged(*NAMES)
+
+
+@only_long
+def test_a_loss_that_only_the_salvage_shows_is_asked_about(cluster):
+    for name in NAMES:
+        cluster.kill(name)
+    for wal in cluster.state.glob("members/*/data/member/wal/*.wal"):
+        wal.write_bytes(b"\xff" * 4096)
+    report = repair(cluster, "--yes", "--rebuild", code=3)
+    answer = report["error"]["commands"][-1]["argv"][1:]
+    assert report["changes"] == [] and answer[0] == "repair" and "--accept-data-loss" in answer
+    cluster.run(*answer, patience=240)
+    cluster.run("health")
+
+
 def test_by_endpoints_it_names_the_missing_access_and_gives_up_no_host_unasked(folder):
     folder.run("up", "--no-tls")
     url = folder.run("member", "list", "-o", "json").document[0]["client_urls"][0]

@@ -11,7 +11,7 @@ from etcdpilot.console.text import wrapped
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError
 from etcdpilot.model.plans.events import Done, Event
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.steps.steps import MoveDataAside
+from etcdpilot.model.steps.steps import MoveDataAside, SaveSnapshot
 from etcdpilot.workflows.backup.backups import save
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 
@@ -31,7 +31,8 @@ class RepairDialog(Terminal):
     async def ask(self, context: ClusterContext, plan: Plan) -> None:
         """The snapshot stays out of the store: wrong data must not become `latest`."""
         await super().ask(context, plan)
-        if self.saves and self.report.backup is None:
+        has_own = any(isinstance(each.step, SaveSnapshot) for each in plan.steps)
+        if self.saves and self.report.backup is None and not has_own:
             file = context.state.root / f"before-repair-{context.clock.now():%Y%m%dT%H%M%S}.db"
             try:
                 self.report.backup = (await save(context, file)).where

@@ -35,6 +35,7 @@ from etcdpilot.model.next_step import RESTORES, ManualTask, NextStep, Question, 
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.state.directory import state_home
+from etcdpilot.state.restores import unfinished
 from etcdpilot.workflows.backup import restore
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.commands.table import open_change
@@ -111,6 +112,11 @@ class RepairLoop:
             )
         async with endpoints.opened(self.cluster, self.call.external) as context:
             diagnosis = await diagnose_cluster(context)
+            if not diagnosis.is_bad and (rest := unfinished(context.state)) and rest.started:
+                command = Command.recorded(rest.verb).option(
+                    "--lost", *rest.lost
+                )  # its last checks
+                return diagnosis, Repair(external.INTERRUPTED, Remedy(command), command)
             tried = [each.command for each in self.tried_for(diagnosis) if each.command]
             return diagnosis, await next_step(self.cluster, context, diagnosis, tried)
 

@@ -66,7 +66,7 @@ def answer_to(question: Question, given: Collection[Option], again: Command | No
 def label_of(answer: Repair | ManualTask) -> Remedy:
     """Leave out the line with its command, because `repair` runs that."""
     command = answer.command if isinstance(answer, Repair) else None
-    return Remedy(*(line for line in answer.remedy.lines() if command not in line)) or answer.remedy
+    return Remedy(*(line for line in answer.remedy.lines() if command not in line))
 
 
 def ask_on_terminal(question: Question) -> Repair:

@@ -40,7 +40,8 @@ def lint_mistakes(member: MemberViews) -> Iterator[Mistake]:
         place = finding.place
         if not (finding.severity.is_bad or finding.rule in (UNKNOWN, BAD_VALUE)):
             continue
-        if member.crash is None and place.document.name.startswith(OF_PACKAGES):
+        is_well = member.crash is None and not raised(member.evidence)
+        if is_well and place.document.name.startswith(OF_PACKAGES):
             continue
         what = f"{place.document.name}:{place.line}: {finding.option} {finding.what}."
         is_cause = member.crash is not None and finding.severity.is_bad
