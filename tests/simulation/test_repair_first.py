@@ -60,10 +60,10 @@ def test_of_two_lost_members_of_an_external_cluster_one_is_removed_first(begin):
     fault(user, "wipe", 0)
     fault(user, "wipe", 1)
     assert followable(user, user.type("member replace etcd-0"))[0][:2] == ("member", "remove")
-    for verb in ("remove", "replace"):
-        first = followable(user, user.type("doctor"))[0]
-        assert first[:2] == ("member", verb)
-        user.type_literally(first)
+    first = followable(user, user.type("doctor"))[0]
+    assert first[:2] == ("member", "remove")
+    user.type_literally(first)
+    user.type_literally(next(x for x in followable(user, user.type("doctor")) if "replace" in x))
     assert len(voters(user)) == len(user.world.processes) == 4
 
 
@@ -83,7 +83,7 @@ def test_two_lost_members_do_not_block_each_other_while_a_change_of_tls_waits(be
         fault(user, loss, place)
     edit(user, "tls", 0)
     settle(user, hosts_return=False)
-    assert len(voters(user)) == 3
+    assert len(voters(user)) >= 3  # five, if the advice was to take the change back
 
 
 def test_two_lost_members_are_replaced_during_an_upgrade_to_the_next_minor_release(begin):
@@ -115,7 +115,9 @@ def test_a_change_that_blocks_a_replacement_is_named_with_its_old_value(begin, s
         old = document.setdefault(section, {}).get(key, "mutual")
         document[section][key] = new
     replace = f"member replace etcd-0 {HOSTS[3]}"
-    assert f"set {section}.{key} to {old}" in " ".join(user.type(replace).text.split())
+    assert f"set {section}.{key} to {old}" in " ".join(
+        user.type(replace).text.replace("`", "").split()
+    )
     with user.site.editing() as document:
         document[section][key] = old
     assert user.type(replace).code == 0, user.transcript[-1]

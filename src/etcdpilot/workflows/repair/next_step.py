@@ -110,7 +110,7 @@ class Choice:
     situation: Situation
     trials: Trials
     tried: Collection[Command]
-    seen: set[Candidate] = field(default_factory=set)
+    seen: dict[Candidate, Repair | Question | None] = field(default_factory=dict)
     refused: dict[Command, EtcdpilotError] = field(default_factory=dict)
 
     async def best_of(
@@ -124,18 +124,19 @@ class Choice:
         limit = len(self.seen) + MOST_TRIALS
         while waiting and len(self.seen) < limit:
             command, edits = waiting.pop(0)
-            if (command, edits) in self.seen or (command in self.tried and not edits):
+            if command in self.tried and not edits:
                 continue
-            self.seen.add((command, edits))
             try:
-                step = await self.accepted(command, edits)
+                if (command, edits) not in self.seen:
+                    self.seen[command, edits] = None
+                    self.seen[command, edits] = await self.accepted(command, edits)
             except EtcdpilotError as error:
                 self.refused.setdefault(command, error)
                 advised = filter(keeps_cluster, error.advice.commands)
                 waiting += [(Command(words=each.words), edits) for each in advised]
                 if more := spec_edits(error.advice):
                     waiting.append((command, (*edits, *more)))
-                continue
+            step = self.seen[command, edits]
             if isinstance(step, Repair) or (step and asks_at_once):
                 return step
             question = question or step
