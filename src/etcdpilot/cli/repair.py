@@ -46,7 +46,6 @@ def repair(
     from etcdpilot.console.documents import dump
     from etcdpilot.console.repair.loop import RepairLoop
     from etcdpilot.files.scratch import scratch_folder
-    from etcdpilot.state.directory import state_home
     from etcdpilot.workflows.members.adopt import AdoptionOptions
 
     answers: list[tuple[str, ...]] = [("--lost", name) for name in lost]
@@ -57,8 +56,8 @@ def repair(
     ssh = call.external.hosts
     adoption = AdoptionOptions((), "", ssh.identity, ssh.accept_new, ca_key or "")
     adoption = replace(adoption, user=user or "", password=password, etcd_dir=etcd_dir or "")
-    with scratch_folder() if dry_run else nullcontext(state_home()) as home:
-        loop = RepairLoop(call, answers, adoption, home, backup, dry_run)
+    with scratch_folder() if dry_run else nullcontext() as scratch:
+        loop = RepairLoop(call, answers, adoption, scratch, backup, dry_run)
         report = loop.report
         try:
             loop.run()

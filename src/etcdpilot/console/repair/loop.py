@@ -66,7 +66,7 @@ class RepairLoop:
     call: Invocation
     answers: list[Option]
     adoption: AdoptionOptions
-    home: Path  # of the files of adoptions
+    scratch: Path | None  # for the adoption of a dry run
     backup: str | None
     dry_run: bool
     report: RepairReport = field(default_factory=RepairReport)
@@ -209,7 +209,8 @@ class RepairLoop:
     def carry_out(self, repair: Repair, diagnosis: Diagnosis) -> None:
         command = repair.command
         if command == REPAIR:
-            self.use(asyncio.run(adopt(diagnosis.evidence, self.adoption, self.home)))
+            home = self.scratch or state_home()
+            self.use(asyncio.run(adopt(diagnosis.evidence, self.adoption, home)))
             say(wrapped("! ", ADOPTION.format(state_home() / "adopted")))
             return
         dialog = self.dialog(saves=not (command and command.verb in RESTORES))

@@ -63,7 +63,7 @@ async def next_external_step(
         except EtcdpilotError as error:
             obstacle = obstacle or f"{error.what} {error.why}"
     lacks_hosts = len(config.installed) < max(diagnosis.quorum.voters, 1)
-    access = MORE_ACCESS if lacks_hosts and may_change_hosts(diagnosis) else None
+    access = MORE_ACCESS if lacks_hosts and diagnosis.evidence.manager.allows_repair else None
     follow = f"Follow the finding {faults[0].rule} of {faults[0].where}."
     return ManualTask(faults[0], Remedy(follow, obstacle, OWN_FILE if is_ours(config) else access))
 
@@ -78,7 +78,8 @@ async def plan_of_repair(config: ClientConfig, repair: Repair) -> Plan:
 def candidates(
     config: ClientConfig, diagnosis: Diagnosis, faults: Sequence[Finding]
 ) -> Iterator[Repair | Question]:
-    has_hosts = bool(config.installed) and may_change_hosts(diagnosis) and not is_ours(config)
+    is_allowed = diagnosis.evidence.manager.allows_repair
+    has_hosts = is_allowed and bool(config.installed) and not is_ours(config)
     editable = [each for each in faults if has_hosts and member_edits(each.remedy)]
     certain = [x for x in editable if not any(edit.is_guess for edit in member_edits(x.remedy))]
     edits = [*unfinished_edits(config), *(x for each in certain for x in member_edits(each.remedy))]
@@ -93,7 +94,7 @@ def candidates(
                 yield Repair(fault, Remedy("Repair it through etcd's API:", command), command)
     if has_hosts and needs_adoption(diagnosis, faults):
         yield Repair(faults[0], Remedy("Adopt the cluster, and repair it:", REPAIR), REPAIR)
-    if diagnosis.quorum.holds and may_change_hosts(diagnosis):
+    if diagnosis.quorum.holds and is_allowed:
         reached = {each.name for each in config.installed}
         reached |= {each.name for each in failed_members(diagnosis.evidence)}
         unseen = {each.name for each in diagnosis.evidence.members} - reached
@@ -103,11 +104,6 @@ def candidates(
 
 def is_ours(config: ClientConfig) -> bool:
     return any("etcdpilot.json" in each.machine.names("/etc/etcd") for each in config.installed)
-
-
-def may_change_hosts(diagnosis: Diagnosis) -> bool:
-    """Tell whether systemd or kubeadm runs the members. Other managers have their own steps."""
-    return diagnosis.evidence.manager.allows_repair and diagnosis.evidence.pods is None
 
 
 def needs_adoption(diagnosis: Diagnosis, faults: Sequence[Finding]) -> bool:
