@@ -148,6 +148,8 @@ def plant(case: Case, row: Row, subject: str, places: list[int]) -> Mistake:
     for place in places:
         member = case.members[place]
         neighbour = case.sound[(place + 1) % case.design.size]
-        scene = Scene(member, case.sound[place], neighbour, case.earlier, Random(f"{case.seed}"))
+        scene = Scene(
+            member, case.sound[place], neighbour, case.earlier, case.moment, Random(f"{case.seed}")
+        )
         clues[member.name] = row.plant(scene, subject)
     return Mistake(row, subject, clues)

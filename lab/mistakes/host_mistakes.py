@@ -41,7 +41,7 @@ def file_pattern(scene: Scene, file: str) -> str:
     """Match a file by its name, by the option that has its path, or by its role."""
     path = path_of(scene, file)
     if file == "options":
-        return literal(path)
+        return either(literal(path), "options are missing")  # nothing refers to a deleted drop-in
     role = {
         "ca.crt": r"trusts|trusted CA|CA (file|certificate)",
         "server.crt": r"(server|serving) certificate|certificate for clients",

@@ -30,6 +30,7 @@ TUNING = {
     "snapshot-count": "10000",
     "quota-backend-bytes": "4294967296",
     "auto-compaction-retention": "1h",
+    "auto-compaction-mode": "periodic",  # has no default in a configuration file of 3.4
 }
 TLS_OPTIONS = {
     "cert-file": f"{PKI}/server.crt",

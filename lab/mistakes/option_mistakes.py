@@ -159,7 +159,10 @@ def use_wrong_path(scene: Scene, name: str) -> Clue:
     else:
         paths = [right.replace("/pki/", "/ssl/"), right[:-3] + "pem"]
     wrong = scene.member.options[name] = scene.random.choice(paths)
-    return clue_of(scene, name, *([] if name == "data-dir" else [wrong]))
+    hides_data = (
+        name == "data-dir" and scene.moment == LATER
+    )  # then the path alone explains nothing
+    return clue_of(scene, name) if hides_data else clue_of(scene, name, wrong)
 
 
 @TABLE.row(
@@ -198,8 +201,8 @@ SLIPS = {
         "open-quote": (LINE + '"$', r"\1\2", "quot(e|ation)"),
     },
     "configuration": {
-        "tab": (LINE, r"\t\1\2", r"\btab\b|YAML.*line \d|yml:\d.*YAML"),
-        "indented": (LINE, r"  \1\2", r"indent|YAML.*line \d|yml:\d.*YAML"),
+        "tab": (LINE, r"\t\1\2", r"\btab\b|YAML.*line \d|yml:\d.*(YAML|syntax)"),
+        "indented": (LINE, r"  \1\2", r"indent|YAML.*line \d|yml:\d.*(YAML|syntax)"),
         "list": (LINE, r"\1[\2]", ""),
     },
     "drop-in": {

@@ -29,6 +29,7 @@ class Scene:
     sound: Member  # the same without mistakes
     neighbour: Member  # the next member, without mistakes
     earlier: list[Member]  # what ran before
+    moment: str
     random: Random  # draws the same for each member
 
 
