@@ -8,7 +8,10 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.diagnosing.rules import diagnose
+from etcdpilot.lint.linter import check
+from etcdpilot.lint.texts import Document
 from etcdpilot.model.edits import Rejoin, member_edits
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.state.installed import HostView, InstalledMember
 from etcdpilot.workflows.change.failed_starts import question_about
 from tests.unit.diagnosing.installed_files import CONFIG, START, UNIT, after_edits, install, layouts
@@ -106,6 +109,18 @@ def test_a_misspelled_option_that_would_move_the_data_is_not_turned_on(tmp_path:
     second = member(tmp_path, 2, {"wal-dri": "/fast", "force-new-clustr": "true"})
     edits = [x for each in with_second(tmp_path, second, ENDS) for x in member_edits(each.remedy)]
     assert not after_edits(tmp_path / "h2", edits).options.keys() & {"wal-dir", "force-new-cluster"}
+
+
+def test_a_drop_in_without_its_section_is_named(tmp_path: Path) -> None:
+    files = {UNIT: START, f"{UNIT}.d/a.conf": "Environment=ETCD_NAME=m2\n"}
+    first, *_ = with_second(tmp_path, install(tmp_path / "h2", files), ENDS)
+    assert "a.conf lacks the line [Service]" in first.what
+
+
+def test_lint_names_the_gateway_that_a_configuration_file_turns_off() -> None:
+    file = Document("etcd.yml", f"name: a\ndata-dir: {DATA}\n")
+    assert [x.option for x in check([file], (Version(3, 4, 23),))] == ["enable-grpc-gateway"]
+    assert not check([file], (Version(3, 5, 21),))
 
 
 def test_changed_files_are_reported_without_their_values(tmp_path: Path) -> None:

@@ -10,8 +10,10 @@ from etcdpilot.diagnosing.views.member import MemberViews, Mistake
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.etcd.etcd_option_table import OptionKind
 from etcdpilot.model.etcd.etcd_options import BY_NAME
+from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.installed import FileRole
 from etcdpilot.rendering.process_options import options_that_differ
 
 PEER_URLS = ("initial-advertise-peer-urls", "listen-peer-urls")
@@ -44,8 +46,9 @@ def data_beside(member: MemberViews) -> Iterator[Mistake]:
 
 def wrong_urls(member: MemberViews) -> Iterator[Mistake]:
     if not member.may_have(member.peer_url.host):
-        return  # its host has a new address
-    if member.fails:
+        yield from lost_address(member)
+        return
+    if member.fails and (member.first_peers or PEER_URLS[0] in member.options):
         yield from other_than(member.peer_url, member, *PEER_URLS)
     advertised, listeners = map(member.urls, CLIENT_URLS)
     is_local = [all(url.is_loopback for url in each) for each in (advertised, listeners)]
@@ -53,9 +56,30 @@ def wrong_urls(member: MemberViews) -> Iterator[Mistake]:
     own = [url for url in advertised if member.may_have(url.host)]
     is_served = any(member.leads_to(url, each) for url in own for each in listeners)
     is_balanced = {each.urls(CLIENT_URLS[0]) for each in member.others} == {advertised}
-    is_suspect = member.fails and not member.state.runs_in_vain and not is_served
+    blocked = urls_in(*(url for x in member.evidence.members for url, _ in x.addresses.blocked))
+    is_unreached = member.fails or (not own and set(advertised) <= set(blocked))
+    is_suspect = is_unreached and not member.state.runs_in_vain and not is_served
     if (is_half_local or is_suspect) and not (is_balanced and own == [] and advertised):
         yield from other_than(member.client_url, member, *CLIENT_URLS)
+
+
+def lost_address(member: MemberViews) -> Iterator[Mistake]:
+    """Report it for a member that listens on all addresses. Otherwise its log tells."""
+    old, new = member.peer_url.host, member.installed.host
+    if member.fails and not member.crash and new in member.seen.addresses:
+        for name in (PEER_URLS[0], CLIENT_URLS[0]):
+            right = member.value(name).replace(f"//{old}:", f"//{new}:")
+            yield member.differs(name, right, f"its host has the address {new}", is_guess=True)
+
+
+def without_options(member: MemberViews) -> Iterator[Mistake]:
+    """Report a file that is empty, or a drop-in that systemd does not read."""
+    if member.crash and not member.options:
+        file = member.installed.files[-1]
+        is_unread = file.role is FileRole.UNIT and "[Service]" not in file.text
+        state = "lacks the line [Service]" if is_unread else "sets none, so a file may be missing"
+        what = f"etcd gets no options: {file.path} {state if file.text.strip() else 'is empty'}."
+        yield Mistake("CLU-070", what, "It starts with its defaults, and does not find its data.")
 
 
 def other_than(

@@ -63,9 +63,11 @@ def views_of(evidence: ClusterEvidence) -> list[MemberViews]:
 def mistakes_of(member: MemberViews) -> list[Mistake]:
     """Return the first kind of causes, or else all warnings. Values mean nothing as long as etcd
     misreads lines, and another view corrects a value better than `lint` can."""
-    from etcdpilot.diagnosing.views.lint_mistakes import lint_mistakes
+    linted = []
+    if not member.has_proven_files:  # importing `lint` would slow down every healthy run
+        from etcdpilot.diagnosing.views.lint_mistakes import lint_mistakes
 
-    linted = list(lint_mistakes(member))
+        linted = list(lint_mistakes(member))
     misread = [x for x in linted if x.rule not in ABOUT_VALUES or not member.options]
     rules = (
         comparisons.data_beside,
@@ -77,7 +79,7 @@ def mistakes_of(member: MemberViews) -> list[Mistake]:
     is_read = member.options and "config-file" not in member.options
     compared = [each for rule in rules for each in rule(member)] if is_read else []
     outdated = list(comparisons.not_in_force(member))
-    for kind in (misread, compared, linted, outdated):
+    for kind in (misread, comparisons.without_options(member), compared, linted, outdated):
         if causes := [each for each in kind if each.is_cause]:
             return causes
     return [*outdated, *(linted or compared)]
@@ -106,7 +108,7 @@ def remedy_for(member: MemberViews, mistakes: Sequence[Mistake]) -> Remedy:
     if is_empty:
         return Remedy(remedy, "Do not start it yet: it has no data.")
     if not installed.log.unit or not (edits or mistakes[0].rule == comparisons.NOT_IN_FORCE):
-        return remedy or Remedy("Correct that line, and restart the member.")
+        return remedy or Remedy("Correct the file, and restart the member.")
     careful = (
         "Restart one member at a time, and only while the others work."
         if member.state.works

@@ -20,14 +20,17 @@ from etcdpilot.model.etcd.etcd_values import why_not_meant
 from etcdpilot.model.etcd.versions import PATTERN, Version
 
 UNKNOWN, BAD_VALUE, MISPLACED, MISFIT = "LINT-001", "LINT-002", "LINT-003", "LINT-004"
+RISK = "LINT-006"
 
 
 def releases_of(member: MemberViews) -> Releases:
     """An etcd that refuses a flag logs no version. It is one of those that lack the flag."""
     named = member.crash.values if member.crash else ()
     lacking = [x for x in EVERY_LINE if any(n in BY_NAME and not available(n, x) for n in named)]
-    status = statuses_of(member.evidence).get(member.name)
+    statuses = statuses_of(member.evidence)
+    status = statuses.get(member.name)
     version = status.version if status else member.failed.log.version if member.failed else ""
+    version = version or next((each.version for each in statuses.values()), "")
     if lacking:
         return (lacking[-1],)
     return (Version.parse(version),) if PATTERN.fullmatch(version) else EVERY_LINE
@@ -44,7 +47,7 @@ def lint_mistakes(member: MemberViews) -> Iterator[Mistake]:
         if is_well and place.document.name.startswith(OF_PACKAGES):
             continue
         what = f"{place.document.name}:{place.line}: {finding.option} {finding.what}."
-        is_cause = member.crash is not None and finding.severity.is_bad
+        is_cause = member.crash is not None and finding.severity.is_bad and finding.rule != RISK
         is_guess = finding.rule == MISFIT and not finding.correction
         mistake = Mistake(finding.rule, what, finding.why, {}, is_cause, is_guess, finding)
         setting = next((each for each in settings if each.place.touches(place)), None)

@@ -13,6 +13,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.etcd.etcd_options import BY_NAME
+from etcdpilot.model.etcd.etcd_values import why_not_meant
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import StartFault
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
 
 # No option causes these.
 OF_HOST = {StartFault.DISK_FULL, StartFault.DISK_FAILS, StartFault.SERVICE, StartFault.KILLED}
+OF_HOST |= {StartFault.DATABASE, StartFault.WAL, StartFault.SNAPSHOT, StartFault.RELEASE}
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +75,18 @@ class MemberViews:
         runs = self.failed is None or self.failed.seen.runs is not False
         return self.crash is not None or (runs and not self.state.answers)
 
+    @property
+    def has_proven_files(self) -> bool:
+        """Tell whether it works with just these options, and etcd can have ignored none."""
+        if not self.state.answers or self.seen.running != self.options:
+            return False
+        if any("\nexport " in f"\n{each.text}" for each in self.installed.files):
+            return False
+        return all(
+            name in BY_NAME and not BY_NAME[name].until and not why_not_meant(name, value)
+            for name, value in self.options.items()
+        )
+
     @cached_property
     def name(self) -> str:
         """Return what the members call the one on this host."""
@@ -106,9 +120,15 @@ class MemberViews:
         return self.elected([usual, *votes], ())
 
     def elected(self, votes: list[MemberUrl], listeners: Iterable[MemberUrl]) -> MemberUrl:
-        def rank(url: MemberUrl) -> tuple[bool, bool, int]:
+        def rank(url: MemberUrl) -> tuple[bool, bool, int, bool]:
             is_served = any(self.leads_to(url, each) for each in listeners)
-            return self.may_have(url.host), not url.is_loopback, votes.count(url) + is_served
+            count = votes.count(url) + is_served
+            return (
+                self.may_have(url.host),
+                not url.is_loopback,
+                count,
+                url.host in self.seen.addresses,
+            )
 
         return max(votes, key=rank, default=MemberUrl("http", "localhost", 2380))
 

@@ -33,7 +33,8 @@ exit 0
 async def with_host_view(member: InstalledMember) -> InstalledMember:
     if not (member.files or member.host):
         return member
-    names = {url.host for url in urls_in(*member.options.values()) if not is_address(url.host)}
+    urls = urls_in(*(value.replace("=", ",") for value in member.options.values()))
+    names = {url.host for url in urls if not is_address(url.host)}
     arguments = (member.data.rstrip("/"), member.directory, member.log.unit, *names)
     try:
         said = answers(await member.machine.run("looking at its etcd", SCRIPT, *arguments))
