@@ -114,7 +114,8 @@ def follow(user, words, adviser):
     first = advice.first_suggestion(adviser) if adviser else ()
     if not first or filled_in(user, first) != words or advice.parse(words)[0] in LOOKING:
         return user.type_literally(words)
-    for step in adviser.documents.steps:
+    shown = [x for x in adviser.documents.problems if "Next step:" in x["remedy"]]
+    for step in adviser.documents.steps or shown:
         edit_for(user, step)
     result = user.type_literally(words)
     is_refused = result.code in (2, 3) and result.error and not result.events("planned")

@@ -55,13 +55,6 @@ def plan(call: Invocation, exit_code: bool, out: str | None, revert: bool) -> No
         if out is not None:
             save_plan(Path(out), found, files)
     if found.refusals:
-        from etcdpilot.console.errors import add_next_step
-
-        first, *others = found.refusals
-        error = first.error
-        add_next_step(error, click.get_current_context().obj)
-        if error.next_step is not None:
-            first = replace(first, remedy=error.advice)
-            found = replace(found, refusals=(first, *plans.without_repairs(others)))
+        found = replace(found, refusals=plans.advised_refusals(found))
     click.echo(text_of(found, call))
     sys.exit(3 if found.refusals else 1 if exit_code and not found.changes_nothing else 0)

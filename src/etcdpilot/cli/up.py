@@ -225,7 +225,7 @@ class StartTerminal(Terminal):
 
 def what_next(chosen: SelectedCluster, outcome: ChangeOutcome) -> str:
     if outcome.remaining is not None and outcome.remaining.refusals:
-        return "\n".join(plans.refusal_lines(outcome.remaining.refusals[0]))
+        return "\n".join(plans.refusal_lines(plans.advised_refusals(outcome.remaining)[0]))
     if outcome.remaining is not None and outcome.remaining.steps:
         return f"The cluster file contains more changes. To see them and carry them out:  {as_called(Command('apply'))}"
     rows = outcome.status.members if outcome.status is not None else ()

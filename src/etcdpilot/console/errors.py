@@ -57,7 +57,7 @@ def add_next_step(error: EtcdpilotError, call: dict[str, object]) -> None:
         return
     if isinstance(error, SpecError) or not (advised or is_failed_repair):
         return
-    is_variant = advised and advised.verb == failed.verb and advised.arguments
+    is_variant = bool(advised and advised.verb == failed.verb and advised.arguments)
     is_variant = is_variant and failed.verb != "member replace"  # that depends on the others
     if advised and is_variant and not cluster.wanted.names <= set(advised.values_of("--lost")):
         return  # it asks for a decision about the command that the user has chosen

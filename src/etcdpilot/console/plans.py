@@ -170,6 +170,18 @@ def agreement_text(plan: Plan, *, details: bool) -> str:
     return plan_text(plan, details=details)
 
 
+def advised_refusals(plan: Plan) -> tuple[Refusal, ...]:
+    """Return the refusals of a refused plan, with the next step in the first."""
+    from etcdpilot.console.errors import add_next_step
+
+    first, *others = plan.refusals
+    error = first.error
+    add_next_step(error, click.get_current_context().obj)
+    if error.next_step is None:
+        return plan.refusals
+    return (replace(first, remedy=error.advice), *without_repairs(others))
+
+
 def without_repairs(refusals: Iterable[Refusal]) -> tuple[Refusal, ...]:
     """Leave the choice of a repair to the first refusal, which has the next step."""
     return tuple(replace(x, remedy="") if first_repair(x.remedy) else x for x in refusals)
