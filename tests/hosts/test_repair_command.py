@@ -17,6 +17,12 @@ from tests.hosts.tutorial_cluster import KEYS, Tutorial
 pytestmark = pytest.mark.timeout(600)
 USUAL = replace(DEBIAN, service=DEBIAN.service.replace("on-abnormal", "on-failure\nRestartSec=10"))
 WIPE = f"rm -rf {USUAL.data}/member"
+WITH_CONFIGURATION_FILE = (
+    f"sed -E 's/^ETCD_([^=]*)=/\\L\\1: /; y/_/-/' {SETTINGS} > /etc/etcd.yml; : > {SETTINGS}; "
+    f"printf 'data-dir: {USUAL.data}\\nquota-backend-bytes: 4194304\\n' >> /etc/etcd.yml; "
+    "sed -i 's,$DAEMON_ARGS,--quota-backend-bytes=67108864 --config-file /etc/etcd.yml,' "
+    f"{USUAL.unit}"
+)
 
 
 class Broken(Tutorial):
@@ -93,12 +99,7 @@ def test_all_members_have_new_addresses(site):
 
 @only_long
 def test_a_quota_flag_is_ignored_because_of_a_configuration_file(site):
-    as_yaml = f"sed -E 's/^ETCD_([^=]*)=/\\L\\1: /; y/_/-/' {SETTINGS} > /etc/etcd.yml"
-    more = f"printf 'data-dir: {USUAL.data}\\nquota-backend-bytes: 4194304\\n' >> /etc/etcd.yml"
-    flags = "--quota-backend-bytes=67108864 --config-file /etc/etcd.yml"
-    site.restart_after(
-        f"{as_yaml}; {more}; : > {SETTINGS}; sed -i 's,$DAEMON_ARGS,{flags},' {USUAL.unit}"
-    )
+    site.restart_after(WITH_CONFIGURATION_FILE)
     site.write_keys_again(site.hosts[0])
     site.hosts[0].run("head -c 500000 /dev/zero > /root/value")
     assert not all(site.etcdctl(f"put /large/{number} < /root/value") for number in range(30))
@@ -120,6 +121,8 @@ def test_a_package_has_started_three_clusters(site):
 @only_long
 def test_an_older_binary_was_installed(site):
     site.stop()
+    plain = f"sed -i '/^Environment=/d; s/--quota[^ ]* //' {USUAL.unit}; systemctl daemon-reload"
+    site.hosts[2].run(f"{WITH_CONFIGURATION_FILE}; sed -i /quota/d /etc/etcd.yml; {plain}")
     for host in site.hosts:
         host.run(f"rm {USUAL.program}")
         host.put(RELEASES["3.4.23"].directory / "etcd", USUAL.program, 0o755)

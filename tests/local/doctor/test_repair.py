@@ -115,6 +115,7 @@ def test_a_loss_that_only_the_salvage_shows_is_asked_about(cluster):
     cluster.run("health")
 
 
+@only_long
 def test_by_endpoints_it_names_the_missing_access_and_gives_up_no_host_unasked(folder):
     folder.run("up", "--no-tls")
     url = folder.run("member", "list", "-o", "json").document[0]["client_urls"][0]

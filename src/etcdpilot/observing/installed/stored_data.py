@@ -25,18 +25,20 @@ async def with_stored_data(
     down = (x for x in wanted.names if observed.membership.state_of(x) is MemberState.DOWN)
     names = sorted(observed.reachable.keys() & down)
     stored = await asyncio.gather(
-        *(read_member(wanted, x, observed.reachable[x], hosts) for x in names)
+        *(data_of_member(wanted, x, observed.reachable[x], hosts) for x in names)
     )
     return replace(observed, stored=tuple(zip(names, stored, strict=True)))
 
 
-async def read_member(
+async def data_of_member(
     wanted: ClusterSpec, name: str, host: HostObservation, hosts: ClusterHosts
 ) -> StoredData:
     data = await stored_data(wanted, name, hosts)
     own = (each.peer_urls for each in data.stored if as_hex(each.id) == data.member_id)
     release = ""
-    for etcd in (x for x in host.etcds if x.program and x.member_id == data.member_id):
+    unit = f"{wanted.member(name).service.unit}.service"  # a configuration file can hide its data
+    etcds = (x for x in host.etcds if x.member_id == data.member_id or x.unit == unit)
+    for etcd in (x for x in etcds if x.program):
         with suppress(HostFailed):
             release = await program_release(driver_of(wanted, name, hosts).run_script, etcd.program)
     return StoredData(next(own, ()) if len(data.stored) > 1 else (), data.version, release)
