@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import re
+import shlex
 from collections.abc import Mapping
 from typing import Any
 
+from etcdpilot.rendering.process_options import flag_options
 from tests.field.cluster import Member, run
 from tests.field.machine import Machine
 from tests.field.measuring import User
@@ -13,7 +14,7 @@ from tests.field.measuring import User
 
 async def follow(finding: Mapping[str, Any], user: User, member: Member) -> None:
     """No systemd runs on the machine, so its commands act on the process here. Options are set as
-    the text says. All other commands run as printed, and must succeed."""
+    the edits say. All other commands run as printed, and must succeed."""
     assert isinstance(user.asking, Machine)
     for command in finding["commands"]:
         assert not command["placeholders"], command
@@ -21,11 +22,9 @@ async def follow(finding: Mapping[str, Any], user: User, member: Member) -> None
             case ["systemctl", "stop", "etcd"]:
                 member.kill()
             case ["systemctl", "daemon-reload"]:
-                member.options |= re.findall(r"`([a-z-]+)=([^`]+)`", finding["remedy"])
-                for name in re.findall(r"remove `([a-z0-9-]+)`", finding["remedy"]):
-                    del member.options[name]
+                edit_options(finding, member)
                 user.asking.write_unit()
-            case ["systemctl", "start", "etcd"]:
+            case ["systemctl", "start" | "restart", *_]:
                 if member.has_ended:
                     member.start()
                 await serving(user, member)
@@ -37,6 +36,14 @@ async def follow(finding: Mapping[str, Any], user: User, member: Member) -> None
                 script = f'PATH="$PATH:{user.cluster.binaries.etcdctl.parent}"; {command["line"]}'
                 ended = await run([*user.asking.enter, "sh", "-c", script], member.folder)
                 assert ended.code == 0, (command["line"], ended)
+
+
+def edit_options(finding: Mapping[str, Any], member: Member) -> None:
+    for change in (x for edit in finding["edits"] for x in edit.get("changes", ())):
+        old, new = (flag_options(tuple(shlex.split(" ".join(change[x])))) for x in ("old", "new"))
+        member.options |= new.items() - old.items()
+        for name in old.keys() - new.keys():
+            del member.options[name]
 
 
 async def serving(user: User, member: Member) -> None:
