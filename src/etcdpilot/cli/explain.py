@@ -15,7 +15,11 @@ CODE = re.compile(r"\[?[A-Za-z]+-?\d+\]?")
 PATH = re.compile(r"-|[^\s:]*[./][^\s:]*|[^:\n]*\.(?:log|txt|gz)")
 
 
-@click.command(context_settings={"ignore_unknown_options": True})  # a message may begin with one
+class MessageCommand(click.Command):
+    ignore_unknown_options = True  # a message may begin with one
+
+
+@click.command(cls=MessageCommand)
 @click.argument(
     "code", metavar="[CODE|MESSAGE|FILE]", required=False, shell_complete=complete_codes
 )
@@ -46,6 +50,7 @@ def explain(call: Invocation, code: str | None) -> None:
 
 def explain_messages(call: Invocation, text: str) -> None:
     from etcdpilot.catalog.log_summary import LogSummary
+    from etcdpilot.console.explanations import find_code
     from etcdpilot.console.log_explanations import show_summary
     from etcdpilot.files.user_files import read_log
 
@@ -54,5 +59,7 @@ def explain_messages(call: Invocation, text: str) -> None:
     else:
         lines = text.strip().splitlines()
         summary = LogSummary(lines, is_message=len(lines) == 1)
+        if len(text.split()) <= 1 and all(x.entry.id == "unknown" for x in summary.ordered()):
+            find_code(text)  # refuses the word as a mistyped code
     if not show_summary(summary, as_json=call.wants_json):
         raise SystemExit(1)

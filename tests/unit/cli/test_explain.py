@@ -93,6 +93,12 @@ def test_a_single_message_is_explained(message, entry):
     assert (found["id"], code) == (entry, int(entry == "unknown"))
 
 
+@pytest.mark.parametrize("word", ["TLS-999", "tls_003", "nonsense", "--nonsense", " "])
+def test_one_unknown_word_is_refused_as_a_code(word):
+    with pytest.raises(SpecError, match="There is no code"):
+        explain(argument=word)
+
+
 def test_causes_come_before_their_consequences():
     assert ids(
         "etcd.service: start operation timed out. Terminating.",
