@@ -80,7 +80,7 @@ class ForeignMember:
 
     @property
     def record_path(self) -> str:
-        return f"/etc/.etcdpilot-repair-{self.unit or 'pod'}.json"
+        return f"/etc/.etcdpilot-repair-{self.unit or 'manifest'}.json"
 
     async def run(self, doing: str, script: str, *arguments: str, stdin: bytes = b"") -> bytes:
         machine = self.installed.machine

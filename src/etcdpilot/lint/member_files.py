@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from etcdpilot.lint.fragments import FragmentKind
+from etcdpilot.lint.fragments import IN_YAML, FragmentKind
 from etcdpilot.lint.manifests import config_key, config_value
 from etcdpilot.lint.settings import REFERENCE, EtcdStart, Setting, SettingSource
 from etcdpilot.lint.starts import read_service_files
@@ -67,7 +67,7 @@ class MemberFiles:
     def _addition(self, start: EtcdStart, name: str, value: str) -> Sequence[Edit]:
         """Write it as most options are. Environment files override the variables of a unit."""
         flags = [each for each in start.settings if each.source is SettingSource.FLAG]
-        if start.fragment.kind is FragmentKind.POD or 2 * len(flags) > len(start.settings):
+        if start.fragment.kind in IN_YAML or 2 * len(flags) > len(start.settings):
             return start.adding(name, command_word(value))
         pairs = zip(self.files, self.texts.documents, strict=True)
         last = {file.role: document for file, document in pairs}
@@ -92,7 +92,7 @@ def _replacement(start: EtcdStart, setting: Setting, value: str) -> Edit:
     if setting.source is SettingSource.VARIABLE and setting.statement is None:
         return Edit(setting.place, f"{setting.name}={env_quoted(value)}")
     word = f"{setting.name}={value}"
-    if start.fragment.kind is FragmentKind.POD:
+    if start.fragment.kind in IN_YAML:
         return Edit(setting.place, json.dumps(word))
     return Edit(setting.place, command_word(word, first=setting.statement is not None))
 
