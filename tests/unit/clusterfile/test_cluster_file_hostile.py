@@ -241,6 +241,7 @@ OTHER_WAYS: list[tuple[Path, Any]] = [
             "ca-key-lost": "true",
             "user": "root",
             "member-ids": {"etcd-0": "8e9e05c52164694e"},
+            "separate": ["8e9e05c52164694f"],
         },
     ),
     (
