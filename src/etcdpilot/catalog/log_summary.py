@@ -19,7 +19,8 @@ ALARMING = re.compile(r"\b(?:error|failed|fatal|panic|cannot|could not|invalid|u
 NUMBER = re.compile(r"\b[a-f]*\d\w*")
 OF_UNIT = re.compile(
     r"(?>\S*?(?:etcd|k3s|rke2|k0s))\S*\.service|Failed (?:at|with|to load) |Main process |[sS]tart "
-    r"|(?=.*?[eE]tcd)(?:Dependency|Assertion|Condition|.* was skipped) "
+    r"|\(?(?:code=\w+, )?status=\d"
+    r"|(?=.*?[eE]tcd)(?:(?:Dependency|Assertion|Condition|.* was skipped) |.*Failed at step )"
 )
 PEER = re.compile(r"(?:peer|peer-id|remote-member-id|member|dial|read|write)\W+([0-9a-f]{12,16})")
 

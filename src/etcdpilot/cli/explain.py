@@ -12,7 +12,7 @@ from etcdpilot.console.completion import complete_codes
 from etcdpilot.console.invocation import OUTPUT, Invocation, shared
 
 CODE = re.compile(r"\[?[A-Za-z]+-?\d+\]?")
-PATH = re.compile(r"-|[^\s:]*[./][^\s:]*|[^:\n]*\.(?:log|txt|gz)")
+PATH = re.compile(r"-|[^\s:=]*[./][^\s:]*|[^:\n]*\.(?:log|txt|gz)")
 
 
 class MessageCommand(click.Command):

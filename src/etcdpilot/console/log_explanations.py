@@ -62,7 +62,7 @@ def tally_lines(
 ) -> Iterator[str]:
     number = f"{tallies.index(tally) + 1}. " if len(tallies) > 1 else ""
     label = "over" if tally.is_over else tally.kind.name.lower()
-    yield click.style(f"{number}{label}: {safe_line(tally.match.sentence)}", bold=True)
+    yield click.style(wrapped(f"{number}{label}: ", safe_line(tally.match.sentence)), bold=True)
     if summary.lines > 1:
         yield f"Line {tally.line}: {safe_line(tally.example)}"
         times = " to ".join(dict.fromkeys((tally.first, tally.last)))
@@ -80,7 +80,7 @@ def tally_lines(
         if tally.entry.cure == "read-the-error":
             return
     if tally.match.options:
-        yield f"Options: {', '.join(tally.match.options)}"
+        yield wrapped("   Options: ", ", ".join(tally.match.options)).lstrip()
     yield wrapped("   ", "What to do: " + tally.entry.todo).lstrip()
 
 

@@ -46,7 +46,7 @@ def merged(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
         can_be_joined = len(remedies) == 1 or all(each.edits for each in remedies)
         if can_be_joined and tuple(sorted(each.where for each in same)) == names:
             what = (
-                " ".join(f"{x.where}: {x.what}" for x in same) if len(whats) > 1 else same[0].what
+                "\n".join(f"{x.where}: {x.what}" for x in same) if len(whats) > 1 else same[0].what
             )
             one = replace(same[0], where=listed(names), what=what, remedy=Remedy(*remedies))
             found = [one if each is same[0] else each for each in found if each not in same[1:]]

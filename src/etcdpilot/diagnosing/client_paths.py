@@ -6,12 +6,13 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, statuses_of
+from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, metrics_of, statuses_of
 from etcdpilot.diagnosing.consumers import place
 from etcdpilot.diagnosing.option_edits import restart_with
 from etcdpilot.diagnosing.options import options_of
 from etcdpilot.model.addresses import MemberUrl, is_own_machine
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.etcd.etcd_options import available
 from etcdpilot.model.etcd.gateway import ENABLE_GATEWAY, HTTP_URLS, PREFIX, is_off_by_default
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.etcd.v2_api import ENABLE_V2, V2Store, serves_v2
@@ -23,6 +24,8 @@ from etcdpilot.model.reports.evidence import ClusterEvidence, Consumer, MemberEv
 from etcdpilot.model.sentences import listed, quoted
 
 WHO = "etcdpilot and etcdctl use gRPC, which works. Patroni and APISIX use the gateway."
+STREAMS = "max-concurrent-streams"
+OLD_STREAMS = 250  # with TLS, in releases without that option
 OF_MEMBERS = (Obstacle.NOT_IN_SANS, Obstacle.NOT_WHITELISTED)  # every client meets these
 CURES = {
     Obstacle.NOT_IN_SANS: "Issue its server certificate again, with {} among the SANs.",
@@ -143,6 +146,21 @@ def gateway_broken(evidence: ClusterEvidence) -> Iterator[Finding]:
             else "If the environment of etcd has `HTTPS_PROXY`, add the hosts of its `listen-client-urls` to "
             "`NO_PROXY`, and restart the member. Otherwise check that its host can connect to these URLs.",
         )
+
+
+def gateway_full(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Report a silent gateway only if watches explain it: otherwise the member may be just slow."""
+    metrics, statuses = metrics_of(evidence), statuses_of(evidence)
+    silent = (x for x in evidence.members if not isinstance(x.gateway, Known))
+    names = {each.name for each in silent if isinstance(each.v2, Known)}  # so HTTP works
+    for name in sorted(names & metrics.keys() & statuses.keys()):
+        is_old = not available(STREAMS, Version.parse(statuses[name].version))
+        limit = str(OLD_STREAMS) if is_old else options_of(evidence).get(name, {}).get(STREAMS, "")
+        if limit.isdecimal() and 0 < int(limit) <= (metrics[name].watch_streams or 0):
+            what = f"The HTTP gateway hangs: watches use all {limit} streams of its connection."
+            todo = "Upgrade etcd" if is_old else f"Remove `{STREAMS}`"
+            todo += ", or let fewer clients watch through the gateway of this member."
+            yield Finding("CONS-004", Severity.ERROR, name, what, who_fails(evidence), todo)
 
 
 def common_name_refused(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -320,6 +338,7 @@ RULES = (
     api_not_served,
     gateway_off,
     gateway_broken,
+    gateway_full,
     advertised_urls,
     failing_names,
     common_name_refused,

@@ -14,7 +14,7 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence, MemberMetrics
 from etcdpilot.model.spec.upgrade_first import UpgradeFirst, workable
-from etcdpilot.model.state.member_state import Signs, Standing, standings
+from etcdpilot.model.state.member_state import Port, Signs, Standing, standings
 from etcdpilot.model.state.membership import Quorum
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
@@ -32,7 +32,15 @@ def standing(member: MemberEvidence, evidence: ClusterEvidence) -> Standing:
 def signs_with_host(member: MemberEvidence, evidence: ClusterEvidence) -> Signs:
     """Add what its host or its pod says. `doctor` observes these while it asks the members."""
     runs = evidence.has_process(member.name)
+    if runs is None and member.signs.peer_port is Port.RESPONDS and is_forming(evidence):
+        runs = True
     return member.signs if runs is None else replace(member.signs, has_process=runs)
+
+
+def is_forming(evidence: ClusterEvidence) -> bool:
+    """Tell whether the cluster awaits its first quorum, without which nobody publishes a URL."""
+    entries = [each.entry for each in evidence.members if each.entry]
+    return bool(entries) and not any(each.client_urls for each in entries)
 
 
 def is_connected(member_id: str, evidence: ClusterEvidence) -> bool:

@@ -154,6 +154,11 @@ class ServiceUnit:
             if name not in unset and f"{name}={value}" not in unset
         }
 
+    @property
+    def used_variables(self) -> set[str]:
+        """Name those that its command has in braces. Without braces, one may well be unset."""
+        return set(re.findall(r"(?<!\$)\$\{(\w+)\}", self._values.get("ExecStart", [""])[-1]))
+
     def command(self, environment: Mapping[str, str]) -> list[str]:
         """Return the program and the arguments that it gets."""
         written = self._values.get("ExecStart", [""])[-1]

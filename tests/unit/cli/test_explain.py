@@ -145,3 +145,19 @@ def test_a_file_that_cannot_be_read_is_named(tmp_path, name):
     (tmp_path / "cut.gz").write_bytes(gzip.compress(FAILS.encode())[:-20])
     with pytest.raises(SpecError, match=f"{name} cannot be read"):
         explain(argument=str(tmp_path / name))
+
+
+@pytest.mark.parametrize(
+    ("message", "entry"),
+    [
+        ("failed to create WAL: unlinkat /wal: device or resource busy", "wal-dir-fixed"),
+        ("create wal error: mkdir /wal.tmp: permission denied", "wal-dir-fixed"),
+        ("expected IP in URL for binding (https://:2380)", "no-host"),
+        ("error: expected IP in URL for binding", "listen-no-address"),
+        ("my etcd says Failed at step CHDIR", "systemd-chdir"),
+        ("status=203/EXEC", "systemd-exec"),
+        ("etcd.service: Changing group credentials failed: Invalid argument", "not-started"),
+    ],
+)
+def test_a_message_is_known_as_people_quote_it(message, entry):
+    assert ids(argument=message) == [entry]

@@ -10,6 +10,7 @@ from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.diagnosing.thresholds import MANY_PENDING
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.etcd.metrics import METRICS
+from etcdpilot.model.knowledge import Unknown
 from etcdpilot.observing.members.client_paths import is_proxied
 from etcdpilot.observing.probes.metrics import read_metrics
 from etcdpilot.workflows.doctor.elections import parse_elections
@@ -106,3 +107,19 @@ def test_proxy_variables_count_as_in_go(host, no_proxy, expected, monkeypatch):
     for name in ("no_proxy", "NO_PROXY"):
         monkeypatch.setenv(name, no_proxy)
     assert is_proxied(MemberUrl("http", host, 2379)) is expected
+
+
+@pytest.mark.parametrize(
+    ("version", "flags", "streams", "is_full"),
+    [
+        ("3.5.1", (), 250, True),
+        ("3.5.1", (), 200, False),
+        ("3.6.16", (), 250, False),
+        ("3.6.16", ("--max-concurrent-streams=100",), 100, True),
+    ],
+)
+def test_a_silent_gateway_is_reported_if_watches_fill_it(version, flags, streams, is_full):
+    first = member(1, status={"version": version}, metrics={"watch_streams": streams})
+    arguments = replace(first.arguments, value=("--name", "m1", *flags))
+    evidence = cluster_evidence(replace(first, gateway=Unknown("silent"), arguments=arguments))
+    assert ("CONS-004" in {each.rule for each in diagnose(evidence)}) == is_full

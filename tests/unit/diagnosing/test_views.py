@@ -166,3 +166,40 @@ def test_members_that_call_their_old_addresses_are_one_finding(tmp_path: Path) -
     starts = (start_of(each, runs=True, data={"stored": old}) for each in installed)
     first, *_ = diagnose(all_down(*starts, installed=installed))
     assert first.rule == "CLU-028" and "https://10.9.9.1:2380" in first.what
+
+
+@pytest.mark.parametrize("host", ["", "${NODE_IP}"])
+def test_a_missing_address_is_not_replaced_with_localhost(tmp_path: Path, host: str) -> None:
+    urls = {name: f"https://{host}:2380" for name in sound(1) if name.endswith("-urls")}
+    changes = urls | {"initial-cluster": f"m1=https://{host}:2380"}
+    installed = tuple(member(tmp_path, n, changes, "flags") for n in (1, 2, 3))
+    found = diagnose(all_down(*(start_of(x, ENDS) for x in installed), installed=installed))
+    assert not any("localhost" in str(each.remedy) for each in found)
+    assert ("does not set: NODE_IP" in found[0].what) == bool(host)
+
+
+@pytest.mark.parametrize(
+    ("view", "name"),
+    [({"unresolved": {"n1"}}, "n1"), ({"complaints": ("dial tcp: lookup n2 on x",)}, "n2")],
+)
+def test_a_peer_name_that_does_not_resolve_is_the_cause(tmp_path: Path, view, name) -> None:
+    peers = {"initial-cluster": "m1=https://n1:2380,m2=https://n2:2380"}
+    installed = tuple(
+        member(tmp_path, n, peers | {"initial-advertise-peer-urls": f"https://n{n}:2380"}, **view)
+        for n in (1, 2)
+    )
+    starts = (start_of(each, runs=True) for each in installed)
+    first, *_ = diagnose(all_down(*starts, installed=installed))
+    assert f"do not resolve on its host: {name}." in first.what
+    assert not member_edits(first.remedy)
+
+
+@pytest.mark.parametrize(
+    ("caller", "count", "expected"),
+    [("10.0.0.99", 10, ["CONS-012"]), ("10.0.0.99", 9, []), ("10.0.0.11", 10, [])],
+)
+def test_a_client_whose_handshakes_fail_is_named(tmp_path: Path, caller, count, expected) -> None:
+    line = f'rejected connection from "{caller}:4711" (error "x509: certificate has expired")'
+    found = with_second(tmp_path, member(tmp_path, 2, complaints=(line,) * count))
+    assert [each.rule for each in found] == expected
+    assert all(f"{caller}: a certificate has expired" in each.what for each in found)

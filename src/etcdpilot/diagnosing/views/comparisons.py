@@ -45,6 +45,8 @@ def data_beside(member: MemberViews) -> Iterator[Mistake]:
 
 
 def wrong_urls(member: MemberViews) -> Iterator[Mistake]:
+    if not member.is_located or member.peer_url.host in member.seen.unresolved:
+        return
     if not member.may_have(member.peer_url.host):
         yield from lost_address(member)
         return
@@ -117,7 +119,7 @@ def wrong_bootstrap(member: MemberViews) -> Iterator[Mistake]:
             )
         return
     founders = (x for x in everyone if x.value("initial-cluster-state") != "existing")
-    peers = {each.name: each.peer_url for each in founders}
+    peers = {each.name: each.peer_url for each in founders if each.is_located}
     missing = [
         f"{name}={url}" for name, url in peers.items() if (name, url) not in member.first_peers
     ]

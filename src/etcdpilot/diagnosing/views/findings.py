@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from etcdpilot.diagnosing.option_edits import change_options, file_edits, installed_as, target_of
 from etcdpilot.diagnosing.start_faults import failed_members
-from etcdpilot.diagnosing.views import comparisons
+from etcdpilot.diagnosing.views import comparisons, surroundings
 from etcdpilot.diagnosing.views.member import MemberViews, Mistake
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import ServiceEdit
@@ -23,9 +23,10 @@ OF_CLUSTER = ("CLU-003", "CLU-022")
 def with_mistakes(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
     """A cause is as severe as the worst finding. If its cure is certain, other advice waits."""
     worst = min((Severity.ERROR, *(x.severity for x in found)), key=lambda each: each.rank)
-    own = []
+    own: list[Finding] = []
     for member in views_of(evidence):
-        mistakes = mistakes_of(member)
+        own += surroundings.refused_clients(member)
+        mistakes = [*surroundings.unset_variables(member), *mistakes_of(member)]
         if not mistakes:
             continue
         rule, is_cause = mistakes[0].rule, mistakes[0].is_cause
@@ -71,6 +72,7 @@ def mistakes_of(member: MemberViews) -> list[Mistake]:
     misread = [x for x in linted if x.rule not in ABOUT_VALUES or not member.options]
     rules = (
         comparisons.data_beside,
+        surroundings.unresolved_names,
         comparisons.wrong_urls,
         comparisons.wrong_bootstrap,
         comparisons.unlike_the_others,
@@ -102,6 +104,7 @@ def remedy_for(member: MemberViews, mistakes: Sequence[Mistake]) -> Remedy:
     is_guess = is_empty or any(each.is_guess or not each.is_cause for each in mistakes)
     edits = list(file_edits(installed, changed.files, is_guess=is_guess))
     by_hand = [x.linted.remedy for x in mistakes if x.linted and not (x.changes or x.linted.edits)]
+    by_hand += [each.todo for each in mistakes if not edits]
     remedy = Remedy(
         "Check first that this is what you meant." if is_guess else "", *edits, *by_hand
     )

@@ -12,6 +12,7 @@ from etcdpilot.diagnosing.start_faults import NOT_READ, FailedMember
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.etcd.etcd_options import BY_NAME
 from etcdpilot.model.etcd.etcd_values import why_not_meant
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
@@ -39,6 +40,7 @@ class Mistake:
     is_cause: bool = True
     is_guess: bool = False
     linted: LintFinding | None = None
+    todo: Advice = ""  # if no edit is known
 
 
 class MemberViews:
@@ -108,6 +110,11 @@ class MemberViews:
         return self.elected(votes, self.urls("listen-peer-urls"))
 
     @property
+    def is_located(self) -> bool:
+        """Tell whether `peer_url` is more than a default in the place of an unreadable value."""
+        return bool(self.urls("initial-advertise-peer-urls")) or not self.peer_url.is_loopback
+
+    @property
     def client_url(self) -> MemberUrl:
         is_secure = self.value("cert-file") or self.value("auto-tls") == "true"
         usual = MemberUrl("https" if is_secure else "http", self.peer_url.host, 2379)
@@ -162,4 +169,4 @@ class MemberViews:
     def differs(self, option: str, right: str | None, why: str, **traits: bool) -> Mistake:
         value = self.options.get(option) or "not set"
         what = f"`{option}` is {value}, but {why}."
-        return Mistake("CLU-070", what, "", {option: right or None}, linted=None, **traits)
+        return Mistake("CLU-070", what, "", {option: right or None}, linted=None, todo="", **traits)

@@ -30,7 +30,7 @@ CONSUMER_CODES: dict[str, Explanation] = {
     "CONS-004": Explanation(
         "The HTTP gateway cannot connect to its own member",
         "The gateway is a gRPC client of its member, and shows the server certificate as its client certificate. "
-        "It also follows `HTTPS_PROXY` in the environment of etcd.",
+        "It also follows `HTTPS_PROXY` in the environment of etcd. All its watches share one connection.",
         "gRPC works, but all requests of Patroni and APISIX fail.",
         "Use a server certificate with the usage “client auth”, signed by a CA in `trusted-ca-file`. With a proxy, add "
         "the member's own address to `NO_PROXY`.",
@@ -89,7 +89,8 @@ CONSUMER_CODES: dict[str, Explanation] = {
     ),
     "CONS-012": Explanation(
         "Requests of clients fail",
-        "Since the members started, at least 10 requests of one method, and one a day, have failed with one gRPC code.",
+        "Since the members started, at least 10 requests of one method, and one a day, have failed with one gRPC code. "
+        "Or a member has logged 10 failed TLS handshakes of one client in two minutes.",
         "A client fails, although the cluster answers. The counters do not tell whether it still does.",
         "Look up the error from the client's log: " + Command("explain MESSAGE") + ".",
     ),

@@ -90,6 +90,7 @@ class HostView:
     data_folders: frozenset[str] = frozenset()  # those with a WAL, at or near its data directory
     running: Mapping[str, str] | None = field(default=None, repr=False)  # options of its process
     log_files: int = 0  # of its WAL and its raft snapshots
+    complaints: tuple[str, ...] = ()  # recent lines of its journal about handshakes and names
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +111,7 @@ class InstalledMember:
     is_data_guessed: bool = False  # its files do not say for certain where its data is
     files: tuple[StartFile, ...] = ()  # in the order of reading; none that its manager rewrites
     seen: HostView = field(default_factory=HostView)
+    unset_variables: tuple[str, ...] = ()  # that its unit's command uses
 
     @property
     def host(self) -> str:
@@ -117,11 +119,12 @@ class InstalledMember:
 
     @property
     def name(self) -> str:
-        return self.options.get("name", "default")
+        return self.options.get("name") or "default"
 
     @property
     def data(self) -> str:
-        return posixpath.join(self.directory, self.options.get("data-dir") or f"{self.name}.etcd")
+        default = self.options.get("name", "default") + ".etcd"
+        return posixpath.join(self.directory, self.options.get("data-dir") or default)
 
     def path(self, option: str) -> str:
         """A file that it is started with; empty if there is none."""

@@ -26,6 +26,9 @@ done
 for name; do timeout 1 getent ahosts "$name" >/dev/null; [ $? = 2 ] && say unresolved "$name"; done
 [ -n "$unit" ] && cd "/proc/$(systemctl show --value -p MainPID -- "$unit")" &&
     sed -zn '/^ETCD_/s/^/variable\x00/p' environ && sed -z 's/^/word\x00/' cmdline
+# etcdpilot's own probes cause none of these lines.
+[ -n "$unit" ] && say complaints "$(timeout 2 journalctl -q -o cat -n 300 --since -2min "_PID=${PWD#/proc/}" |
+    grep -aE 'rejected connection.*(unsupported versions|no cipher suite|has expired|revoked)|dial tcp: lookup ')"
 exit 0
 """
 
@@ -48,6 +51,7 @@ async def with_host_view(member: InstalledMember) -> InstalledMember:
         addresses=frozenset(" ".join(said["addresses"]).split()),
         unresolved=frozenset(said["unresolved"]),
         data_folders=frozenset(said["data"]),
+        complaints=tuple("".join(said["complaints"]).splitlines()),
         log_files=len(said["log"]),
         running=options if is_comparable else None,
     )

@@ -155,6 +155,7 @@ def of_unit(machine: MachineAccess, name: str, unit: ServiceUnit) -> Iterator[In
             *(name, options, Manager(short), log, machine, variables),
             user=setting("User"),
             program=command[0],
+            unset_variables=tuple(sorted(unit.used_variables - variables.keys())),
             directory=directory if directory.startswith("/") else "/",
             is_data_guessed=not names_its_data(options, " ".join(command)),
             files=tuple(files.values()),
