@@ -2,12 +2,15 @@
 it with `etcdctl endpoint status`. `doctor --host` is measured on three test hosts with the files of
 kubeadm, which needs root on Linux. etcdctl has the certificates there, and needs no login.
 
-    python -m bench.doctor [--rounds 21] [--etcd DIRECTORY]
+    python -m bench.doctor [--rounds 21] [--etcd DIRECTORY] [--before PROGRAM]
+
+`--before` also compares it with the etcdpilot of an earlier commit.
 """
 
 from __future__ import annotations
 
 import sys
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
@@ -19,11 +22,21 @@ from tests.etcd_versions import all_versions
 from tests.hosts.foreign_layouts import KUBEADM, build
 
 BUDGETS = {"doctor --endpoints": 10, "doctor": 15}
+SLOWDOWN_BUDGET = 1.1
 OVER_SSH_BUDGET, RELEASE = 15, "3.5.30"
 ETCDPILOT = str(Path(sys.executable).with_name("etcdpilot"))
 
 
-def over_ssh(report: Report, rounds: int) -> None:
+def compare(
+    report: Report, work: str, rounds: int, before: str | None, run: Callable[[str], float]
+) -> None:
+    if before:
+        ways = {program: partial(run, program) for program in (ETCDPILOT, before)}
+        times = in_turns(rounds, ways, warm_up=True)
+        report.ratio(work, times[ETCDPILOT], times[before], "before", SLOWDOWN_BUDGET, paired=True)
+
+
+def over_ssh(report: Report, rounds: int, before: str | None) -> None:
     etcd = next(each for each in all_versions() if each.version == RELEASE)
     with Lab.up(3, purpose="doctor") as lab, scratch() as folder:
         build(lab.hosts, KUBEADM, etcd)
@@ -45,15 +58,24 @@ def over_ssh(report: Report, rounds: int) -> None:
             name: partial(seconds, words, cwd=folder, env=lab.environment())
             for name, words in commands.items()
         }
+
+        def on_hosts(program: str) -> float:
+            words = [program, "doctor", "--host", *addresses]
+            return seconds(words, cwd=folder, env=lab.environment())
+
         with lab.inside_controller():
             times = in_turns(rounds, ways, warm_up=True)
+            compare(report, "doctor --host", rounds, before, on_hosts)
     theirs = times.pop("etcdctl")
     for work, ours in times.items():
         report.ratio(work, ours, theirs, "etcdctl endpoint status", OVER_SSH_BUDGET)
 
 
 def main() -> int:
-    options = add_etcd_option(command_line(__doc__, rounds=21)).parse_args()
+    parser = add_etcd_option(command_line(__doc__, rounds=21))
+    parser.add_argument("--before", metavar="PROGRAM")
+    options = parser.parse_args()
+    report = Report()
     with running_cluster(options.etcd) as folder:
         etcdctl = Etcdctl.of(folder)
         access = [
@@ -66,13 +88,18 @@ def main() -> int:
             "doctor": lambda: etcdpilot_seconds(folder, "doctor"),
         }
         times = in_turns(options.rounds, ways, warm_up=True)
-    report = Report()
+
+        def here(words: list[str], program: str) -> float:
+            return seconds([program, "doctor", *words], cwd=folder.path, env=folder.environment)
+
+        for work, words in (("doctor --endpoints", access), ("doctor", [])):
+            compare(report, work, options.rounds, options.before, partial(here, words))
     for work, budget in BUDGETS.items():
         report.ratio(work, times[work], times["etcdctl"], "etcdctl endpoint status", budget)
     if reason := why_not():
         report.figure("doctor --host", f"not measured: {reason}")
     else:
-        over_ssh(report, options.rounds)
+        over_ssh(report, options.rounds, options.before)
     return report.exit_code
 
 
