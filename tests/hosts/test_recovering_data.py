@@ -37,12 +37,13 @@ def test_the_data_of_all_members_is_fetched_salvaged_and_only_renamed(three_host
         host.run(f"systemctl stop etcd; {harm}")
     before = [host.output_of(f"sha256sum < {MEMBER}/snap/db") for host in hosts]
 
-    adopt, recover, _ = map(shlex.split, lines_of(problems_over_ssh(site, hosts)[0]))
-    assert adopt[-2:] == [">", "cluster.yaml"]
-    adopted = site.run(*adopt[1:-2], "--etcd-dir", str(ETCD.directory))
+    advised = shlex.split(lines_of(problems_over_ssh(site, hosts)[0])[0])
+    binaries = ("--etcd-dir", str(ETCD.directory))
+    assert "--rebuild" in site.run(*advised[1:], *binaries, "--dry-run", code=3).stderr
+    adopted = site.run("adopt", *(each.address for each in hosts), *binaries)
     assert "etcdpilot recover data\n" in adopted.stderr
     site.write(adopted.stdout)
-    words = (*recover[1:], "--accept-data-loss", "--yes-i-mean", site.name)  # one WAL is gone
+    words = ("recover", "data", "--accept-data-loss", "--yes-i-mean", site.name)  # one WAL is gone
     assert site.run_and_kill("before:5", *words).returncode in (-9, 137)
     for host in hosts:  # otherwise the next command is refused for half a minute
         host.run(f"rm -rf /run/etcdpilot/{site.name}.lock")
