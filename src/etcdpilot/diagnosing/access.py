@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, statuses_of
 from etcdpilot.diagnosing.hosts import looked_at
 from etcdpilot.diagnosing.membership import is_local
+from etcdpilot.diagnosing.option_edits import with_places
 from etcdpilot.diagnosing.options import is_on, options_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
@@ -87,7 +88,12 @@ def without_certificates(evidence: ClusterEvidence) -> Iterator[Finding]:
             listed(names),
             "Clients need no certificate: `client-cert-auth` is not set.",
             without_auth(evidence),
-            "Set `client-cert-auth` and `trusted-ca-file`, and restart the members one at a time.",
+            with_places(
+                "Set `client-cert-auth` and `trusted-ca-file`, and restart the members one at a time.",
+                {"client-cert-auth": "true", "trusted-ca-file": "FILE"},
+                evidence,
+                *names,
+            ),
         )
 
 

@@ -13,6 +13,7 @@ from etcdpilot.diagnosing.cluster_state import (
     replacing,
     statuses_of,
 )
+from etcdpilot.diagnosing.option_edits import with_places
 from etcdpilot.diagnosing.thresholds import (
     LARGEST_QUOTA,
     MUCH_HISTORY,
@@ -280,7 +281,12 @@ def large_quota(evidence: ClusterEvidence) -> Iterator[Finding]:
                 name,
                 f"The quota of the database is {size(quota)}; etcd recommends 8 GiB at most.",
                 "With a larger database, members take long to start, to join and to recover.",
-                "Lower `quota-backend-bytes`, and store large or numerous values elsewhere.",
+                with_places(
+                    "Lower `quota-backend-bytes`, and store large or numerous values elsewhere.",
+                    {"quota-backend-bytes": str(LARGEST_QUOTA)},
+                    evidence,
+                    name,
+                ),
             )
 
 

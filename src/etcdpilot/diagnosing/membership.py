@@ -17,7 +17,7 @@ from etcdpilot.diagnosing.cluster_state import (
     standing,
     statuses_of,
 )
-from etcdpilot.diagnosing.option_edits import installed_as, target_of
+from etcdpilot.diagnosing.option_edits import installed_as, target_of, with_places
 from etcdpilot.diagnosing.thresholds import LAGGING, LEARNER_MINUTES
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_own_machine
@@ -278,7 +278,12 @@ def advertised_localhost(evidence: ClusterEvidence) -> Iterator[Finding]:
                 member.name,
                 f"The member advertises {', '.join(member.entry.client_urls)} to clients.",
                 "Clients that ask the cluster for its members, such as Patroni, then look for etcd on their own machine.",
-                "Set `advertise-client-urls` to the address of its host, and restart the member.",
+                with_places(
+                    "Set `advertise-client-urls` to the address of its host, and restart the member.",
+                    {"advertise-client-urls": "URL"},
+                    evidence,
+                    member.name,
+                ),
             )
 
 

@@ -61,6 +61,13 @@ def restart_with(changes: Changes, evidence: ClusterEvidence, *names: str) -> Re
     return Remedy(edits, "Then restart, one member at a time:", restart)
 
 
+def with_places(advice: str, changes: Changes, evidence: ClusterEvidence, *names: str) -> Remedy:
+    """Show on one member where options belong whose values a person must choose."""
+    members = (x for x in evidence.installed if x.files and (x.name in names or not names))
+    member = next(members, None)
+    return Remedy(advice, change_options(member, changes).parts if member and changes else None)
+
+
 def file_edits(
     member: InstalledMember, changed: Sequence[StartFile], *, is_guess: bool = False
 ) -> Iterator[FileEdit]:

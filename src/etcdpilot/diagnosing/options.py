@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, metrics_of, statuses_of
 from etcdpilot.diagnosing.hosts import looked_at
-from etcdpilot.diagnosing.option_edits import restart_with
+from etcdpilot.diagnosing.option_edits import restart_with, with_places
 from etcdpilot.diagnosing.thresholds import NEVER_COMPACTED
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
@@ -147,8 +147,12 @@ def never_compacted(evidence: ClusterEvidence) -> Iterator[Finding]:
         CLUSTER,
         f"The history was not compacted {since}. The revision is now {revision}.",
         "etcd keeps every old value until it compacts its history. The database grows until it is full.",
-        "Set `auto-compaction-mode: periodic` and `auto-compaction-retention: 1h`. For Kubernetes, the API server "
-        "compacts: check that it runs.",
+        with_places(
+            "Set `auto-compaction-mode: periodic` and `auto-compaction-retention: 1h`. For Kubernetes, the API server "
+            "compacts: check that it runs.",
+            {"auto-compaction-mode": "periodic", "auto-compaction-retention": "1h"},
+            evidence,
+        ),
     )
 
 
@@ -189,7 +193,11 @@ def different_timers(evidence: ClusterEvidence) -> Iterator[Finding]:
         CLUSTER,
         f"The members have different values of `heartbeat-interval` and `election-timeout`: {timers_text}.",
         "Members with a short timeout start elections although the leader works.",
-        "Set the same values on all members, and restart them one at a time.",
+        with_places(
+            "Set the same values on all members, and restart them one at a time.",
+            {"heartbeat-interval": "MILLISECONDS", "election-timeout": "MILLISECONDS"},
+            evidence,
+        ),
     )
 
 

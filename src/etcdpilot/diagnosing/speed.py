@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from datetime import timedelta
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, metrics_of, statuses_of
+from etcdpilot.diagnosing.option_edits import with_places
 from etcdpilot.diagnosing.thresholds import (
     CLOCK_ERROR,
     ELECTIONS_PERIOD,
@@ -132,8 +133,12 @@ def slow_network(evidence: ClusterEvidence) -> Iterator[Finding]:
         CLUSTER,
         f"Messages between members take long. 1 of 10 round trips takes longer than: {pairs}.",
         "Each write needs a round trip to a quorum. Delayed heartbeats cause elections.",
-        "Put the members closer together. Otherwise set `heartbeat-interval` to the round trip time and "
-        "`election-timeout` to ten times that, the same on all members.",
+        with_places(
+            "Put the members closer together. Otherwise set `heartbeat-interval` to the round trip time and "
+            "`election-timeout` to ten times that, the same on all members.",
+            {"heartbeat-interval": "MILLISECONDS", "election-timeout": "MILLISECONDS"},
+            evidence,
+        ),
     )
 
 
@@ -181,8 +186,12 @@ def many_elections(evidence: ClusterEvidence) -> Iterator[Finding]:
         counted + when,
         "During an election, etcd accepts no writes. Clients such as Patroni may fail over."
         + ("" if is_certain else " Planned handovers may be among these changes."),
-        "Look for pauses of the leader's machine: snapshots, live migration, swapping, a stalled disk or network. "
-        "If they cannot be avoided, set `election-timeout` above their length on all members.",
+        with_places(
+            "Look for pauses of the leader's machine: snapshots, live migration, swapping, a stalled disk or network. "
+            "If they cannot be avoided, set `election-timeout` above their length on all members.",
+            {"election-timeout": "MILLISECONDS"},
+            evidence,
+        ),
     )
 
 

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import yaml
 
-from etcdpilot.diagnosing.option_edits import change_options
+from etcdpilot.diagnosing.option_edits import change_options, with_places
 from tests.unit.diagnosing.installed_files import (
     CONFIG,
     UNIT,
@@ -61,3 +62,17 @@ def test_files_that_are_not_understood_get_a_sentence(tmp_path: Path) -> None:
     member = install(tmp_path, {UNIT: "[Service]\nExecStart=/opt/wrap /usr/bin/etcd --name a\n"})
     remedy = change_options(member, {"name": "b"})
     assert not remedy.edits and "`name=b`" in str(remedy)
+
+
+@pytest.mark.parametrize(
+    ("layout", "line"),
+    [
+        ("flags", "--election-timeout=MILLISECONDS"),
+        ("variables", "ETCD_ELECTION_TIMEOUT=MILLISECONDS"),
+        ("config", "election-timeout: MILLISECONDS"),
+    ],
+)
+def test_a_value_that_a_person_must_choose_is_shown_and_never_written(tmp_path, layout, line):
+    evidence = SimpleNamespace(installed=[install(tmp_path, LAYOUTS[layout])])
+    remedy = with_places("Raise it.", {"election-timeout": "MILLISECONDS"}, evidence)
+    assert line in str(remedy).replace('"', "") and not remedy.edits
