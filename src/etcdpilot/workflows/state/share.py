@@ -35,7 +35,7 @@ from etcdpilot.state.records import (
 from etcdpilot.state.shared_document import SharedDocument, records_in
 from etcdpilot.state.shared_problems import PULL, StateFault
 from etcdpilot.state.shelf import require_conditional_writes
-from etcdpilot.state.store import keep_elsewhere
+from etcdpilot.state.store import RecordDirectory, keep_elsewhere
 from etcdpilot.state.upkeep import HISTORY, NOTICES, PROPOSALS, TASKS
 from etcdpilot.state.users import password_record
 from etcdpilot.state.vault import BEGUN
@@ -46,7 +46,6 @@ if TYPE_CHECKING:
 
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.state.shared_store import RecordVault
-    from etcdpilot.state.store import RecordDirectory
     from etcdpilot.state.vault import Vault, VaultSight
     from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
@@ -160,6 +159,9 @@ def source_of(sight: VaultSight, store: RecordVault) -> tuple[SharedFrom, Shared
     if sight.copy is not None:
         return SharedFrom.LAST_COPY, sight.copy
     contents = contents_of(store.folder)
+    if sight.file is not None:  # a damaged first attempt, which may have set some records aside
+        for aside in sorted(store.folder.root.glob("before-sharing-*"), reverse=True):
+            contents = contents_of(RecordDirectory(aside)) | contents
     was_shared = vault.settings.signed_by and store.folder.read(BEGUN) is None
     if vault.local.path.exists() or (was_shared and not contents):
         raise Refused(
