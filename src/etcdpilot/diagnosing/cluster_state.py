@@ -33,7 +33,7 @@ def signs_with_host(member: MemberEvidence, evidence: ClusterEvidence) -> Signs:
     """Add what its host or its pod says. `doctor` observes these while it asks the members."""
     runs = evidence.has_process(member.name)
     if runs is None and member.signs.peer_port is Port.RESPONDS and is_forming(evidence):
-        runs = True
+        return replace(member.signs, has_process=True, has_leader=False)
     return member.signs if runs is None else replace(member.signs, has_process=runs)
 
 

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
+    is_forming,
     is_one_cluster,
     quorum_of,
     standing,
@@ -129,8 +130,10 @@ def regaining(voters: dict[str, Standing], quorum: Quorum, evidence: ClusterEvid
             "Start the members that are down. If all run, their logs say why they elect no leader.",
             keep,
         )
+    if stopped and is_forming(evidence) and not evidence.managed:
+        return f"Start {listed(stopped)}. A new cluster waits until most of its members run."
     others = [name for name, each in voters.items() if each is not Standing.NEVER_STARTED]
-    if len(others) == 1 < len(voters):
+    if len(others) == 1 < len(voters) and not is_forming(evidence):
         return only_member_again(others[0], evidence, is_serving=bool(answering))
     if not evidence.managed:
         start = f"Start {listed(stopped)}." if stopped else "Start the other members."
