@@ -176,7 +176,8 @@ def advised_refusals(plan: Plan) -> tuple[Refusal, ...]:
 
     first, *others = plan.refusals
     error = first.error
-    add_next_step(error, click.get_current_context().obj)
+    if context := click.get_current_context(silent=True):
+        add_next_step(error, context.obj)
     if error.next_step is None:
         return plan.refusals
     return (replace(first, remedy=error.advice), *without_repairs(others))
