@@ -5,6 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from etcdpilot.console.repair.report import RepairReport
 from etcdpilot.diagnosing.option_edits import change_options, target_of
 from etcdpilot.model.edits import Rejoin, member_edits
 from etcdpilot.model.errors import ClusterFailed, Refused
@@ -28,6 +29,7 @@ class Agreeing:
 
     def __init__(self, last):
         self.last = last
+        self.report = RepairReport()
 
     def show_plan(self, plan):
         print(*(each.step for each in plan.steps), sep="\n")
@@ -36,8 +38,10 @@ class Agreeing:
         pass
 
     def show_event(self, event):
-        if isinstance(event, Done) and event.number == self.last:
-            raise Interrupted
+        if isinstance(event, Done):
+            self.report.note_step(event.step)
+            if event.number == self.last:
+                raise Interrupted
 
 
 @pytest.fixture
@@ -55,8 +59,10 @@ def opened(site):
 
 
 def correct(site, edits_of, last=0):
+    dialog = Agreeing(last)
     with opened(site) as config:
-        return asyncio.run(correct_in_place(config, edits_of(config), Agreeing(last)))
+        asyncio.run(correct_in_place(config, edits_of(config), dialog))
+    return dialog.report.kept
 
 
 def setting(options, members=slice(None)):

@@ -11,7 +11,7 @@ from tests.hosts.adopted_clusters import ETCD as RELEASES
 from tests.hosts.foreign_layouts import ALLBLUE, DEBIAN
 from tests.hosts.host_option import selecting
 from tests.hosts.printed_remedies import SETTINGS
-from tests.hosts.site import ETCD
+from tests.hosts.site import ETCD, Site
 from tests.hosts.tutorial_cluster import KEYS, Tutorial
 
 pytestmark = pytest.mark.timeout(600)
@@ -192,3 +192,109 @@ def test_all_data_is_lost_and_a_backup_is_given(site):
     assert "--accept-data-loss" in site.repair("--backup", "FILE", code=3)
     site.repair("--backup", "FILE", "--accept-data-loss")
     site.assert_whole(adopted=True)
+
+
+@only_long
+def test_yes_does_not_start_the_only_copy_beside_a_majority_that_began_again(site):
+    only, *others = site.hosts
+    site.save_snapshot()  # writes the keys to its database
+    site.stop()
+    site.restart_after(WIPE, *others)
+    until(lambda: site.etcdctl("get a", at=others[0]), 60)
+    site.restart_after(f"echo ETCD_ELECTION_TIMEOUT=1 >>{SETTINGS}", only)
+    site.wait_for_failure(only)
+    said = site.repair(code=2)
+    assert "What was changed" not in said and "- ETCD_ELECTION_TIMEOUT=1" in said
+    site.stop(only)
+    only.run(f"sed -i /ELECTION/d {SETTINGS}")
+    site.repair("--member", "etcd-1")
+    site.assert_whole(adopted=True)
+
+
+@only_long
+def test_yes_starts_no_quorum_that_has_old_copies_of_its_data(site):
+    others = site.hosts[1:]
+    site.restart_after(f"cp -a {USUAL.data}/member /root/old")
+    for number in range(9):
+        until(lambda number=number: site.etcdctl(f"put later {number}"), 60)
+    site.stop()
+    for host in others:
+        host.run(f"{WIPE}; mv /root/old {USUAL.data}/member")
+    assert "What was changed" not in site.repair(code=3)
+    site.repair("--member", "etcd-1")
+    assert site.etcdctl("get later | grep -qx 8", at=others[0])
+
+
+@only_long
+def test_yes_writes_nothing_before_a_history_is_chosen(site):
+    host = site.hosts[0]
+    site.stop(host)
+    until(lambda: site.etcdctl("put of-two x", at=site.hosts[1]), 60)
+    site.restart_after(f"echo ETCD_FORCE_NEW_CLUSTER=true >>{SETTINGS}", host)
+    until(lambda: site.etcdctl("put of-one x"), 60)
+    said = site.repair(code=3)
+    assert "What was changed" not in said and "21 keys" in said
+    site.repair("--member", "etcd-2")
+    site.stop(host)
+    site.repair()
+    site.assert_whole(adopted=True)
+
+
+@only_long
+def test_yes_builds_nothing_below_a_disk_that_is_not_mounted(site):
+    host = site.hosts[2]
+    site.stop(host)
+    host.run(
+        "mv /var/lib/etcd /root/disk; install -d -o etcd /var/lib/etcd; "
+        "echo '/root/disk /var/lib/etcd none bind,noauto 0 0' >>/etc/fstab"
+    )
+    assert "mount /var/lib/etcd" in site.repair(code=1)
+    site.adopt()
+    assert "mount /var/lib/etcd" in site.run("repair", "--yes", code=1).stderr
+    site.file.unlink()
+    host.run("mount /var/lib/etcd")
+    try:
+        assert "learner" not in site.repair()
+    finally:
+        site.stop(host)
+        host.run("umount /var/lib/etcd; sed -i /noauto/d /etc/fstab")
+
+
+@only_long
+def test_yes_leaves_the_files_of_others_and_members_that_are_meant_to_be_down(site):
+    _, second, host = site.hosts
+    site.stop(second, host)
+    host.run(f"mkdir {USUAL.data}/other; chown -R root: {USUAL.data}")
+    summary = site.repair().partition("What was wrong")[2]
+    assert all(each in summary for each in ("etcd-2: ", "etcd-3: ", "chown -R"))
+    assert host.output_of(f"stat -c %U {USUAL.data}/other").strip() == "root"
+
+    site.stop(host)
+    host.run("systemctl mask etcd")
+    assert "systemctl" not in site.repair(code=3)
+    assert "unmask etcd.service" in site.repair("--accept-guess")
+
+    site.stop(host)
+    host.run(WIPE)
+    member = "$(/usr/sbin/etcdctl member list | grep etcd-3 | cut -d, -f1)"
+    until(lambda: site.etcdctl(f"member remove {member}"), 60)
+    assert "--accept-guess" in site.repair(code=3)
+
+
+@only_long
+def test_yes_asks_for_a_login_instead_of_an_adoption(site):
+    site.enable_authentication()
+    site.stop(site.hosts[2])
+    site.hosts[2].run(WIPE)
+    said = site.repair(code=1)
+    assert "--user root" in said and "adoption" not in said
+
+
+@only_long
+def test_yes_edits_no_cluster_that_etcdpilot_has_built(three_hosts, tmp_path):
+    host = three_hosts.hosts[0]
+    site = Site(three_hosts, tmp_path).init(host.address)
+    site.edit(("config: /etc/etcd", "config: /opt/etcd")).apply()
+    site.file.unlink()
+    host.run("systemctl stop etcd")
+    assert "-f FILE" in site.run("repair", "--yes", *selecting([host]), code=1).stderr

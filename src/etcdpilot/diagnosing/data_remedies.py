@@ -15,7 +15,7 @@ from etcdpilot.diagnosing.cluster_state import members_of, quorum_of, standing
 from etcdpilot.diagnosing.option_edits import change_options, installed_as, target_of
 from etcdpilot.diagnosing.start_faults import FailedMember, entries_of
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.edits import Rejoin
+from etcdpilot.model.edits import Rejoin, ServiceEdit
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import StartFault
@@ -197,6 +197,9 @@ def joining(member: FailedMember, evidence: ClusterEvidence, change: Command | N
     options = {"initial-cluster-state": "existing", "initial-cluster": cluster}
     may_have_left = member.entry is None and not member.is_empty
     is_guess = may_have_left or not (member.is_empty or others_have_its_writes(member, evidence))
+    target = target_of(member.asked)
+    may_be_retired = member.entry is None and (member.log.has_served or not member.failure)
+    guessed_start = [ServiceEdit(target, member.asked.log.unit, is_guess=True)]
     return Remedy(
         f"{on_host(member)}, stop it:" if stopping(member, evidence) else "",
         stopping(member, evidence),
@@ -207,7 +210,7 @@ def joining(member: FailedMember, evidence: ClusterEvidence, change: Command | N
         reloading(member),
         manager.resume,
         Remedy("When it runs, give it its vote:", Command("member promote")) if is_learner else "",
-        edits=[Rejoin(target_of(member.asked), is_guess)],
+        edits=[Rejoin(target, is_guess), *(guessed_start if may_be_retired else ())],
     )
 
 

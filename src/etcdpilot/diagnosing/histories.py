@@ -9,6 +9,7 @@ from dataclasses import replace
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.libs.identifiers import as_hex, cluster_id
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.edits import AccessEdit, FileEdit, member_edits
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
@@ -52,6 +53,28 @@ def with_histories(found: list[Finding], evidence: ClusterEvidence) -> list[Find
     wait = f"First choose the data to keep: {split.rule}."
     rest = (each for each in found if each.rule not in MISLED)
     return [split, *(replace(each, remedy=wait) if chooses(each) else each for each in rest)]
+
+
+def without_choosing_starts(found: list[Finding], evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Withhold the edits whose start would choose a history.
+
+    A leader overwrites the data of a member that has its cluster ID. And if several histories
+    have keys, a corrected member may leave those that it serves.
+    """
+    histories = histories_of(evidence.copies)
+    is_contested = sum(any(copy.has_keys for copy in each) for each in histories) > 1
+    ids = [each[0].cluster_id for each in histories]
+    down = (each for each in evidence.copies if not each.url)
+    endangered = [each.place for each in down if each.place and ids.count(each.cluster_id) > 1]
+    for finding in found:
+        edits = member_edits(finding.remedy)
+        is_harmful = any(each.target.is_for(place) for each in edits for place in endangered)
+        if is_harmful or (edits and is_contested):
+            by_hand = (each.wording for each in edits if isinstance(each, FileEdit | AccessEdit))
+            wait = "Do not start or restart it before you have chosen the data to keep."
+            yield replace(finding, remedy=Remedy(*by_hand, wait))
+        else:
+            yield finding
 
 
 def chooses(finding: Finding) -> bool:

@@ -26,7 +26,7 @@ from etcdpilot.diagnosing import (
 )
 from etcdpilot.diagnosing.causes import merged, with_causes_first
 from etcdpilot.diagnosing.cluster_state import CLUSTER, with_workable_advice
-from etcdpilot.diagnosing.histories import with_histories
+from etcdpilot.diagnosing.histories import with_histories, without_choosing_starts
 from etcdpilot.diagnosing.pod_rules import with_pod_findings
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -106,6 +106,7 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
         from etcdpilot.diagnosing.views.findings import with_mistakes
 
         found = with_mistakes(found, evidence)
+    found = list(without_choosing_starts(found, evidence))
     found = peer_urls.with_moved_members(found, evidence)
     down = {finding.where for finding in found if finding.rule in ("CLU-004", "DATA-001")}
     shown = (finding for finding in found if finding.rule != NOT_SHOWN or finding.where not in down)

@@ -154,6 +154,9 @@ def faults_of(member: FailedMember, evidence: ClusterEvidence) -> Iterator[Crash
         elif crash := apart(member, evidence):
             yield crash
         return
+    if place := member.seen.unmounted:  # whatever lies there now is not its data
+        yield Crash("", StartFault.DISK_FAILS, f"the disk of its data is not mounted at {place}")
+        return
     logged = logged_fault(member)
     of_data = data_fault(member, evidence)
     if logged and logged.fault.spoils_data:

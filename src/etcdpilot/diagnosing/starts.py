@@ -65,7 +65,8 @@ def with_failed_starts(found: list[Finding], evidence: ClusterEvidence) -> list[
     """The causes come first. Their consequences follow, and point to them."""
     failed = failed_members(evidence)
     lost = dict(evidence.desired.lost) if evidence.desired else {}
-    faults = [(x, each) for x in failed if x.name not in lost for each in x.faults]
+    unexplained = (x for x in failed if x.name not in lost or x.seen.unmounted)
+    faults = [(x, each) for x in unexplained for each in x.faults]
     faults.sort(
         key=lambda each: each[1].fault.spoils_data and not can_be_rebuilt(each[0], evidence)
     )
@@ -176,9 +177,12 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
 
 
 def service_edits(member: FailedMember, *, unmasks: bool = False) -> list[ServiceEdit]:
-    """Starting is a guess if its data was not seen: an empty member must not vote again."""
+    """Starting is a guess if its data was not seen: an empty member must not vote again.
+
+    So is unmasking, because somebody wanted the member to stay down.
+    """
     unit = member.asked.where
-    edit = ServiceEdit(target_of(member.asked), unit, unmasks, not member.data.has_wal)
+    edit = ServiceEdit(target_of(member.asked), unit, unmasks, unmasks or not member.data.has_wal)
     return [edit] if unit.endswith(".service") else []
 
 
@@ -203,6 +207,13 @@ def start_commands(
 
 def remedy_for(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice:
     """For a fault that is not in its data."""
+    if member.seen.unmounted and not member.works:
+        return Remedy(
+            f"{on_host(member)}, mount it. If the disk is gone for good, remove its line in "
+            "/etc/fstab or its mount unit instead.",
+            Command.shell("mount {}", member.seen.unmounted),
+            "Then run: " + Command("doctor"),
+        )
     if crash.fault is StartFault.OTHER_CLUSTER:
         return Remedy(
             "Change nothing yet. See which member has the data of another cluster:", LOOK_AT_ALL
@@ -386,9 +397,15 @@ def permitting(crash: Crash, member: FailedMember) -> Advice:
     target, user, path = target_of(asked), asked.user or "etcd", denied_path(crash)
     if member.foreign_files:
         mode = "u+rwX" if any(x.uid == member.seen.uid for x in member.foreign_files) else ""
-        # A directory without a WAL may be one of another program. The slash follows a symlink.
-        edit = AccessEdit(target, "", f"{user}:", mode, True, is_guess=not member.data.has_wal)
-        return Remedy(*(replace(edit, path=f"{each}/") for each in data_folders(member)))
+        # Other programs may have files in the data directory. The slash follows a symlink.
+        is_guess = not member.data.has_wal
+        edit = AccessEdit(target, f"{asked.data}/", f"{user}:", mode, is_guess=is_guess)
+        own = (f"{asked.data}/member", asked.wal if "wal-dir" in asked.options else "")
+        folders = (each.path for each in member.seen.files if each.path in own)
+        return Remedy(
+            edit if any(each.path == asked.data for each in member.foreign_files) else None,
+            *(replace(edit, path=f"{each}/", is_recursive=True) for each in folders),
+        )
     if asked.user and not member.seen.files and asked.data in crash.line:
         return Remedy(AccessEdit(target, asked.data, user, "700", creates=True))
     return Remedy(

@@ -113,6 +113,15 @@ if inode=$(stat -L -c %i -- "$data/member/snap/db" 2>/dev/null); then
         done
     done
 fi
+for path in "$data" "$wal"; do
+    path=$(readlink -m -- "$path")
+    while [ -n "$unit$pods" ] && [ -n "$path" ] && ! mountpoint -q -- "$path"; do
+        if findmnt --fstab -M "$path" || grep -Fx "Where=$path" /etc/systemd/system/*.mount; then
+            findmnt -M "$path" || say unmounted "$path" >&3
+        fi 3>&1 >/dev/null
+        path=${path%/*}
+    done
+done 2>/dev/null
 say mounted "$(findmnt -n -o OPTIONS -T "$place" 2>/dev/null | tail -n 1)"
 sockets=$(ss -Hltnp 2>/dev/null) && say sockets "$sockets"
 exit 0

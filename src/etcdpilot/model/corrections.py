@@ -59,10 +59,7 @@ class MemberCorrection:
 
     @property
     def old_files(self) -> tuple[str, ...]:
-        paths = [self.copy_of(each.path) for each in self.files if each.before is not None]
-        if self.rejoins and self.had_data:
-            paths.append(f"{self.data}/member.{self.stamp}")
-        return tuple(paths)
+        return tuple(self.copy_of(each.path) for each in self.files if each.before is not None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +73,7 @@ class CorrectionFacts:
     has_served: bool
     free_bytes: int | None
     may_vote: bool  # its process runs, and it is not known to lack a leader
+    unmounted: str = ""
 
 
 def merged_edits(edits: Iterable[MemberEdit]) -> tuple[MemberEdit, ...]:

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.dialog import Terminal, ignoring_closed_output
 from etcdpilot.console.repair.report import RepairReport
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError
-from etcdpilot.model.plans.events import Done, Event
+from etcdpilot.model.plans.events import Done, Event, Failed
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.steps.steps import MoveDataAside, SaveSnapshot
+from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.workflows.backup.backups import save
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 
@@ -21,7 +21,6 @@ class RepairDialog(Terminal):
     report: RepairReport
     saves: bool
     unhealthy: ClusterFailed | None = None
-    members: set[str] = field(default_factory=set)  # whose hosts were changed
 
     def show_plan(self, plan: Plan) -> None:
         self.report.plans.append(plan)
@@ -42,10 +41,9 @@ class RepairDialog(Terminal):
     def show_event(self, event: Event) -> None:
         super().show_event(event)
         if isinstance(event, Done):
-            self.report.changes.append(event.step.title)
-            self.members.update(event.step.hosts)
-            if isinstance(event.step, MoveDataAside):
-                self.report.kept.append((event.step.member, f"{event.step.path}.aside-*"))
+            self.report.note_step(event.step)
+        elif isinstance(event, Failed) and not event.needs_new_plan:
+            self.report.changes.append(f"{event.step.title} (begun, but failed)")
 
     def conclude(self, unhealthy: ClusterFailed | None) -> None:
         self.unhealthy = unhealthy  # only the next look decides the exit code

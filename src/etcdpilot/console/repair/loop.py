@@ -29,7 +29,7 @@ from etcdpilot.console.repair.report import RepairReport
 from etcdpilot.console.restores import after_text
 from etcdpilot.console.text import indented, wrapped
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.edits import FileEdit, ServiceEdit, member_edits, spec_edits
+from etcdpilot.model.edits import member_edits, spec_edits
 from etcdpilot.model.errors import Busy, EtcdpilotError, LeftUnhealthy, LockLost, Refused
 from etcdpilot.model.next_step import RESTORES, ManualTask, NextStep, Question, Repair, Topic
 from etcdpilot.model.reports.diagnosis import Diagnosis
@@ -113,9 +113,8 @@ class RepairLoop:
         async with endpoints.opened(self.cluster, self.call.external) as context:
             diagnosis = await diagnose_cluster(context)
             if not diagnosis.is_bad and (rest := unfinished(context.state)) and rest.started:
-                command = Command.recorded(rest.verb).option(
-                    "--lost", *rest.lost
-                )  # its last checks
+                # A restore was interrupted in its last checks.
+                command = Command.recorded(rest.verb).option("--lost", *rest.lost)
                 return diagnosis, Repair(external.INTERRUPTED, Remedy(command), command)
             tried = [each.command for each in self.tried_for(diagnosis) if each.command]
             return diagnosis, await next_step(self.cluster, context, diagnosis, tried)
@@ -138,23 +137,29 @@ class RepairLoop:
 
     def take(self, step: NextStep, diagnosis: Diagnosis) -> None:
         cause = step.cause
-        is_new = (cause.rule, cause.where) not in self.report.causes
-        self.report.causes.setdefault((cause.rule, cause.where), cause)
         if isinstance(step, ManualTask):
+            self.report.causes.setdefault((cause.rule, cause.where), cause)
             say("\n" + finding_text(replace(cause, remedy="") if diagnosis.inputs else cause))
             raise LeftUnhealthy("etcdpilot cannot repair this by itself.", remedy=step.remedy)
-        if is_new:
-            say("\n" + finding_text(replace(cause, remedy="")) + "\n")
+        self.show_causes(step, diagnosis)
         repair = self.answer(step) if isinstance(step, Question) else step
         if repair in self.tried_for(diagnosis):
             raise LeftUnhealthy("The last round has made no progress.", remedy=cause.remedy)
-        for edit in dict.fromkeys(repair.remedy.edits):
-            if not isinstance(edit, ServiceEdit):
-                say(Remedy(*indented("", edit.wording)))
+        if wording := external.wording_of(repair.remedy.edits):
+            say(Remedy(*indented("", wording)))
         if self.dry_run and repair.command != REPAIR:
             asyncio.run(self.preview(repair))
             raise LeftUnhealthy("A repair is needed. This dry run has changed nothing.")
         self.attempt(repair, diagnosis)
+
+    def show_causes(self, step: Repair | Question, diagnosis: Diagnosis) -> None:
+        """Show each cause once. One step may make the edits of several findings."""
+        edits = set(step.remedy.edits)
+        cured = (x for x in diagnosis.findings if edits.intersection(member_edits(x.remedy)))
+        for cause in (step.cause, *cured):
+            if (cause.rule, cause.where) not in self.report.causes:
+                self.report.causes[cause.rule, cause.where] = cause
+                say("\n" + finding_text(replace(cause, remedy="")) + "\n")
 
     def attempt(self, repair: Repair, diagnosis: Diagnosis) -> None:
         """A failure leads to the next repair, but a failed recovery not to an older backup."""
@@ -169,9 +174,9 @@ class RepairLoop:
             self.tried_for(diagnosis).pop()
         except EtcdpilotError as error:
             if repair.command == REPAIR:
-                error.advice = Remedy(
-                    error.advice, "" if self.typed.hosts else external.MORE_ACCESS
-                )
+                by_hand = None if Remedy(repair.cause.remedy).commands else repair.cause.remedy
+                access = None if self.typed.hosts else external.MORE_ACCESS
+                error.advice = Remedy(error.advice, by_hand, access)
                 raise
             is_restore = repair.command is not None and repair.command.verb in RESTORES
             is_declined = isinstance(error, Refused) and error.code in DECLINED
@@ -215,12 +220,7 @@ class RepairLoop:
             return
         dialog = self.dialog(saves=not (command and command.verb in RESTORES))
         if command is None:
-            edits = member_edits(repair.remedy)
-            self.report.kept += asyncio.run(correct_in_place(self.config, edits, dialog))
-            files = (
-                x for x in edits if isinstance(x, FileEdit) and x.target.name in dialog.members
-            )
-            self.report.changes += [f"write {each.path}{each.target.on_host}" for each in files]
+            asyncio.run(correct_in_place(self.config, member_edits(repair.remedy), dialog))
         elif command.verb in RECOVERIES:
             self.recover(repair, command, dialog)
         else:

@@ -49,11 +49,11 @@ def answer_to(question: Question, given: Collection[Option], again: Command | No
         missing = [word for each in options if each not in given for word in each]
         if isinstance(answer, Repair) and options and not missing:
             return answer
-        ways.append(
-            Remedy(label_of(answer), again.plus("{}", missing))
-            if again and missing
-            else answer.remedy
-        )
+        if again and missing:
+            consent = "If so:" if answer.remedy.edits else ""
+            ways.append(Remedy(label_of(answer), consent, again.plus("{}", missing)))
+        else:
+            ways.append(answer.remedy)
     if again is None:
         return ask_on_terminal(question)
     for command in Remedy(*ways).commands:

@@ -9,9 +9,13 @@ from etcdpilot.console import errors
 from etcdpilot.console.advice import selection
 from etcdpilot.console.documents import finding_document, plan_document
 from etcdpilot.console.text import clean, marked, wrapped
+from etcdpilot.model.corrections import MemberCorrection
+from etcdpilot.model.edits import AccessEdit, ServiceEdit
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.steps.correction_steps import CorrectMembers, RecordCorrections
+from etcdpilot.model.steps.steps import MoveDataAside, Step
 
 
 @dataclass
@@ -23,6 +27,20 @@ class RepairReport:
     backup: str | None = None
     cluster_file: str | None = None  # of an adoption
     error: EtcdpilotError | None = None  # why it has ended before the cluster was healthy
+
+    def note_step(self, step: Step) -> None:
+        self.changes.append(step.title)
+        match step:
+            case MoveDataAside():
+                self.kept.append((step.member, f"{step.path}.aside-*"))
+            case RecordCorrections():
+                for each in step.corrections:
+                    self.kept += [(each.target.host, path) for path in each.old_files]
+            case CorrectMembers():
+                for each in step.corrections:
+                    self.changes += changes_of(each)
+                    if each.rejoins and each.had_data:
+                        self.kept.append((each.target.host, f"{each.data}/member.{each.stamp}"))
 
     def text(self) -> str:
         sections = {
@@ -51,3 +69,13 @@ class RepairReport:
             "cluster_file": self.cluster_file,
             "error": self.error and errors.document(self.error, selection()),
         }
+
+
+def changes_of(correction: MemberCorrection) -> list[str]:
+    changes = [f"write {each.path}" for each in correction.files]
+    for edit in correction.edits:
+        if isinstance(edit, AccessEdit):
+            changes += map(str, edit.commands)
+        elif isinstance(edit, ServiceEdit) and edit.unmasks:
+            changes.append(f"unmask {edit.unit}")
+    return [each + correction.target.on_host for each in changes]

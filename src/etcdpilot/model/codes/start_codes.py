@@ -108,9 +108,9 @@ START_CODES: dict[str, Explanation] = {
         "Give the files to the user of its service, then start the member.",
     ),
     "DATA-021": Explanation(
-        "The disk of a member is full, read-only or failing",
+        "The disk of a member is full, read-only, failing or not mounted",
         "etcd ends when it cannot write its WAL or its database.",
         IS_DOWN,
-        "Free space or repair the disk, then start the member. Delete nothing in its data directory.",
+        "Free space, or mount or repair the disk, then start the member. Delete nothing in its data directory.",
     ),
 }

@@ -31,6 +31,10 @@ class DataCopy:
     missing_in: frozenset[str] = frozenset()  # the members that lack writes of it
     found_in: frozenset[str] = frozenset()  # the members that have its newest write
 
+    @property
+    def has_keys(self) -> bool:
+        return (self.revision or 0) > 1 if self.keys is None else self.keys > 0
+
 
 History = tuple[DataCopy, ...]
 

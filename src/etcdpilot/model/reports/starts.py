@@ -213,3 +213,4 @@ class StartEvidence:
     used_files: tuple[ListedFile, ...] = ()  # all that a start reads, except its data
     unit: UnitReport = field(default_factory=UnitReport)
     is_read_only: bool = False  # the file system of its data, outside its sandbox
+    unmounted: str = ""  # a mount point above its data that the host declares, but does not use

@@ -92,6 +92,7 @@ def evidence_in(said: dict[str, list[str]], asked: StartQuestion) -> StartEviden
         used_files=tuple(map(failed_start_scripts.listed_file, said["used"])),
         unit=unit,
         is_read_only="ro" in "".join(said["mounted"]).split(","),
+        unmounted=min(said["unmounted"], default=""),
     )
 
 

@@ -70,6 +70,9 @@ def start_refusal(member: CorrectionFacts) -> Refusal | None:
     if member.options.get("force-new-cluster", "").lower() in TRUE:
         why = "It has the option `force-new-cluster`, and would form a cluster of its own."
         remedy = "Remove that option, and run this again."
+    elif member.unmounted:
+        why = f"The disk of its data is not mounted at {member.unmounted}."
+        remedy = "Mount it, and run this again."
     elif member.has_served and not member.has_data and not correction.rejoins:
         why = f"It has served clients before, and would start empty: {correction.wal} has no WAL."
         remedy = "Put its data there, or correct its `data-dir` and `wal-dir`. Then run this again."

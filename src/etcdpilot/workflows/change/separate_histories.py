@@ -10,6 +10,7 @@ from etcdpilot.diagnosing.data import different_data, different_revisions
 from etcdpilot.diagnosing.histories import answering_copies, giving_up, split_finding
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.knowledge import Known
@@ -59,7 +60,31 @@ async def with_copies(
             reports.append(data)
     pairs = zip(copies, reports, strict=True)
     results = await asyncio.gather(*(compared(copy, data, serving) for copy, data in pairs))
-    return replace(evidence, copies=tuple(results))
+    stopped = [] if serving else await outvoted_copies(evidence, context)
+    return replace(evidence, copies=(*results, *stopped))
+
+
+async def outvoted_copies(
+    evidence: ClusterEvidence, context: ClusterContext | None
+) -> list[DataCopy]:
+    """Describe the stopped members if a quorum of them lacks an entry that another has committed.
+
+    Raft rules that out, so their data is old or has begun again. Started, they could outvote it.
+    """
+    stopped = (x for x in failed_members(evidence) if x.seen.runs is False and x.data.logged)
+    sound = [each for each in stopped if not (each.data.damage or each.data.unchecked)]
+    copies = []
+    for member in sound:
+        data = member.data
+        ids = {(data.cluster_id, as_hex(each.id)) for each in data.stored if not each.is_learner}
+        voters = (x for x in sound if (x.data.cluster_id, x.data.member_id) in ids)
+        behind = {x.name for x in voters if max(x.data.logged, x.data.applied) < data.committed}
+        copy = DataCopy(member.name, data.cluster_id, data.member_id, (), data.revision, data.keys)
+        if len(behind) > len(ids) // 2:
+            copy = replace(copy, missing_in=frozenset(behind))
+        copies.append((copy, member.asked))
+    is_split = any(copy.missing_in for copy, _ in copies)
+    return [await at_place(*each, evidence, context) for each in copies if is_split]
 
 
 async def located(

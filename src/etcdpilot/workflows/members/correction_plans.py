@@ -100,6 +100,7 @@ async def describe(
         has_served=has_served or has_wal(member) or bool(entry and entry.client_urls),
         free_bytes=start.free_bytes,
         may_vote=is_working or (has_process and not takes_no_part),
+        unmounted="" if is_working else start.unmounted,
     )
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from functools import partial
@@ -16,7 +16,6 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
 from etcdpilot.model.spec.external import external_cluster
-from etcdpilot.model.steps.correction_steps import CorrectMembers
 from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.observing.members.member_status import ask
 from etcdpilot.state.directory import StateFolder, state_home
@@ -48,8 +47,8 @@ async def preview_correction(config: ClientConfig, edits: Sequence[MemberEdit]) 
 
 async def correct_in_place(
     config: ClientConfig, edits: Sequence[MemberEdit], dialog: Dialog
-) -> tuple[tuple[str, str], ...]:
-    """Correct one group of members. Return the hosts and paths of their old files.
+) -> None:
+    """Correct one group of members.
 
     Without a quorum, etcd cannot hold the lock. Then only this machine is locked.
     """
@@ -62,7 +61,6 @@ async def correct_in_place(
         else:
             context = with_lock(opened, state)
         await run_external_stage(Stage(context, change_for(edits), dialog, record))
-        return tuple(old_files(context))
 
 
 def change_for(edits: Sequence[MemberEdit]) -> Change:
@@ -70,11 +68,10 @@ def change_for(edits: Sequence[MemberEdit]) -> Change:
     return Change(COMMAND, partial(plan_corrections, edits=edits), goal=Goal.STOP)
 
 
-def old_files(context: ClusterContext) -> Iterator[tuple[str, str]]:
-    for step in context.done:
-        for correction in step.corrections if isinstance(step, CorrectMembers) else ():
-            for path in correction.old_files:
-                yield correction.target.host, path
+def strays(clusters: dict[str, int], edited: set[str]) -> set[str]:
+    """Return the URLs outside the cluster that most members serve. Those without edits go first."""
+    ids = [clusters[url] for url in sorted(clusters, key=edited.__contains__)]
+    return {url for url, cluster in clusters.items() if cluster != max(ids, key=ids.count)}
 
 
 @asynccontextmanager
@@ -86,12 +83,16 @@ async def open_installed(
     A member that joins anew is not asked: it may run as a cluster of its own.
     """
     installed = config.installed
-    leaving = [each.target for each in edits if isinstance(each, Rejoin)]
-    avoided = {distinct_url(x, installed) for x in installed if any(t.is_for(x) for t in leaving)}
+    urls = {e: distinct_url(x, installed) for x in installed for e in edits if e.target.is_for(x)}
+    avoided = {url for edit, url in urls.items() if isinstance(edit, Rejoin)}
     async with open_endpoints(config) as connection:
-        statuses = (await ask(connection)).statuses
-        answering = (config.urls[name] for name, status in statuses if isinstance(status, Known))
-        if endpoints := tuple(url for url in answering if url not in avoided):
+        clusters = {
+            config.urls[name]: status.value.cluster_id
+            for name, status in (await ask(connection)).statuses
+            if isinstance(status, Known) and config.urls[name] not in avoided
+        }
+        avoided |= strays(clusters, set(urls.values()))
+        if endpoints := tuple(url for url in clusters if url not in avoided):
             async with open_external(replace(config, endpoints=endpoints)) as context:
                 ways = context.connection.endpoints.items()
                 context.connection.use({name: x for name, x in ways if str(x) not in avoided})

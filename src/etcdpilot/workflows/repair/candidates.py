@@ -9,7 +9,15 @@ from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.next_step import PURPOSES, RESTORES, ManualTask, Question, Repair, Topic
+from etcdpilot.model.next_step import (
+    PURPOSES,
+    RESTORES,
+    ManualTask,
+    Question,
+    Repair,
+    Topic,
+    first_repair,
+)
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.starts import StartFault
@@ -32,6 +40,7 @@ LOSSES = {
 }
 DISCARDING = ("member replace", "member remove")
 PASSING = (StartFault.KILLED, StartFault.UNKNOWN)  # another start may succeed
+DISK_FAULT = "DATA-021"
 NEW_CA = "Every client needs a new certificate."
 
 
@@ -128,6 +137,15 @@ class Situation:
                 lines.append(f"{name} runs with the data {BEFORE}. Stop it on {machine.host}:")
                 lines.append(platform_of(wanted).stop_command(machine, host))
         return Remedy(*lines)
+
+    def mount_before(self, step: Repair | Question | ManualTask) -> ManualTask | None:
+        """Give up no data while a disk that may have it is only not mounted."""
+        command = first_repair(step.remedy)
+        is_lossy = command is not None and command.verb in (*DISCARDING, *RESTORES)
+        if not is_lossy or not any(x.seen.unmounted and not x.works for x in self.failed):
+            return None
+        causes = (each for each in self.faults if each.rule == DISK_FAULT)
+        return next((ManualTask(each, Remedy(each.remedy)) for each in causes), None)
 
     def cause_of(self, command: Command) -> Finding:
         advising = (x for x in self.faults if command in Remedy(x.remedy).commands)

@@ -6,12 +6,13 @@ adoption only for faults that need it.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+import posixpath
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.etcd.cluster_connection import ClientConfig
-from etcdpilot.model.advice import REPAIR_ON_HOSTS, Command, Remedy
-from etcdpilot.model.edits import Rejoin, member_edits, spec_edits
+from etcdpilot.model.advice import REPAIR_ON_HOSTS, Advice, AdvisedEdit, Command, Remedy
+from etcdpilot.model.edits import AccessEdit, Rejoin, ServiceEdit, member_edits, spec_edits
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.next_step import ManualTask, NextStep, Question, Repair, Topic
@@ -27,6 +28,7 @@ from etcdpilot.workflows.members.in_place import preview_correction, unfinished_
 REPAIR = Command("repair")  # as the command of a step, it stands for an adoption
 BY_API = ("recover nospace", "defrag", "member update", "member promote")
 WITH_FILE = ("repair", "adopt", "recover quorum", "recover data", "restore", "pki rescue")
+NO_LOGIN = "AUTH-004"
 STUCK_LEARNER = "CLU-007"
 ABSENT = ("CLU-004", "CLU-006")
 OF_WHOLE_CLUSTER = ("CLU-001", "CLU-002", "DATA-019")  # separate histories, another release
@@ -45,9 +47,9 @@ async def next_external_step(
     faults = [x for x in diagnosis.findings if x.severity.is_bad or x.rule == STUCK_LEARNER]
     if not faults and not unfinished_edits(config):
         return None
-    faults = faults or [INTERRUPTED]
+    faults = sorted(faults, key=lambda each: each.rule != NO_LOGIN) or [INTERRUPTED]
     in_vain = [(each.command, each.remedy.edits) for each in tried]
-    obstacle = ""
+    obstacle = Remedy()
     for step in candidates(config, diagnosis, faults):
         repair = step.answers[-1] if isinstance(step, Question) else step
         assert isinstance(repair, Repair)
@@ -61,7 +63,7 @@ async def next_external_step(
             if plan.steps:
                 return step
         except EtcdpilotError as error:
-            obstacle = obstacle or f"{error.what} {error.why}"
+            obstacle = obstacle or Remedy(f"{error.what} {error.why}", error.advice)
     lacks_hosts = len(config.installed) < max(diagnosis.quorum.voters, 1)
     access = MORE_ACCESS if lacks_hosts and diagnosis.evidence.manager.allows_repair else None
     follow = f"Follow the finding {faults[0].rule} of {faults[0].where}."
@@ -103,10 +105,16 @@ def candidates(
 
 
 def is_ours(config: ClientConfig) -> bool:
-    return any("etcdpilot.json" in each.machine.names("/etc/etcd") for each in config.installed)
+    for member in config.installed:
+        folders = {"/etc/etcd", *(posixpath.dirname(each.path) for each in member.files)}
+        if any("etcdpilot.json" in member.machine.names(each) for each in folders):
+            return True
+    return False
 
 
 def needs_adoption(diagnosis: Diagnosis, faults: Sequence[Finding]) -> bool:
+    if faults[0].rule == NO_LOGIN:  # the members may have a quorum, and only hide it
+        return False
     verbs = {command.verb for each in faults for command in Remedy(each.remedy).commands}
     is_large = any(each.rule in OF_WHOLE_CLUSTER or is_blocking(each) for each in faults)
     managers = (each.manager for each in diagnosis.evidence.installed)
@@ -120,11 +128,25 @@ def needs_adoption(diagnosis: Diagnosis, faults: Sequence[Finding]) -> bool:
 def question_about_guess(fault: Finding) -> Question:
     edits = Remedy(fault.remedy).edits
     command = Command("apply") if spec_edits(fault.remedy) else None
-    answers = (Repair(fault, Remedy(*edits, command), command),)
+    answers = (Repair(fault, Remedy(wording_of(edits), command, edits=edits), command),)
     if any(isinstance(each, Rejoin) and each.is_guess for each in edits):
         text = f"{fault.where} may have writes that the others lack. Do you accept their loss?"
         return Question(fault, Topic.DATA_LOSS, text, answers)
     return Question(fault, Topic.CONSENT, "This correction is a guess. Is it right?", answers)
+
+
+def wording_of(edits: Iterable[AdvisedEdit]) -> Remedy:
+    """Word edits that `repair` makes itself, so without commands to copy. Plans show the starts."""
+    lines: list[Advice] = []
+    for edit in dict.fromkeys(edits):
+        if isinstance(edit, AccessEdit):
+            lines += [f"Runs `{each}`{edit.target.on_host}." for each in edit.commands]
+        elif not isinstance(edit, ServiceEdit):
+            lines.append(edit.wording)
+        elif edit.is_guess:
+            verb = "Unmasks and starts" if edit.unmasks else "Starts"
+            lines.append(f"{verb} {edit.target.name}{edit.target.on_host}.")
+    return Remedy(*lines)
 
 
 def question_about_host(fault: Finding) -> Question:

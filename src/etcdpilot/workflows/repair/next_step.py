@@ -72,6 +72,7 @@ async def next_step(
     if step is None or (isinstance(step, Question) and situation.gone and diagnosis.quorum.holds):
         step = await choice.best_of(situation.last_resorts(), asks_at_once=True) or step
     chosen = in_words_of_cause(step) if step else choice.task()
+    chosen = situation.mount_before(chosen) or chosen
     stops = situation.stops_of_returned()
     if stops and not isinstance(chosen, Repair):  # they must not run on while a person decides
         return ManualTask(cause, Remedy(stops, chosen.remedy))
@@ -92,7 +93,7 @@ def question_about_histories(diagnosis: Diagnosis) -> Question | None:
     histories = histories_of(diagnosis.evidence.copies)
     if len(histories) < 2:
         return None
-    cause = diagnosis.findings[0]
+    cause = min(diagnosis.findings, key=lambda each: each.rule not in ("CLU-001", "CLU-002"))
     answers = []
     for history in histories:
         command = Command("recover quorum --member {}", history[0].name)
