@@ -106,7 +106,12 @@ def on_host(member: FailedMember) -> str:
 
 
 def start(member: FailedMember, evidence: ClusterEvidence) -> Command:
-    return Command("apply") if evidence.managed else evidence.manager_of(member.asked.name).start
+    """Without a quorum, a plain start of a unit would not return."""
+    if evidence.managed:
+        return Command("apply")
+    if member.seen.unit.properties and (member.seen.runs or not member.is_supported):
+        return Command.shell("systemctl restart --no-block {}", member.asked.log.unit)
+    return evidence.manager_of(member.asked.name).start
 
 
 def suffix(evidence: ClusterEvidence) -> str:

@@ -93,6 +93,7 @@ class FailedMember:
     def foreign_files(self) -> tuple[ListedFile, ...]:
         """Those of its data that its user probably cannot use."""
         own = (x for x in self.seen.files if stat.S_ISDIR(x.mode) or x.path.endswith(OPENED))
+        own = (each for each in own if not each.path.endswith("/lost+found"))
         return tuple(each for each in own if not is_usable(each, self.seen.uid))
 
 

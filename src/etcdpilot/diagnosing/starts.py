@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from etcdpilot.diagnosing.cluster_state import quorum_of
+from etcdpilot.diagnosing.cluster_state import is_forming, quorum_of
 from etcdpilot.diagnosing.data_remedies import (
     LOOK_AT_ALL,
     adding,
@@ -156,6 +156,7 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
         edits=service_edits(member),
     )
     is_new = member.entry is not None and not member.entry.client_urls
+    is_new &= not is_forming(evidence)  # the first members do not join
     if isinstance(member.seen.data, Unknown):
         data = f"Its data was not checked: {member.seen.data.why}."
     elif member.is_empty:
@@ -189,12 +190,10 @@ def service_edits(member: FailedMember, *, unmasks: bool = False) -> list[Servic
 def start_commands(
     member: FailedMember, evidence: ClusterEvidence, *, is_edited: bool = False
 ) -> Remedy:
-    """systemd may have given up on the unit, and a start without a quorum would not return."""
+    """systemd may have given up on the unit, or still have its old files."""
     unit, name = member.seen.unit, member.asked.log.unit
     has_given_up = unit.restarts > 1 or unit.properties.get("Result") == "start-limit-hit"
     command = start(member, evidence)
-    if unit.properties and not evidence.managed and (member.seen.runs or not member.is_supported):
-        command = Command.shell("systemctl restart --no-block {}", name)
     reload = Command.shell("systemctl daemon-reload") if unit.properties else reloading(member)
     return Remedy(
         reload if is_edited or unit.needs_reload else None,

@@ -23,11 +23,12 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import StartFault, StartQuestion
 from etcdpilot.model.state.installed import LogSource
+from etcdpilot.model.state.member_state import Port, Signs
 from etcdpilot.observing.installed.own_machine import find_own_etcds
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.observing.starts.log_endings import log_report, plain_lines
 from etcdpilot.workflows.change.failed_starts import question_about
-from tests.unit.doctor_evidence import cluster_evidence, dead
+from tests.unit.doctor_evidence import cluster_evidence, dead, entry
 from tests.unit.hosts.sample_wal import framed
 from tests.unit.start_evidence import (
     BAD_DATABASE,
@@ -350,3 +351,26 @@ async def test_a_damaged_snapshot_file_is_named_if_the_wal_no_longer_begins_befo
     data = (await examined(tmp_path, LogSource(file=f"{tmp_path}/log"))).data.value
     assert [each.fault for each in data.damage] == [StartFault.SNAPSHOT]
     assert "0005.snap is damaged" in data.damage[0].sentence and not data.in_the_way
+
+
+def test_the_first_members_of_a_cluster_are_only_started() -> None:
+    first, *others = (dead(n, entry=replace(entry(n), client_urls=())) for n in (1, 2, 3))
+    first = replace(first, signs=Signs(peer_port=Port.RESPONDS))
+    starts = (seen(2, data=EMPTY), seen(3, data=EMPTY))
+    found = diagnose(cluster_evidence(first, *others, starts=starts))
+    assert "m1 has no leader" in found[0].why and "Start m2 and m3." in str(found[0].remedy)
+    advice = " ".join(str(each.remedy) for each in found)
+    assert "existing" not in advice and "force-new-cluster" not in advice
+
+
+def test_lost_and_found_of_a_mounted_disk_is_no_cause() -> None:
+    folder = replace(OF_ROOT, path="/var/wal/lost+found", mode=0o40700)
+    first, *_ = diagnose(all_down(seen(1, SERVES, STOPS, files=(folder,))))
+    assert first.rule == "CLU-004"
+
+
+def test_the_start_after_a_rebuild_does_not_wait_for_a_quorum() -> None:
+    start = seen(1, data={"damage": BAD_DATABASE, "in_the_way": ("/var/lib/etcd/member/snap",)})
+    start = replace(start, unit=replace(start.unit, properties={"Type": "notify"}))
+    first, *_ = diagnose(all_down(start))
+    assert commands(first)[-1] == "systemctl restart --no-block etcd"
