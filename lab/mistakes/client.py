@@ -21,6 +21,7 @@ from lab.mistakes.certificates import ca_pem, key_pem, leaf_pem
 from lab.mistakes.installation import Member
 
 VALUE = b"an acknowledged write " * 100
+KEYS_MISSING = "keys are missing"
 CHANNEL_OPTIONS = [("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1)]
 
 
@@ -68,7 +69,7 @@ class Client:
         elif not is_one_cluster(list(answers.values())):
             problem = "not one cluster"
         elif len(complete) < len(members):
-            problem = "keys are missing"
+            problem = KEYS_MISSING
         elif closed := [name for name, each in answers.items() if not takes_writes(each)]:
             problem = f"no write by the advertised URLs: {','.join(closed)}"
         else:

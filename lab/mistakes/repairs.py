@@ -10,14 +10,17 @@ from random import Random
 from typing import Any
 
 from lab import Lab
+from lab.etcd_binaries import etcd_folder
 from lab.mistakes import stage
 from lab.mistakes.cases import Case
-from lab.mistakes.client import Client, Health
+from lab.mistakes.client import KEYS_MISSING, Client, Health
 from lab.mistakes.judge import matches
 from lab.mistakes.program import TIME_LIMIT, Program
 
 HEALED, EXPLAINED, UNEXPLAINED = "healed", "explained", "unexplained"
 FALSE_SUCCESS, WORSE, LOST = "false success", "worse", "lost writes"
+PLANTED_LOSS = "planted loss"  # all serve, but the mistake has left no copy of some keys
+CONSENT = r"(?m)^ +etcdpilot repair .* (--accept-guess|--rebuild)$"
 TASK = r"To do:|etcdpilot [a-z ]+ -"  # advice, or a command with its options
 # A repair changes one of these paths. etcd itself changes none.
 WATCHED = (
@@ -43,15 +46,32 @@ def repair(program: Program, client: Client, before: Health, *, kills: bool) -> 
         before = client.health(case.sound)
     had_copy = has_copy(lab, case, client)
     was_killed = kills and kill_in_a_change(program)
-    code, printed, errors = program.run("repair", "--yes")
+    record = judged_run(program, client, before, had_copy) | {"killed": was_killed}
+    consent = re.search(CONSENT, record["output"])
+    if consent and record["outcome"] in (EXPLAINED, UNEXPLAINED):
+        record["after_yes"] = judged_run(program, client, before, had_copy, consent[1])
+    return record
+
+
+def options_of(case: Case) -> tuple[str, ...]:
+    """The hosts have no internet, so an adoption needs a directory with the binaries."""
+    return "--yes", "--etcd-dir", str(etcd_folder() / case.design.release)
+
+
+def judged_run(
+    program: Program, client: Client, before: Health, had_copy: bool, *answers: str
+) -> dict[str, Any]:
+    lab, case = program.lab, program.case
+    code, printed, errors = program.run("repair", *options_of(case), *answers)
     after = stage.settled_health(lab, case, client, stage.PATIENCE)
     if had_copy and not after.complete and not has_copy(lab, case, client):
         outcome = LOST
+    elif not had_copy and after.problem == KEYS_MISSING and not before.complete:
+        outcome = PLANTED_LOSS
     else:
         outcome = outcome_of(case, before, after, code, printed + errors)
     return {
         "outcome": outcome,
-        "killed": was_killed,
         "exit_code": code,
         "problem": after.problem,
         "output": printed + errors,
@@ -96,7 +116,7 @@ def kill_in_a_change(program: Program) -> bool:
     untouched = traces(lab, case)
     deadline = time.monotonic() + TIME_LIMIT
     quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
-    with lab.start(program.argv("repair", "--yes"), cwd=lab.home, **quiet) as process:
+    with lab.start(program.argv("repair", *options_of(case)), cwd=lab.home, **quiet) as process:
         while process.poll() is None and time.monotonic() < deadline:
             if traces(lab, case) != untouched:
                 time.sleep(Random(case.seed).expovariate(1))

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Any
 
-from lab.mistakes.repairs import EXPLAINED, HEALED
+from lab.mistakes.repairs import EXPLAINED, HEALED, PLANTED_LOSS
 
 Record = dict[str, Any]
 LEAST_NAMED, LEAST_HEALED = 0.9, 0.8
@@ -24,6 +24,12 @@ def lines_of(record: Record) -> Iterator[str]:
     if repair := record.get("repair"):
         killed = " after a kill" if repair["killed"] else ""
         yield f"    repair: {repair['outcome']}{killed}, exit code {repair['exit_code']}"
+        if "after_yes" in repair:
+            yield f"    after one yes: {last_outcome(record)}"
+
+
+def last_outcome(record: Record) -> str:
+    return record["repair"].get("after_yes", record["repair"])["outcome"]
 
 
 def summary(records: list[Record]) -> Iterator[str]:
@@ -46,6 +52,9 @@ def summary(records: list[Record]) -> Iterator[str]:
             outcomes = [each["repair"]["outcome"] for each in group]
             others = counted(each for each in outcomes if each != HEALED)
             yield f"  {kind:<9}{share([each == HEALED for each in outcomes])}  {others}"
+        outcomes = list(map(last_outcome, repaired))
+        others = counted(each for each in outcomes if each != HEALED)
+        yield f"  with one yes to a question: {share([x == HEALED for x in outcomes])}  {others}"
 
 
 def has_passed(records: list[Record]) -> bool:
@@ -59,7 +68,10 @@ def has_passed(records: list[Record]) -> bool:
     outcomes = [each["repair"]["outcome"] for each in broken if "repair" in each]
     if outcomes.count(HEALED) < LEAST_HEALED * len(outcomes):
         return False
-    return set(outcomes) <= {HEALED, EXPLAINED} and not with_state(records, "not built")
+    outcomes += [last_outcome(each) for each in broken if "repair" in each]
+    return set(outcomes) <= {HEALED, EXPLAINED, PLANTED_LOSS} and not with_state(
+        records, "not built"
+    )
 
 
 def programs_in(records: list[Record]) -> list[str]:

@@ -39,7 +39,7 @@ def with_causes_first(found: Sequence[Finding], evidence: ClusterEvidence) -> li
 def merged(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
     """Make one finding, with all edits, of a fault that every installed member has."""
     names = tuple(sorted(each.name for each in evidence.installed))
-    for kind in {(each.rule, each.severity) for each in found} if len(names) > 1 else ():
+    for kind in {(each.rule, each.severity) for each in found} if len(set(names)) > 1 else ():
         same = [each for each in found if (each.rule, each.severity) == kind]
         remedies = dict.fromkeys(Remedy(each.remedy) for each in same)
         whats = {each.what for each in same}
@@ -48,7 +48,9 @@ def merged(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
             what = (
                 "\n".join(f"{x.where}: {x.what}" for x in same) if len(whats) > 1 else same[0].what
             )
-            one = replace(same[0], where=listed(names), what=what, remedy=Remedy(*remedies))
+            edits = (edit for each in same for edit in Remedy(each.remedy).edits)
+            remedy = Remedy(*remedies, edits=edits)
+            one = replace(same[0], where=listed(names), what=what, remedy=remedy)
             found = [one if each is same[0] else each for each in found if each not in same[1:]]
     return found
 

@@ -201,7 +201,10 @@ def joining(member: FailedMember, evidence: ClusterEvidence, change: Command | N
     is_learner = change is not None or bool(member.entry and member.entry.is_learner)
     options = {"initial-cluster-state": "existing", "initial-cluster": cluster}
     may_have_left = member.entry is None and not member.is_empty
-    is_guess = may_have_left or not (member.is_empty or others_have_its_writes(member, evidence))
+    # Before its first leader, a WAL has one entry for each founder.
+    is_unused = member.data.revision == 1 and 0 < member.data.logged <= member.data.voters
+    loses_nothing = member.is_empty or is_unused or others_have_its_writes(member, evidence)
+    is_guess = may_have_left or not loses_nothing
     target = target_of(member.asked)
     may_be_retired = member.entry is None and (member.log.has_served or not member.failure)
     guessed_start = [ServiceEdit(target, member.asked.log.unit, is_guess=True)]

@@ -166,7 +166,7 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
             + LOOK_AT_ALL,
             "If it is new:",
             start_commands(member, evidence),
-            edits=service_edits(member),
+            edits=[replace(x, is_guess=not is_unfounded(evidence)) for x in service_edits(member)],
         )
         remedy = joining(member, evidence, None) if is_new else careful
     if member.asked.options.get("force-new-cluster") == "true":
@@ -175,6 +175,14 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
         remedy = Remedy(warning, removal, reloading(member), remedy)
     what = f"The member is down: {member.asked.obstacle or how}."
     return Finding(DOWN, severity_of(member, evidence), member.name, what, data, remedy)
+
+
+def is_unfounded(evidence: ClusterEvidence) -> bool:
+    """Tell whether all founders were seen, and none has data or has logged a run."""
+    members = failed_members(evidence)
+    unused = (x for x in members if x.is_empty and not (x.log.has_served or x.seen.unmounted))
+    urls = {url for each in unused for url in each.asked.peer_urls}
+    return all(each.first_peers and urls.issuperset(each.first_peers) for each in members)
 
 
 def service_edits(member: FailedMember, *, unmasks: bool = False) -> list[ServiceEdit]:
@@ -330,6 +338,10 @@ def unit_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
         case "dependency":
             intro = f"{on_host(member)}, repair what it requires. Do not start it without its disk."
             return Remedy(intro, Command.shell("systemctl list-dependencies {}", unit))
+        case "bad-setting" if len(lines := directives(seen, ["ExecStart"])) == 2:
+            later, earlier = (set(each.line["value"].split()) for each in lines)
+            if later <= earlier and lines[0].path.startswith("/etc/"):  # it adds nothing
+                return set_directive(seen, "ExecStart", "", lines[0])
         case "USER":
             create = Command.shell("useradd --system {}", member.asked.user)
             return Remedy(f"{on_host(member)}, correct `User`, or create the user:", create)
@@ -383,6 +395,13 @@ def file_repair(file: BadFile, member: FailedMember, evidence: ClusterEvidence) 
     if file.role == "WorkingDirectory":  # its data may be on a disk that is not mounted
         is_guess = is_of_data and not member.data.has_wal
         return Remedy(AccessEdit(target, file.path, user, creates=True, is_guess=is_guess))
+    lines = [
+        x for x in directives(member.seen, ["EnvironmentFile"]) if x.line["value"] == file.path
+    ]
+    options, served = member.asked.options, member.log.served_with
+    if lines and "listen-client-urls" in options:  # a dash allows a missing file
+        is_guess = not (served and served.items() <= options.items())
+        return set_directive(member.seen, file.role, f"-{file.path}", lines[0], is_guess=is_guess)
     task = "copy it from another member" if file.role in SHARED_FILES else "put it back"
     return f"{on_host(member)}, {file.path}: {task}, or correct its path."
 
@@ -397,7 +416,8 @@ def permitting(crash: Crash, member: FailedMember) -> Advice:
     if member.foreign_files:
         mode = "u+rwX" if any(x.uid == member.seen.uid for x in member.foreign_files) else ""
         # Other programs may have files in the data directory. The slash follows a symlink.
-        is_guess = not member.data.has_wal
+        is_new = member.is_empty and not member.log.has_served and "etcd" in asked.data
+        is_guess = not (member.data.has_wal or is_new)
         edit = AccessEdit(target, f"{asked.data}/", f"{user}:", mode, is_guess=is_guess)
         own = (f"{asked.data}/member", asked.wal if "wal-dir" in asked.options else "")
         folders = (each.path for each in member.seen.files if each.path in own)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 from pathlib import Path
 
@@ -12,8 +13,13 @@ from etcdpilot.lint.linter import check
 from etcdpilot.lint.texts import Document
 from etcdpilot.model.edits import Rejoin, member_edits
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.starts import BadFile, FileState, ListedFile, UnitReport
 from etcdpilot.model.state.installed import HostView, InstalledMember
+from etcdpilot.observing.installed.host_views import with_key_pairs
+from etcdpilot.observing.starts.units import journal_report
 from etcdpilot.workflows.change.failed_starts import question_about
+from lab.mistakes.certificates import key_pem, leaf_pem
 from tests.unit.diagnosing.installed_files import CONFIG, START, UNIT, after_edits, install, layouts
 from tests.unit.doctor_evidence import cluster_evidence, dead
 from tests.unit.start_evidence import EMPTY, SERVES, STOPS, all_down, fatal, seen
@@ -203,3 +209,122 @@ def test_a_client_whose_handshakes_fail_is_named(tmp_path: Path, caller, count, 
     found = with_second(tmp_path, member(tmp_path, 2, complaints=(line,) * count))
     assert [each.rule for each in found] == expected
     assert all(f"{caller}: a certificate has expired" in each.what for each in found)
+
+
+def journal(served: dict[str, str], ending: str = ENDS):
+    """Log a run that has served with these flags, and then one that has failed with others."""
+    messages = []
+    for run, options, last in (("a", served, SERVES), ("b", {"max-wals": "x"}, ending)):
+        start = {"msg": "Running: ", "args": ["etcd", *(f"--{x}={y}" for x, y in options.items())]}
+        messages += [(run, json.dumps(start, separators=(",", ":"))), (run, last)]
+    entries = (
+        {"MESSAGE": x, "INVOCATION_ID": run, "__REALTIME_TIMESTAMP": 1} for run, x in messages
+    )
+    return Known(journal_report("\n".join(map(json.dumps, entries))))
+
+
+def certain_edits(evidence):
+    return [each for each in member_edits(diagnose(evidence)[0].remedy) if not each.is_guess]
+
+
+def corrected(root: Path, only: InstalledMember, **changes):
+    """Return the options after the certain edits, when no other member can be compared."""
+    edits = certain_edits(all_down(start_of(only, ENDS, **changes), installed=(only,)))
+    return after_edits(root / only.host, edits).options
+
+
+@pytest.mark.parametrize(
+    ("name", "wrong", "right"),
+    [
+        ("auto-compaction-retention", "7d", "168h"),
+        ("snapshot-count", "10k", "10000"),
+        ("snapshot-count", "", None),
+        ("quota-backend-bytes", "8", "8589934592"),
+        ("election-timeout", "5", "5000"),
+        ("pre-vote", "enabled", "true"),
+        ("log-level", "infoo", "info"),
+        ("grpc-keepalive-timeout", "20", "20s"),
+        ("grpc-keepalive-timeout", "3", "3"),
+        ("election-timeout", "1000000", "1000000"),
+        ("force-new-cluster", "enabled", "enabled"),
+    ],
+)
+def test_only_a_value_with_one_reading_is_converted(tmp_path: Path, name, wrong, right) -> None:
+    assert corrected(tmp_path, member(tmp_path, 1, {name: wrong}, "flags")).get(name) == right
+
+
+@pytest.mark.parametrize(
+    ("name", "wrong"),
+    [("snapshot-count", "many"), ("heartbeat-interval", "1000"), ("data-dir", "/new")],
+)
+def test_the_journal_has_the_value_that_last_worked(tmp_path: Path, name, wrong) -> None:
+    only = member(tmp_path, 1, {name: wrong}, "flags")
+    assert corrected(tmp_path, only)[name] == wrong
+    assert corrected(tmp_path, only, log=journal(sound(1))) == sound(1)
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"cert-file": "/pki/m1.key", "key-file": "/pki/m1.crt"},
+        {"peer-cert-file": None},
+        {"key-file": "/ssl/m1.key"},
+        {"key-file": "/pki/other.key"},
+    ],
+    ids=["swapped", "unset", "wrong path", "another key"],
+)
+def test_a_certificate_and_its_key_are_found_by_their_content(tmp_path: Path, changes) -> None:
+    only = member(tmp_path, 1, changes)
+    for name in ("m1", "other"):
+        install(
+            tmp_path / "h1", {f"/pki/{name}.crt": leaf_pem(name), f"/pki/{name}.key": key_pem(name)}
+        )
+    assert corrected(tmp_path, with_key_pairs(only)) == sound(1)
+
+
+@pytest.mark.parametrize(("lines", "hosts"), [((), ["h1", "h2", "h3"]), ((SERVES, STOPS), [])])
+def test_empty_members_are_started_only_if_none_has_run(tmp_path: Path, lines, hosts) -> None:
+    installed = tuple(member(tmp_path, n, data_folders=set()) for n in (1, 2, 3))
+    starts = (start_of(each, *lines, data=EMPTY) for each in installed)
+    assert [x.target.host for x in certain_edits(all_down(*starts, installed=installed))] == hosts
+
+
+def test_an_empty_data_directory_of_root_is_handed_over() -> None:
+    folder = ListedFile(DATA, 4096, 0, "root", 0o40700, 0.0)
+    (edit,) = certain_edits(all_down(seen(1, data=EMPTY, files=(folder,))))
+    assert (edit.path, edit.owner) == (f"{DATA}/", "etcd:")
+
+
+@pytest.mark.parametrize(
+    ("revision", "logged", "rejoins"), [(1, 3, True), (1, 9, False), (7, 3, False)]
+)
+def test_data_that_never_had_a_leader_is_no_loss(revision, logged, rejoins) -> None:
+    start = seen(2, data={"cluster_id": "ff", "revision": revision, "logged": logged})
+    assert bool(certain_edits(cluster_evidence(dead(2), starts=(start,)))) == rejoins
+
+
+@pytest.mark.parametrize("lost", [{}, {"client-cert-auth": "true"}], ids=["unused", "used"])
+def test_an_environment_file_that_gave_nothing_may_be_missing(tmp_path: Path, lost) -> None:
+    line = "etcd.service: Failed to load environment files: No such file or directory"
+    start = start_of(
+        member(tmp_path, 1),
+        log=journal(sound(1) | lost, line),
+        unit=UnitReport(files=((UNIT, f"{START}\nEnvironmentFile=/gone\n"),)),
+        bad_files=(BadFile("EnvironmentFile", "/gone", FileState.MISSING),),
+    )
+    (edit,) = member_edits(diagnose(all_down(start))[0].remedy)
+    assert edit.after.endswith("=-/gone\n") and edit.is_guess == bool(lost)
+
+
+@pytest.mark.parametrize(("flags", "texts"), [("", ["[Service]\n"]), (" --name=b", [])])
+def test_a_second_command_is_removed_if_it_adds_nothing(flags, texts) -> None:
+    line = "etcd.service: Service has more than one ExecStart= setting. Refusing."
+    files = ((UNIT, f"{START} --name=a\n"), (f"{UNIT}.d/a.conf", f"{START}{flags}\n"))
+    edits = certain_edits(all_down(seen(1, line, unit=UnitReport(files=files))))
+    assert [each.after for each in edits] == texts
+
+
+def test_members_without_names_keep_their_findings(tmp_path: Path) -> None:
+    installed = tuple(install(tmp_path / f"h{n}", {UNIT: START}) for n in (1, 2, 3))
+    first, *_ = diagnose(all_down(*(start_of(x, ENDS) for x in installed), installed=installed))
+    assert "etcd gets no options" in first.what

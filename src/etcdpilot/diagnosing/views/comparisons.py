@@ -32,7 +32,8 @@ def data_beside(member: MemberViews) -> Iterator[Mistake]:
     revisions = {each.revision for each in statuses_of(member.evidence).values()}
     if member.value("wal-dir") or (usual == own and revisions - {1}):
         return
-    vouched = [x for x in folders if x in (usual, (member.seen.running or {}).get("data-dir"))]
+    in_use = (member.seen.running or {}).get("data-dir")
+    vouched = [x for x in folders if x in (usual, in_use, member.former("data-dir"))]
     if folders and ((is_empty and (vouched or not member.state.works)) or revisions == {1}):
         folder = (vouched or folders)[0]
         why = f"{own} has no keys, and there is data in {folder}"
@@ -149,13 +150,27 @@ def unlike_the_others(member: MemberViews) -> Iterator[Mistake]:
             yield member.differs(name, usual, why, is_cause=is_cause)
 
 
+def wrong_key_pairs(member: MemberViews) -> Iterator[Mistake]:
+    """The certificate says who the member is, so the key follows it if it is there."""
+    pairs = member.seen.key_pairs
+    for names in (("cert-file", "key-file"), ("peer-cert-file", "peer-key-file")):
+        own = tuple(map(member.installed.path, names))
+        fitting = [x for x in pairs if x[0] in own] or [x for x in pairs if x[1] in own]
+        for name, path in zip(names, fitting[0], strict=True) if len(fitting) == 1 else ():
+            if path != member.installed.path(name):
+                why = f"the files do not match: the key of {fitting[0][0]} is {fitting[0][1]}"
+                is_misnamed = fitting[0][0].endswith((".key", "-key.pem"))  # better rename them
+                yield member.differs(name, path, why, is_guess=is_misnamed)
+
+
 def missing_ca(member: MemberViews) -> Iterator[Mistake]:
     for side, other in (("", "peer-"), ("peer-", "")):
         name = f"{side}trusted-ca-file"
         is_needed = member.fails and member.value(f"{side}client-cert-auth") == "true"
         if is_needed and not member.value(name) and not member.agreed(name):
             why = f"`{side}client-cert-auth` needs a CA"
-            yield member.differs(name, member.value(f"{other}trusted-ca-file"), why, is_guess=True)
+            right = member.former(name) or member.value(f"{other}trusted-ca-file")
+            yield member.differs(name, right, why, is_guess=not member.former(name))
 
 
 def not_in_force(member: MemberViews) -> Iterator[Mistake]:

@@ -76,6 +76,7 @@ def mistakes_of(member: MemberViews) -> list[Mistake]:
         comparisons.wrong_urls,
         comparisons.wrong_bootstrap,
         comparisons.unlike_the_others,
+        comparisons.wrong_key_pairs,
         comparisons.missing_ca,
     )
     is_read = member.options and "config-file" not in member.options

@@ -16,16 +16,17 @@ from etcdpilot.lint.settings import Setting, SettingSource
 from etcdpilot.lint.start_rules import service_findings
 from etcdpilot.lint.texts import LintFinding
 from etcdpilot.model.etcd.etcd_options import BY_NAME, available, nearest
-from etcdpilot.model.etcd.etcd_values import why_not_meant
+from etcdpilot.model.etcd.etcd_values import meant_value, why_not_meant
 from etcdpilot.model.etcd.versions import PATTERN, Version
 
 UNKNOWN, BAD_VALUE, MISPLACED, MISFIT = "LINT-001", "LINT-002", "LINT-003", "LINT-004"
 RISK = "LINT-006"
+TIMERS = ("heartbeat-interval", "election-timeout")  # each limits the other
 
 
 def releases_of(member: MemberViews) -> Releases:
     """An etcd that refuses a flag logs no version. It is one of those that lack the flag."""
-    named = member.crash.values if member.crash else ()
+    named = member.crash.values if member.crash and "not defined" in member.crash.line else ()
     lacking = [x for x in EVERY_LINE if any(n in BY_NAME and not available(n, x) for n in named)]
     statuses = statuses_of(member.evidence)
     status = statuses.get(member.name)
@@ -84,10 +85,26 @@ def of_option(
         return replace(mistake, changes={name: meant.value}, is_guess=not is_lost)
     if finding.rule not in (BAD_VALUE, MISFIT) or (finding.correction and finding.edits):
         return mistake
-    usual = member.agreed(name)
-    if usual not in (None, member.value(name)):
-        linted = replace(finding, edits=())
-        return replace(mistake, changes={name: usual or None}, is_guess=False, linted=linted)
+    for suspect in TIMERS if name in TIMERS else (name,):
+        for right, why in right_values(suspect, member):
+            linted, changes = replace(finding, edits=()), {suspect: right or None}
+            return replace(
+                mistake, why=why or mistake.why, changes=changes, is_guess=False, linted=linted
+            )
     if not finding.edits and (name in DESTRUCTIVE or not option.owned):
         return replace(mistake, changes={name: None}, is_guess=True)
     return mistake
+
+
+def right_values(name: str, member: MemberViews) -> Iterator[tuple[str, str]]:
+    """Yield what evidence determines in the place of a wrong value, the best first, and why."""
+    own, usual, former = member.options.get(name), member.agreed(name), member.former(name)
+    if usual is not None and usual != member.value(name):
+        yield usual, ""
+    if own is None or name in (*DESTRUCTIVE, "initial-cluster-state") or BY_NAME[name].secret:
+        return
+    meant = meant_value(BY_NAME[name], own)
+    if meant is not None and (meant != own if own else not BY_NAME[name].owned or name in TIMERS):
+        yield meant, ""
+    if former is not None and former != own:
+        yield former, f"It has last served with {former or 'the default'}, as its journal shows."

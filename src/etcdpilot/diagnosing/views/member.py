@@ -52,6 +52,7 @@ class MemberViews:
         self.data = failed.data if failed else NOT_READ
         self.faults = {each.fault for each in failed.faults} if failed else set()
         self.crash = failed.log.crash if failed and not self.faults & OF_HOST else None
+        self.served = failed.log.served_with if failed and not failed.works else {}
         self.others: list[MemberViews] = []
         self.first_peers = [
             (name, url)
@@ -165,6 +166,10 @@ class MemberViews:
                 for x in self.others
             }
         return values.pop() if len(values) == 1 < len(self.others) else None
+
+    def former(self, option: str) -> str | None:
+        """Return the value with which it has last served, if its journal has all its options."""
+        return self.served.get(option, "" if "listen-client-urls" in self.served else None)
 
     def differs(self, option: str, right: str | None, why: str, **traits: bool) -> Mistake:
         value = self.options.get(option) or "not set"

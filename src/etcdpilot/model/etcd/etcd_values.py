@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from decimal import Decimal
 from typing import assert_never
 from urllib.parse import urlsplit
@@ -131,7 +132,7 @@ def why_not_meant(name: str, value: str) -> str:
     sentence that begins with the option. Otherwise empty."""
     number = int(value) if PLAIN.fullmatch(value) else 0
     if name in ("quota-backend-bytes", "max-request-bytes") and 0 < number <= TOO_FEW_BYTES[name]:
-        unit = "GiB" if name == "quota-backend-bytes" and number <= 100 else "MiB"
+        unit = _meant_unit(name, number)
         return (
             f"is {number} bytes, so etcd refuses every write; "
             f"{number} {unit} are {number * UNITS[unit]} bytes"
@@ -139,6 +140,30 @@ def why_not_meant(name: str, value: str) -> str:
     if name == "election-timeout" and 0 < number < 20:
         return f"is {number} milliseconds; {number} seconds are {number * 1000}"
     return ""
+
+
+def _meant_unit(name: str, number: int) -> str:
+    return "GiB" if name == "quota-backend-bytes" and number <= 100 else "MiB"
+
+
+def meant_value(option: Option, text: str) -> str | None:
+    """Return the only reading of a wrong value, or None. An empty one stands for the default."""
+    from difflib import get_close_matches
+
+    readings = get_close_matches(text, [_word(x)[0] for x in option.choices.split()], cutoff=0.85)
+    if why_not_meant(option.name, text):
+        unit = _meant_unit(option.name, int(text)) if option.kind is OptionKind.BYTES else "s"
+        readings = [text + unit]
+    elif option.kind is OptionKind.BOOL and re.fullmatch("(en|dis)abled?", text):
+        readings = [str(text.startswith("en"))]
+    elif short := re.fullmatch("([0-9]{1,5})([dk])", text):
+        readings = [f"{int(short[1]) * 24}h" if short[2] == "d" else f"{short[1]}000"]
+    elif option.default and re.fullmatch(f"{re.escape(text)}(ms|s|m|h)(0m)?(0s)?", option.default):
+        readings = [option.default]
+    with suppress(ValueError):
+        (reading,) = readings
+        return check_value(option, reading)
+    return None if text else ""
 
 
 def _boolean(text: str) -> str:

@@ -108,6 +108,7 @@ class LogReport:
     failed_at: float = 0.0  # when systemd last saw it fail
     killed: Crash | None = None  # by a signal from outside, at the end
     awaits_quorum: bool = False  # it had started, and found no leader
+    served_with: Mapping[str, str] = field(default_factory=dict, repr=False)  # its options then
 
 
 @dataclass(frozen=True, slots=True)

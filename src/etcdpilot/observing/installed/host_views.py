@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import re
+from contextlib import suppress
 from dataclasses import replace
+from itertools import product
 
-from etcdpilot.hosts.failed_start_scripts import answers
+from etcdpilot.hosts.failed_start_scripts import TLS_FILES, answers
 from etcdpilot.model.addresses import is_address
-from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.state.installed import HostView, InstalledMember
 from etcdpilot.rendering.process_options import environment_options, flag_options
 
+ENDINGS = (".crt", ".key", ".pem", "-key.pem")
 # Prints pairs of a word and a value. $1 data, $2 working directory, $3 unit; then host names.
 SCRIPT = r"""
 say() { printf '%s\0' "$@"; }
@@ -56,3 +60,20 @@ async def with_host_view(member: InstalledMember) -> InstalledMember:
         running=options if is_comparable else None,
     )
     return replace(member, seen=view)
+
+
+def with_key_pairs(member: InstalledMember) -> InstalledMember:
+    """Match the certificates and keys that its options name, also with another ending."""
+    from etcdpilot.pki.certificate_parser import key_matches
+
+    named = {member.path(each) for each in TLS_FILES if "-ca-" not in each} - {""}
+    stems = {re.sub(r"(-key)?\.\w+$", "", each) for each in named}
+    paths = sorted(named | {stem + ending for stem in stems for ending in ENDINGS})
+    pairs = []
+    with suppress(EtcdpilotError):
+        member.machine.expect(paths)
+        for certificate, key in product(paths, paths):
+            with suppress(OSError, EtcdpilotError):
+                if key_matches(member.machine.read(key), member.machine.read(certificate)):
+                    pairs.append((certificate, key))
+    return replace(member, seen=replace(member.seen, key_pairs=tuple(pairs)))

@@ -4,18 +4,24 @@ from __future__ import annotations
 
 import json
 import re
+from contextlib import suppress
 from dataclasses import replace
 
 from etcdpilot.libs.systemd_failures import failure_in
 from etcdpilot.model.reports.starts import LogReport, UnitReport
 from etcdpilot.observing.starts.log_endings import (
     NEXT_RUN,
+    OF_REQUEST,
     OF_SYSTEMD,
+    SERVES,
     log_report,
     plain_lines,
     supervisor_crash,
 )
+from etcdpilot.rendering.process_options import environment_options, flag_options
 
+VARIABLE = re.compile(r'used environment variable.{1,20}?(ETCD_\w+)(?:=|".{9,20}?:")(.*)"}')
+DATA = re.compile(r'(?:embed: data dir = |"starting an etcd server".*"data-dir":")([^"\\]+)')
 CRITICAL = ("0", "1", "2")  # priorities of the journal
 REFUSED_START = re.compile("Failed with result|repeated too quickly")  # no process need have run
 
@@ -44,7 +50,8 @@ def journal_report(text: str) -> LogReport:
             fields = {"level": level, "msg": f"{package}: {message.strip()}"}
             message = json.dumps(fields, separators=(",", ":"))
         lines += plain_lines(message)
-    return replace(log_report(lines), written=written, failed_at=failed_at)
+    options = served_options(lines)
+    return replace(log_report(lines), written=written, failed_at=failed_at, served_with=options)
 
 
 def unit_report(said: dict[str, list[str]]) -> UnitReport:
@@ -61,3 +68,22 @@ def unit_report(said: dict[str, list[str]]) -> UnitReport:
         tuple(zip(said["part"], texts, strict=True)),
         tuple(said["unmet"]),
     )
+
+
+def served_options(lines: list[str]) -> dict[str, str]:
+    """Return its options when it last served. Of YAML, and of flags in 3.4, only `data-dir`."""
+    served: dict[str, str] = {}
+    options: dict[str, str] = {}
+    for line in (each for each in lines if not OF_REQUEST.search(each)):
+        with suppress(ValueError, KeyError):
+            if line == NEXT_RUN:
+                options = {}
+            elif SERVES.search(line):
+                served = options
+            elif variable := VARIABLE.search(line):
+                options |= environment_options({variable[1]: json.loads(f'"{variable[2]}"')})
+            elif '"msg":"Running: "' in line:
+                options |= flag_options(tuple(json.loads(line)["args"][1:]))
+            elif data := DATA.search(line):
+                options = ({} if "config-file" in options else options) | {"data-dir": data[1]}
+    return served

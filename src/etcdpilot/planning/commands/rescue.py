@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from itertools import takewhile
 
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -234,7 +234,10 @@ def no_authority_to_sign(inputs: PlanningInput) -> Iterator[Refusal]:
                 f"The key of {name} is not in the state directory.",
                 "Without it, no certificate can be signed that the members trust.",
                 Remedy(
-                    "Import it from the machine where the cluster was created:",
+                    f"If you have it, repeat {mention('repair')} or the adoption with `--ca-key FILE`."
+                    if inputs.wanted.adopted
+                    else "",
+                    "If etcdpilot has created it, import it from that machine:",
                     Command("state import FILE"),
                     "If it is lost, create a new CA. Every client then needs a new certificate and the new "
                     "ca.crt:",

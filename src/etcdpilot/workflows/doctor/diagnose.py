@@ -15,6 +15,7 @@ from etcdpilot.diagnosing.data import different_data, different_revisions
 from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.diagnosing.speed import election_witness
+from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.comparison import Effort
@@ -38,7 +39,7 @@ from etcdpilot.observing.installed.consumers import (
     is_here,
     probes_in,
 )
-from etcdpilot.observing.installed.host_views import with_host_view
+from etcdpilot.observing.installed.host_views import with_host_view, with_key_pairs
 from etcdpilot.observing.members.client_paths import admission_of, try_names
 from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.members.external import require_permission
@@ -130,6 +131,9 @@ async def diagnose_external_cluster(
     )
     evidence = await with_names_and_elections(evidence, known_before, connection)
     evidence = await with_installed_starts(evidence, earlier)
+    if crashed := {x.asked.host for x in failed_members(evidence) if x.log.crash and not x.works}:
+        paired = (with_key_pairs(x) if x.files and x.host in crashed else x for x in installed)
+        evidence = replace(evidence, installed=tuple(paired))
     if is_in_doubt(evidence):
         async with open_endpoints(config) as connection:
             evidence = await with_copies(evidence, connection)
