@@ -7,6 +7,7 @@ import sys
 import pytest
 
 from lab.mistakes.command import what_is_missing
+from tests.extent import only_long
 from tests.paths import ROOT
 
 pytestmark = pytest.mark.skipif(bool(what_is_missing()), reason=what_is_missing() or "")
@@ -32,3 +33,11 @@ def test_repair_heals_a_mistake_and_keeps_the_keys(tmp_path):
     case = ("--mistake", "option/shadowed/name", "--layout", "package", "--moment", "later")
     (record,) = records_of(tmp_path, *case, "--size", "1", "--repair")
     assert record["repair"]["outcome"] == "healed"
+
+
+@only_long
+def test_the_readme_shows_real_output(tmp_path):
+    case = "--seed 5 --mistake option/misspelled/listen-peer-urls --layout flags --size 3 --no-tls"
+    (record,) = records_of(tmp_path, *case.split(), "--moment", "later", "--on", "one", "--repair")
+    shown = (ROOT / "README.md").read_text().split("```text\n")[1].split("```")[0]
+    assert [x for x in shown.splitlines()[1:] if x not in record["repair"]["output"]] == []

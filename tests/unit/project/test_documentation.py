@@ -79,10 +79,10 @@ def test_every_page_that_the_code_names_exists() -> None:
     assert named and [name for name in named if not (ROOT / name).exists()] == []
 
 
-def test_the_readme_links_to_every_guide() -> None:
-    readme = (ROOT / "README.md").read_text()
-    guides = [page_id(page) for page in (ROOT / "docs/guide").glob("*.md")]
-    assert guides and [guide for guide in guides if f"({guide})" not in readme] == []
+def test_the_table_of_contents_has_every_guide() -> None:
+    contents = (ROOT / "docs/index.md").read_text().split()
+    guides = [f"guide/{page.stem}" for page in (ROOT / "docs/guide").glob("*.md")]
+    assert guides and [guide for guide in guides if guide not in contents] == []
 
 
 def test_the_readme_installs_and_builds_as_the_tested_pages_do() -> None:
