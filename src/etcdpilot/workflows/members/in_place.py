@@ -50,13 +50,15 @@ async def correct_in_place(
 ) -> None:
     """Correct one group of members.
 
-    Without a quorum, etcd cannot hold the lock. Then only this machine is locked.
+    Without a quorum, etcd cannot hold the lock. Then only this machine is locked. The same holds
+    if a member that may have split off answers alone, unless another is to join it.
     """
     async with AsyncExitStack() as held:
         opened = await held.enter_async_context(open_installed(config, edits))
         state = held.enter_context(locked(opened.state, COMMAND, opened.clock.now()))
         record = held.enter_context(recorded(state, COMMAND, opened.clock.now))
-        if opened.identity.formed:
+        is_alone = len(opened.identity.member_ids) == 1 < len(config.installed)
+        if opened.identity.formed and (not is_alone or any(isinstance(x, Rejoin) for x in edits)):
             context = await held.enter_async_context(hosts_locked(opened, state))
         else:
             context = with_lock(opened, state)

@@ -140,7 +140,7 @@ def wording_of(edits: Iterable[AdvisedEdit]) -> Remedy:
     lines: list[Advice] = []
     for edit in dict.fromkeys(edits):
         if isinstance(edit, AccessEdit):
-            lines += [f"Runs `{each}`{edit.target.on_host}." for each in edit.commands]
+            lines += [f"Runs `{each}`{edit.target.on_host}." for each in map(str, edit.commands)]
         elif not isinstance(edit, ServiceEdit):
             lines.append(edit.wording)
         elif edit.is_guess:
