@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from etcdpilot.diagnosing.views.member import MemberViews, Mistake
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.starts import StartFault
-from etcdpilot.model.sentences import listed
+from etcdpilot.model.sentences import clean, listed
 
 CALLER = re.compile(r'"\[?([0-9a-f.:]+?)\]?:\d+"')
 MANY_HANDSHAKES = 10
@@ -43,9 +43,10 @@ def refused_clients(member: MemberViews) -> Iterator[Finding]:
         if (caller := CALLER.search(line)) and caller[1] not in peers:
             lines[caller[1]].append(line)
     for address in (each for each in lines if len(lines[each]) >= MANY_HANDSHAKES):
-        from etcdpilot.observing.starts.causes import explained
+        from etcdpilot.catalog.lookup import recognise
 
-        cause = explained(lines[address])
-        what = f"The member refuses a client at {address}: {cause.sentence}."
+        if (cause := recognise(lines[address][-1])) is None:
+            continue
+        what = f"The member refuses a client at {address}: {clean(cause.sentence)}."
         why = f"Its log has {len(lines[address])} failed handshakes in the last two minutes."
-        yield Finding("CONS-012", Severity.WARNING, member.name, what, why, cause.general_todo)
+        yield Finding("CONS-012", Severity.WARNING, member.name, what, why, cause.entry.todo)
