@@ -47,9 +47,10 @@ def test_no_benchmark_can_turn_forking_on_while_it_runs():
         for path in files
         if re.search(r"^ *forking\.allow\(\)", path.read_text(), re.MULTILINE)
     }
-    assert callers == {"tests.conftest", "lab.faulting.command", "tests.sequences.command"}
+    commands = {"lab.faulting.command", "lab.mistakes.command", "tests.sequences.command"}
+    assert callers == {"tests.conftest", *commands}
     for path in MODULES:
-        assert not re.search(r"forking|conftest|faulting|sequences", path.read_text()), path
+        assert not re.search(r"forking|conftest|faulting|mistakes|sequences", path.read_text()), path
 
 
 def test_ways_take_turns_and_the_warm_up_does_not_count():

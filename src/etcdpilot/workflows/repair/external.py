@@ -129,10 +129,12 @@ def question_about_guess(fault: Finding) -> Question:
     edits = Remedy(fault.remedy).edits
     command = Command("apply") if spec_edits(fault.remedy) else None
     answers = (Repair(fault, Remedy(wording_of(edits), command, edits=edits), command),)
+    wording = Remedy(answers[0].remedy, "To answer, run:", REPAIR)
     if any(isinstance(each, Rejoin) and each.is_guess for each in edits):
         text = f"{fault.where} may have writes that the others lack. Do you accept their loss?"
-        return Question(fault, Topic.DATA_LOSS, text, answers)
-    return Question(fault, Topic.CONSENT, "This correction is a guess. Is it right?", answers)
+        return Question(fault, Topic.DATA_LOSS, text, answers, wording)
+    text = "This correction is a guess. Is it right?"
+    return Question(fault, Topic.CONSENT, text, answers, wording)
 
 
 def wording_of(edits: Iterable[AdvisedEdit]) -> Remedy:
