@@ -149,6 +149,8 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
         how = "it waited for a quorum until systemd ended it"
     elif member.log.killed:
         how = member.log.killed.sentence
+    elif is_unfounded(evidence):
+        how = "the cluster has not been started yet, as far as its logs and data show"
     data = "No damage was found in its data."
     remedy = Remedy(
         f"{on_host(member)}, start it:",

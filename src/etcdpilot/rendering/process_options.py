@@ -62,7 +62,8 @@ def configured_options(text: str) -> dict[str, str]:
     options: dict[str, str] = {}
     for key, value in found.items() if isinstance(found, dict) else ():
         if key in SECTIONS and isinstance(value, dict):
-            options |= {f"{SECTIONS[key]}{name}": written(each) for name, each in value.items()}
+            given = (name for name in value if value[name] is not None)
+            options |= {f"{SECTIONS[key]}{name}": written(value[name]) for name in given}
         elif value is not None:
             options[str(key)] = written(value)
     return options

@@ -327,4 +327,9 @@ def test_a_second_command_is_removed_if_it_adds_nothing(flags, texts) -> None:
 def test_members_without_names_keep_their_findings(tmp_path: Path) -> None:
     installed = tuple(install(tmp_path / f"h{n}", {UNIT: START}) for n in (1, 2, 3))
     first, *_ = diagnose(all_down(*(start_of(x, ENDS) for x in installed), installed=installed))
-    assert "etcd gets no options" in first.what
+    assert "Its options are missing" in first.what
+
+
+def test_an_empty_key_in_a_section_is_not_set(tmp_path: Path) -> None:
+    files = layouts({"name": "m1", "peer-transport-security": "\n  cert-file:"})["config"]
+    assert "peer-cert-file" not in install(tmp_path, files).options

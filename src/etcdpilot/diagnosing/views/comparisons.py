@@ -81,7 +81,7 @@ def without_options(member: MemberViews) -> Iterator[Mistake]:
         file = member.installed.files[-1]
         is_unread = file.role is FileRole.UNIT and "[Service]" not in file.text
         state = "lacks the line [Service]" if is_unread else "sets none, so a file may be missing"
-        what = f"etcd gets no options: {file.path} {state if file.text.strip() else 'is empty'}."
+        what = f"Its options are missing: {file.path} {state if file.text.strip() else 'is empty'}."
         yield Mistake("CLU-070", what, "It starts with its defaults, and does not find its data.")
 
 
