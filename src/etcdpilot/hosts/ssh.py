@@ -48,8 +48,16 @@ systemctl -q $1 -- "$2" || [ "$(systemctl show --value -p LoadState -- "$2")" = 
 [ "$1" = stop ] || sync -- /etc/systemd/system /etc/systemd/system/*/
 """
 
-# $1 the unit, $2 the folder of the links to its binaries.
-START = install.RELOCATE + 'relocate "$2"; exec systemctl start --no-block -- "$1"'
+# $1 the unit, $2 the folder of the links to its binaries. The restarts of an earlier crash loop
+# must not count against this start.
+START = (
+    install.RELOCATE
+    + r"""
+relocate "$2"
+systemctl -q is-active -- "$1" || systemctl -q reset-failed -- "$1" 2>/dev/null
+exec systemctl start --no-block -- "$1"
+"""
+)
 
 # As START. Waits until the old process has ended, not until the new one is ready. While that
 # process exists, systemd is asked only five times a second: each question costs 10 ms of CPU time.
