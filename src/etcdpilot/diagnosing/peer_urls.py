@@ -65,14 +65,16 @@ def outdated_peer_urls(evidence: ClusterEvidence) -> Iterator[Finding]:
                 if len(members) == 1
                 else "The others cannot connect to it, for example to send it a snapshot."
             ),
-            correction(member.name, real, evidence),
+            correction(member.name, listed, real, evidence),
             isolates=(member.name,),
         )
 
 
-def correction(name: str, real: MemberUrl, evidence: ClusterEvidence) -> Advice:
+def correction(name: str, listed: str, real: MemberUrl, evidence: ClusterEvidence) -> Advice:
     if evidence.managed:
         return Remedy("Give it the URLs of the cluster file:", Command("apply"))
+    if real.is_loopback and not any(each.is_loopback for each in urls_in(listed)):
+        return f"No other host reaches that URL. Restart the member with {quoted(listed)} in `listen-peer-urls`."
     return Remedy(
         "Correct the member list:",
         Command("member update {} {}", name, real),

@@ -168,7 +168,7 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
             + LOOK_AT_ALL,
             "If it is new:",
             start_commands(member, evidence),
-            edits=[replace(x, is_guess=not is_unfounded(evidence)) for x in service_edits(member)],
+            edits=service_edits(member),
         )
         remedy = joining(member, evidence, None) if is_new else careful
     if member.asked.options.get("force-new-cluster") == "true":

@@ -239,8 +239,8 @@ def corrected(root: Path, only: InstalledMember, **changes):
         ("auto-compaction-retention", "7d", "168h"),
         ("snapshot-count", "10k", "10000"),
         ("snapshot-count", "", None),
-        ("quota-backend-bytes", "8", "8589934592"),
-        ("election-timeout", "5", "5000"),
+        ("quota-backend-bytes", "8", "8"),
+        ("election-timeout", "5", "5"),
         ("pre-vote", "enabled", "true"),
         ("log-level", "infoo", "info"),
         ("grpc-keepalive-timeout", "20", "20s"),
@@ -282,11 +282,24 @@ def test_a_certificate_and_its_key_are_found_by_their_content(tmp_path: Path, ch
     assert corrected(tmp_path, with_key_pairs(only)) == sound(1)
 
 
-@pytest.mark.parametrize(("lines", "hosts"), [((), ["h1", "h2", "h3"]), ((SERVES, STOPS), [])])
-def test_empty_members_are_started_only_if_none_has_run(tmp_path: Path, lines, hosts) -> None:
+def test_starting_empty_members_is_a_guess_because_journals_get_lost_too(tmp_path: Path) -> None:
     installed = tuple(member(tmp_path, n, data_folders=set()) for n in (1, 2, 3))
-    starts = (start_of(each, *lines, data=EMPTY) for each in installed)
-    assert [x.target.host for x in certain_edits(all_down(*starts, installed=installed))] == hosts
+    first, *_ = diagnose(
+        all_down(*(start_of(x, data=EMPTY) for x in installed), installed=installed)
+    )
+    assert [x.target.host for x in member_edits(first.remedy) if x.is_guess] == ["h1", "h2", "h3"]
+
+
+def test_lost_options_come_back_from_the_journal(tmp_path: Path) -> None:
+    only = member(tmp_path, 1, dict.fromkeys(sound(1)))
+    assert corrected(tmp_path, only) == {}
+    assert corrected(tmp_path, only, log=journal(sound(1))) == sound(1)
+
+
+def test_a_member_that_runs_with_only_the_defaults_of_its_package_is_named(tmp_path: Path) -> None:
+    bare = member(tmp_path, 2, dict.fromkeys(sound(2).keys() - {"name", "data-dir"}))
+    first, *_ = with_second(tmp_path, bare)
+    assert first.severity.is_bad and "Its options are missing" in first.what
 
 
 def test_an_empty_data_directory_of_root_is_handed_over() -> None:

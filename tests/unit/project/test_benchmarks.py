@@ -50,7 +50,9 @@ def test_no_benchmark_can_turn_forking_on_while_it_runs():
     commands = {"lab.faulting.command", "lab.mistakes.command", "tests.sequences.command"}
     assert callers == {"tests.conftest", *commands}
     for path in MODULES:
-        assert not re.search(r"forking|conftest|faulting|mistakes|sequences", path.read_text()), path
+        assert not re.search(r"forking|conftest|faulting|mistakes|sequences", path.read_text()), (
+            path
+        )
 
 
 def test_ways_take_turns_and_the_warm_up_does_not_count():

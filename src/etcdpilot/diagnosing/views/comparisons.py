@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
+from etcdpilot.diagnosing.start_faults import entries_of
 from etcdpilot.diagnosing.views.member import MemberViews, Mistake
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.etcd.etcd_option_table import OptionKind
@@ -76,13 +77,26 @@ def lost_address(member: MemberViews) -> Iterator[Mistake]:
 
 
 def without_options(member: MemberViews) -> Iterator[Mistake]:
-    """Report a file that is empty, or a drop-in that systemd does not read."""
-    if member.crash and not member.options:
-        file = member.installed.files[-1]
-        is_unread = file.role is FileRole.UNIT and "[Service]" not in file.text
-        state = "lacks the line [Service]" if is_unread else "sets none, so a file may be missing"
-        what = f"Its options are missing: {file.path} {state if file.text.strip() else 'is empty'}."
-        yield Mistake("CLU-070", what, "It starts with its defaults, and does not find its data.")
+    """Report a file that is empty or gone, or a drop-in that systemd does not read.
+
+    The unit of a package still gives it a name and a data directory, so it may run, on localhost.
+    """
+    entries = entries_of(member.evidence)
+    peers = [member.peer_url, *urls_in(*(url for each in entries for url in each.peer_urls))]
+    is_expected = any(x.host in member.seen.addresses and not x.is_loopback for x in peers)
+    is_bare = member.options.keys() <= {"name", "data-dir"}
+    if not (is_bare and is_expected) and not (member.crash and not member.options):
+        return
+    file = member.installed.files[-1]
+    is_unread = file.role is FileRole.UNIT and "[Service]" not in file.text
+    state = "lacks the line [Service]" if is_unread else "has no URLs, so a file may be missing"
+    what = f"Its options are missing: {file.path} {state if file.text.strip() else 'is empty'}."
+    why = "It starts with etcd's defaults."
+    if "listen-client-urls" in member.served and not is_unread:
+        why += " Its journal has the options with which it last served."
+        yield Mistake("CLU-070", what, why, member.served)
+    else:
+        yield Mistake("CLU-070", what, why, todo="Put its options back, and restart it.")
 
 
 def other_than(

@@ -91,6 +91,9 @@ def of_option(
             return replace(
                 mistake, why=why or mistake.why, changes=changes, is_guess=False, linted=linted
             )
+    if why_not_meant(name, member.value(name)):  # a number alone does not tell its unit
+        changes = {name: meant_value(option, member.value(name))}
+        return replace(mistake, changes=changes, is_guess=True, linted=replace(finding, edits=()))
     if not finding.edits and (name in DESTRUCTIVE or not option.owned):
         return replace(mistake, changes={name: None}, is_guess=True)
     return mistake
@@ -103,7 +106,7 @@ def right_values(name: str, member: MemberViews) -> Iterator[tuple[str, str]]:
         yield usual, ""
     if own is None or name in (*DESTRUCTIVE, "initial-cluster-state") or BY_NAME[name].secret:
         return
-    meant = meant_value(BY_NAME[name], own)
+    meant = None if why_not_meant(name, own) else meant_value(BY_NAME[name], own)
     if meant is not None and (meant != own if own else not BY_NAME[name].owned or name in TIMERS):
         yield meant, ""
     if former is not None and former != own:
