@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.features import lint
+from etcdpilot import lint
 from etcdpilot.lint.linter import check, correct
 from etcdpilot.lint.texts import Correction, Document
 from etcdpilot.model.etcd.versions import Version
