@@ -8,6 +8,7 @@ from dataclasses import replace
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import SpecEdit
+from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import (
     PURPOSES,
@@ -110,6 +111,9 @@ class Situation:
 
     def is_helped_by(self, command: Command, plan: Plan) -> bool:
         """Tell whether a plan does more than to start members that are known to fail."""
+        is_full = any(x.type is AlarmType.NOSPACE for x in self.inputs.observed.etcd.alarms)
+        if command.verb == "member replace" and is_full:
+            return False  # it would remove the old member, and then refuse to add the new one
         if command.verb not in ("apply", "up"):
             return bool(plan.steps) or command.verb in DISCARDING
         if self.inputs.wanted.names.intersection(self.gone) and is_housekeeping(plan):
