@@ -32,7 +32,7 @@ FORMATS = (
 HEADS = tuple(map(re.compile, FORMATS))
 LEVELS = {"C": "fatal", "F": "fatal", "P": "fatal", "E": "error", "W": "warn"}
 PRIORITIES = dict(zip("01234", "FFFEW", strict=True))
-DETAILS = ("environment-variable", "alarm", "error", "err")
+DETAILS = ("environment-variable", "alarm", "error", "err", "panic")
 
 
 class Envelope(NamedTuple):

@@ -74,6 +74,7 @@ def with_second(root: Path, second: InstalledMember, *lines: str, **changes):
         {"peer-key-file": None},
         {"cert-file": None, "cert-fiel": "/pki/m2.crt"},
         {"snapshot-count": "5k"},
+        {"force-new-cluster": "true", "peer-key-file": None},
         sound(3) | {name: value for name, value in sound(2).items() if name.endswith("-file")},
     ],
     ids=lambda changes: str(changes)[:50],
@@ -290,6 +291,12 @@ def test_starting_empty_members_is_a_guess_because_journals_get_lost_too(tmp_pat
     assert [x.target.host for x in member_edits(first.remedy) if x.is_guess] == ["h1", "h2", "h3"]
 
 
+def test_a_working_member_that_advertises_its_neighbour_is_corrected(tmp_path: Path) -> None:
+    second = member(tmp_path, 2, {"advertise-client-urls": "https://10.0.0.13:2379"})
+    first, *_ = with_second(tmp_path, second)
+    assert after_edits(tmp_path / "h2", member_edits(first.remedy)).options == sound(2)
+
+
 def test_lost_options_come_back_from_the_journal(tmp_path: Path) -> None:
     only = member(tmp_path, 1, dict.fromkeys(sound(1)))
     assert corrected(tmp_path, only) == {}
@@ -302,9 +309,15 @@ def test_a_member_that_runs_with_only_the_defaults_of_its_package_is_named(tmp_p
     assert first.severity.is_bad and "Its options are missing" in first.what
 
 
-def test_an_empty_data_directory_of_root_is_handed_over() -> None:
+def test_the_cause_of_a_failed_job_is_in_its_field_panic() -> None:
+    line = '{"level":"panic","msg":"execute job failed","panic":"invalid downgrade"}'
+    assert diagnose(all_down(seen(1, line)))[0].rule == "DATA-019"
+
+
+@pytest.mark.parametrize("lines", [(), (fatal("error listing data dir: /var/lib/etcd"),)])
+def test_an_empty_data_directory_of_root_is_handed_over(lines) -> None:
     folder = ListedFile(DATA, 4096, 0, "root", 0o40700, 0.0)
-    (edit,) = certain_edits(all_down(seen(1, data=EMPTY, files=(folder,))))
+    (edit,) = certain_edits(all_down(seen(1, *lines, data=EMPTY, files=(folder,))))
     assert (edit.path, edit.owner) == (f"{DATA}/", "etcd:")
 
 

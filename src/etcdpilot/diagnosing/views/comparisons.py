@@ -63,6 +63,8 @@ def wrong_urls(member: MemberViews) -> Iterator[Mistake]:
     blocked = urls_in(*(url for x in member.evidence.members for url, _ in x.addresses.blocked))
     is_unreached = member.fails or (not own and set(advertised) <= set(blocked))
     is_suspect = is_unreached and not member.state.runs_in_vain and not is_served
+    theirs = {x for each in member.others for x in each.seen.addresses} - member.seen.addresses
+    is_suspect |= not own and any(url.host in theirs for url in advertised)
     if (is_half_local or is_suspect) and not (is_balanced and own == [] and advertised):
         yield from other_than(member.client_url, member, *CLIENT_URLS)
 

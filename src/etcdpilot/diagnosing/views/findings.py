@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from etcdpilot.diagnosing.option_edits import change_options, file_edits, installed_as, target_of
+from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.diagnosing.views import comparisons, surroundings
 from etcdpilot.diagnosing.views.member import MemberViews, Mistake
@@ -95,6 +96,8 @@ def remedy_for(member: MemberViews, mistakes: Sequence[Mistake]) -> Remedy:
 
     installed = member.installed
     changes = {name: value for each in mistakes for name, value in each.changes.items()}
+    if member.others and is_on(member.options, "force-new-cluster"):
+        changes["force-new-cluster"] = None  # with it, the restart would leave the others
     linted = compatible(each.linted for each in mistakes if each.linted)
     files = MemberFiles(installed.files).with_edits([x for each in linted for x in each.edits])
     changed = files.with_options(changes)
