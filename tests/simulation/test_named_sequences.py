@@ -127,6 +127,10 @@ def test_the_data_of_an_adopted_member_moves_only_once_its_service_has_a_guard(b
     assert refused.code == 3
     user.site.write(as_adopted)
     settle(user)
+    if is_stopped:  # the next step was its start
+        edit(user, "data", 0)
+        refused = user.type("apply")
+        user.site.write(as_adopted)
     follow(user, refused)
     edit(user, "data", 0)
     assert user.type("apply", killed_at="stop etcd-0 and move its data").code == KILLED

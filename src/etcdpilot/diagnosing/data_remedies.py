@@ -13,6 +13,7 @@ import re
 
 from etcdpilot.diagnosing.cluster_state import members_of, quorum_of, standing
 from etcdpilot.diagnosing.option_edits import change_options, installed_as, target_of
+from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.start_faults import FailedMember, entries_of
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.edits import Rejoin, ServiceEdit
@@ -37,6 +38,12 @@ def data_remedy(
         return joining(member, evidence, None)  # its new ID has acknowledged nothing
     if member.works and not is_spare(member, evidence):
         return still_needed(member, evidence)
+    forced = tuple(x.name for x in evidence.installed if is_on(x.options, "force-new-cluster"))
+    if fault is StartFault.REMOVED and forced:
+        return Remedy(
+            f"Keep its data. `force-new-cluster` of {listed(forced)} has removed it, and it may have writes "
+            "that the new cluster lacks. Remove that option first. Then run: " + LOOK_AGAIN
+        )
     if member.is_supported:
         return Remedy(first, replacement(member, evidence))
     if fault is StartFault.REMOVED and not evidence.managed:

@@ -297,6 +297,16 @@ def test_a_working_member_that_advertises_its_neighbour_is_corrected(tmp_path: P
     assert after_edits(tmp_path / "h2", member_edits(first.remedy)).options == sound(2)
 
 
+def test_no_data_is_given_up_while_another_member_forces_a_new_cluster(tmp_path: Path) -> None:
+    installed = (member(tmp_path, 1, {"force-new-cluster": "true"}), member(tmp_path, 2))
+    start = start_of(
+        installed[1], fatal("the member has been permanently removed from the cluster")
+    )
+    findings = diagnose(cluster_evidence(dead(2), installed=installed, starts=(start,)))
+    (removed,) = (each for each in findings if each.rule == "CLU-031")
+    assert [each.verb for each in removed.remedy.commands] == ["doctor"]
+
+
 def test_lost_options_come_back_from_the_journal(tmp_path: Path) -> None:
     only = member(tmp_path, 1, dict.fromkeys(sound(1)))
     assert corrected(tmp_path, only) == {}
