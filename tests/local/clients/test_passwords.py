@@ -84,6 +84,7 @@ async def test_a_refused_login_is_not_a_lost_quorum(cluster):
         said = " ".join((ended.out + ended.err).split())
         assert ended.code and "no quorum" not in said and "start etcd-0" not in said, said
         assert command.startswith("recover") or "passwords/root" in said, said
+    assert "recover password" in cluster.run("repair", "--yes", code=3).err
     assert cluster.members() == pid
     cluster.run("down", "--yes")
     assert "passwords/root" in cluster.run("up", code=6).err

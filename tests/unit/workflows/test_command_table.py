@@ -152,7 +152,8 @@ def test_every_row_and_every_option_is_compared():
 
 def test_every_changing_command_has_a_row_unless_it_does_more_than_one_change():
     changing = open_operations.TABLE.keys() - open_operations.ALWAYS_ALLOWED
-    assert changing - TABLE.keys() == {"backup schedule", "destroy", "migrate", "upkeep run"}
+    several = {"backup schedule", "destroy", "migrate", "repair", "upkeep run"}
+    assert changing - TABLE.keys() == several
 
 
 def test_a_confirmation_does_not_alter_the_change(cluster):

@@ -168,6 +168,12 @@ class Situation:
         repair = Repair(cause, Remedy(*edits, f"{purpose}:", command), command, loses)
         if gone := tuple(name for name in self.gone if name in command.arguments):
             return self.question_about_hosts(gone, repair)
+        if command.verb == "recover password":
+            denials = self.inputs.observed.etcd.refusing.values()
+            ways = Remedy(next((each.remedy for each in denials), cause.remedy))
+            text = "Is the password of root lost? A new one locks out whoever uses the old one."
+            wording = ways if command in ways.commands else ""
+            return Question(cause, Topic.STATE, text, (ManualTask(cause, ways), repair), wording)
         if loses == NEW_CA:
             copy = ManualTask(cause, Remedy("If so, import it:", Command("state import FILE")))
             text = "Is there a copy of the state, with the key of a valid CA?"
