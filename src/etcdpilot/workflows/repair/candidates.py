@@ -196,7 +196,9 @@ class Situation:
         text = f"{subject} of {listed(gone)} gone for good?"
         waiting = ManualTask(step.cause, Remedy("No: Start what is down. That loses nothing."))
         answers = [waiting, replace(step, remedy="Yes: " + step.remedy)]
-        if isinstance(step, Repair) and step.command and step.command.placeholders:
+        # After a recovery, the lock would wait for the other lost hosts of the cluster file.
+        can_leave = gone[0] in self.members.names or len(self.gone) == 1
+        if can_leave and isinstance(step, Repair) and step.command and step.command.placeholders:
             remove = Command("member remove {}", gone[0])
             remedy = Remedy("Yes, and there is no other host:", remove)
             answers.append(Repair(step.cause, remedy, remove))
