@@ -365,6 +365,11 @@ def with_log(wanted: ClusterSpec, host: HostEvidence) -> HostEvidence:
 
 def with_cause(name: str, host: Known[HostObservation] | Unknown) -> HostEvidence:
     """Add the reason from the log if the member does not run."""
+    if isinstance(host, Unknown):
+        return HostEvidence(name, host)
+    host = Known(replace(host.value, files=()))  # some of them hold passwords
+    if host.value.process is not None:
+        return HostEvidence(name, host)
     from etcdpilot.observing.starts.causes import (
         Outlook,
         etcds_own,
@@ -374,11 +379,6 @@ def with_cause(name: str, host: Known[HostObservation] | Unknown) -> HostEvidenc
     )
     from etcdpilot.observing.starts.log_endings import last_run
 
-    if isinstance(host, Unknown):
-        return HostEvidence(name, host)
-    host = Known(replace(host.value, files=()))  # some of them hold passwords
-    if host.value.process is not None:
-        return HostEvidence(name, host)
     lines = etcds_own(last_run(host.value.service.log_tail))
     about_it = [line for line in lines if not ABOUT_OTHERS.search(words_of(line))]
     cause = explained(about_it)
