@@ -8,10 +8,11 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from lab import engine_image
 from lab.base import base_folder, build_base, cache_folder
 from lab.commands import LabError
 from lab.kubernetes import node_image
@@ -35,7 +36,8 @@ def prepare() -> int:
     except (LabError, OSError, subprocess.CalledProcessError) as problem:
         print(f"lab/prepare: {problem}", file=sys.stderr)
         return 1
-    _build_node_image()
+    _build_optional("nodes for Kubernetes", node_image.node_folder(), node_image.build)
+    _build_optional("hosts with Docker", engine_image.engine_folder(), engine_image.build)
     return 0
 
 
@@ -88,15 +90,15 @@ def _one_builder() -> Iterator[None]:
         yield
 
 
-def _build_node_image() -> None:
+def _build_optional(what: str, folder: Path, build: Callable[[], Path]) -> None:
     """Few tests need it. If this fails, only print a warning."""
     try:
         with _one_builder():
-            if not node_image.node_folder().is_dir():
+            if not folder.is_dir():
                 began = time.monotonic()
-                print(f"built {node_image.build()} in {time.monotonic() - began:.0f} s")
+                print(f"built {build()} in {time.monotonic() - began:.0f} s")
     except (LabError, OSError, subprocess.SubprocessError) as problem:
-        print(f"lab/prepare: no nodes for Kubernetes: {problem}", file=sys.stderr)
+        print(f"lab/prepare: no {what}: {problem}", file=sys.stderr)
 
 
 def _build() -> None:

@@ -1,0 +1,100 @@
+"""Builds the image of a host with Debian's Docker, Compose and Podman. It boots like a node of
+Kubernetes, with the same protections of this machine, but has no route that leaves the lab."""
+
+from __future__ import annotations
+
+import hashlib
+import shutil
+import tempfile
+from pathlib import Path
+
+from lab import cgroups
+from lab.base import base_folder, cache_folder
+from lab.commands import LabError, run
+from lab.etcd_binaries import beside
+from lab.kubernetes.node_image import FILES
+from lab.readiness import why_not
+
+PACKAGES = ("docker.io", "docker-compose", "podman", "iptables")
+ONLY_V1 = "container engines need cgroups v1 here, as Kubernetes does"
+
+SETUP = """
+set -eu
+printf '#!/bin/sh\\nexit 101\\n' > /usr/sbin/policy-rc.d
+chmod +x /usr/sbin/policy-rc.d
+mkdir -p /usr/share/man/man1
+export DEBIAN_FRONTEND=noninteractive
+# dpkg does not sort by Pre-Depends.
+dpkg --force-unsafe-io --force-depends --unpack /packages/*.deb
+dpkg --force-confold --configure --pending
+rm -rf /packages /usr/sbin/policy-rc.d /usr/share/doc /usr/share/man /usr/share/locale
+
+cd /etc/systemd/system
+rm kubelet.service
+cp -r containerd.service.d docker.service.d
+sed -i '/^# Host hN/,$d' /usr/local/sbin/prepare-node
+systemctl mask systemd-sysctl systemd-binfmt systemd-modules-load cni-dhcp cni-dhcp.socket \\
+  podman podman.socket podman-auto-update podman-auto-update.timer podman-restart
+echo 'disabled_plugins = ["cri"]' >/etc/containerd/config.toml
+
+# Layers need a directory that is no overlay. Without `dns`, containers get public name servers.
+mkdir -p /etc/docker
+echo '{"data-root": "/var/lib/containerd/docker", "dns": ["127.0.0.1"]}' >/etc/docker/daemon.json
+cat >/etc/containers/storage.conf <<END
+[storage]
+driver = "overlay"
+graphroot = "/var/lib/containerd/podman"
+runroot = "/run/containers/storage"
+END
+cat >/etc/containers/containers.conf <<END
+[containers]
+dns_servers = ["127.0.0.1"]
+default_ulimits = ["nofile=4096:4096", "nproc=4096:4096"]
+[engine]
+pull_policy = "never"
+END
+"""
+
+
+def why_no_engines() -> str | None:
+    """Why Docker and Podman cannot run in test hosts on this machine. None if they can."""
+    if (reason := why_not()) is not None:
+        return reason
+    if cgroups.is_v2():
+        return ONLY_V1
+    return None if engine_folder().is_dir() else "the image with Docker is missing: run lab/prepare"
+
+
+def engine_folder() -> Path:
+    """The directory of the image for the present recipe. It may not exist yet."""
+    recipe = hashlib.sha256(f"{base_folder().name} {PACKAGES} {SETUP}".encode())
+    for path in sorted(path for path in FILES.rglob("*") if path.is_file()):
+        recipe.update(path.read_bytes())
+    return cache_folder() / f"engines-{recipe.hexdigest()[:12]}"
+
+
+def build() -> Path:
+    """Build the image from the base image, and return its directory."""
+    if cgroups.is_v2():
+        raise LabError(ONLY_V1)
+    with beside(engine_folder()) as root:
+        run(["cp", "-a", f"{base_folder()}/.", str(root)], timeout=600)
+        shutil.copytree(FILES, root, dirs_exist_ok=True, copy_function=shutil.copy)
+        _download_packages(root)
+        run(["unshare", "--net", "chroot", str(root), "/bin/sh"], stdin=SETUP, timeout=900)
+    return engine_folder()
+
+
+def _download_packages(root: Path) -> None:
+    """With the package lists of this machine, get what the image lacks into its /packages."""
+    (root / "packages").mkdir()
+    with tempfile.TemporaryDirectory() as scratch:
+        options = (
+            f"Dir::State::status={root}/var/lib/dpkg/status",
+            f"Dir::State::extended_states={scratch}/states",
+            f"Dir::Cache={scratch}",
+            f"Dir::Cache::archives={root}/packages",
+            "Debug::NoLocking=true",
+        )
+        download = ["apt-get", "install", "--yes", "--download-only", "--no-install-recommends"]
+        run([*download, *(f"--option={each}" for each in options), *PACKAGES], timeout=600)
