@@ -24,6 +24,7 @@ from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.state.restore_record import Former
+from etcdpilot.model.units import time_text
 
 STAMP = re.compile(r".*-(\d{8}T\d{6}Z)\.db")
 
@@ -61,7 +62,7 @@ def why_overdue(found: Sequence[HostSnapshot], every: timedelta, now: datetime) 
     """What is wrong if a member took no snapshot for twice the interval; empty if nothing is."""
     if not found or now - found[-1].taken_at <= 2 * every:
         return ""
-    newest = f"{found[-1].taken_at:%Y-%m-%d %H:%M} UTC"
+    newest = time_text(found[-1].taken_at)
     return f"its newest snapshot is from {newest}, so its schedule does not work"
 
 

@@ -11,6 +11,8 @@ import ssl
 import urllib.request
 from datetime import UTC, datetime
 
+from etcdpilot.model.units import time_text
+
 SECONDS = 30
 
 
@@ -35,4 +37,4 @@ def lock_of(signed_url: str, authorities: bytes | None, now: datetime) -> str:
         until = datetime.fromisoformat(named).astimezone(UTC)
     except ValueError:
         return "locked until a date that cannot be read"
-    return f"locked until {until:%Y-%m-%d %H:%M} UTC" if until > now else ""
+    return f"locked until {time_text(until)}" if until > now else ""

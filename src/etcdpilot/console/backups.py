@@ -16,7 +16,7 @@ from etcdpilot.libs.snapshot.differences import ChangeKind, KeyChange
 from etcdpilot.libs.snapshot.table_values import Tables
 from etcdpilot.libs.snapshot.values import V2_ENDING, KeysCompared, Manifest, V2Copy, Verdict
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.units import plural, size
+from etcdpilot.model.units import plural, size, time_text
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -146,7 +146,7 @@ def fitting(head: Sequence[str], rows: Sequence[Sequence[str]], width: int | Non
 
 def _manifest_cells(manifest: Manifest) -> tuple[str, ...]:
     return (
-        manifest.taken_at.strftime("%Y-%m-%d %H:%M:%S"),
+        time_text(manifest.taken_at),
         str(manifest.revision),
         str(manifest.keys),
         size(manifest.stored_size) + (", encrypted" if manifest.encryption else ""),
@@ -337,7 +337,7 @@ def _summary_lines(database: BoltFile, manifest: Manifest | None) -> Iterator[st
         )
     )
     if manifest:
-        when = f"{manifest.taken_at:%Y-%m-%d %H:%M:%S} UTC"
+        when = time_text(manifest.taken_at)
         yield clean(f"taken from {manifest.member} at {when}, etcd {manifest.etcd_version}")
     if manifest and manifest.signature:
         yield encryption_text(manifest)

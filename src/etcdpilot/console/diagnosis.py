@@ -20,7 +20,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import MemberEvidence
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.units import plural
+from etcdpilot.model.units import plural, time_text
 
 COLOURS = {
     Severity.CRITICAL: "red",
@@ -153,4 +153,4 @@ def change_text(finding: Finding, event: str, found: Diagnosis, *, as_json: bool
     if as_json:
         return line({"at": at, "event": event, "finding": finding_document(finding)})
     words = f"{finding.severity.value} {finding.rule} {finding.where}: {finding.what}"
-    return f"{at.astimezone():%H:%M:%S}  {event:<8}  {clean(words)}"
+    return f"{time_text(at, local=True)}  {event:<8}  {clean(words)}"

@@ -21,7 +21,7 @@ from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
-from etcdpilot.model.units import size
+from etcdpilot.model.units import size, time_text
 
 HEADS = ("Member", "State", "Version", "Database", "In use", "Revision", "Client URL")
 STYLE = """
@@ -130,7 +130,7 @@ def heading(finding: Finding) -> str:
 
 
 def origin(evidence: ClusterEvidence) -> str:
-    return f"Made by etcdpilot doctor {__version__} on {evidence.now:%Y-%m-%d at %H:%M} UTC."
+    return f"Made by etcdpilot doctor {__version__} on {time_text(evidence.now)}."
 
 
 def cells(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, ...]:

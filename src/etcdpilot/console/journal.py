@@ -8,6 +8,7 @@ from datetime import datetime
 import click
 
 from etcdpilot.console.text import clean, mark, wrapped
+from etcdpilot.model.units import time_text
 from etcdpilot.state.journal import JournalEntry
 
 
@@ -21,7 +22,7 @@ def journal_line(start: JournalEntry, end: JournalEntry | None) -> str:
     else:
         result = end.event
     why = f": {clean(end.why)}" if end and end.why else ""
-    head = f"{at:%Y-%m-%d %H:%M:%S}  {clean(start.by)}  {mark(good)} {result:<10}  "
+    head = f"{time_text(at)}  {clean(start.by)}  {mark(good)} {result:<10}  "
     room = " " * len(click.unstyle(head))
     return head + wrapped(room, f"{clean(start.step)}{why}").removeprefix(room)
 

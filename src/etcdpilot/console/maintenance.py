@@ -22,7 +22,7 @@ from etcdpilot.model.reports.maintenance import (
     UpkeepRecord,
 )
 from etcdpilot.model.spec.upkeep_policy import Proposal
-from etcdpilot.model.units import plural, roughly
+from etcdpilot.model.units import plural, roughly, time_text
 from etcdpilot.planning.commands.maintenance import next_time
 
 WIDTH = max(len(task.value) for task in Task)
@@ -106,7 +106,7 @@ def due(task: Task, every: timedelta, record: UpkeepRecord, now: datetime) -> st
     if every == EVERY_RUN or found is None or found.result.outcome is not Outcome.DONE:
         return "in the next run"
     then = next_time(every, found.completed, now)
-    return "in the next run" if then <= now else f"after {then.astimezone():%Y-%m-%d %H:%M}"
+    return "in the next run" if then <= now else f"after {time_text(then, local=True)}"
 
 
 def ago(then: datetime, now: datetime) -> str:

@@ -16,7 +16,7 @@ from etcdpilot.console.text import clean, columns, mark
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import PastMoment, moment_of
-from etcdpilot.model.reports.stream import in_utc
+from etcdpilot.model.units import time_text
 
 if TYPE_CHECKING:
     from etcdpilot.backups.plain_snapshot import BackupInput
@@ -37,10 +37,8 @@ def at_option(doing: str, *names: str) -> Callable[[Callback], Callback]:
     ) -> PastMoment | None:
         try:
             return None if text is None else moment_of(text, datetime.now(UTC))
-        except ValueError:
-            raise click.BadParameter(
-                f"{clean(text or '')!r} is not a time. Write {FORMS}."
-            ) from None
+        except ValueError as error:
+            raise click.BadParameter(f"{clean(str(error))} Write {FORMS}.") from None
 
     return click.option(
         *(names or ("--at",)),
@@ -93,7 +91,7 @@ def later_recording(finder: Finder, found: BackupInput) -> Remedy | None:
     if noted.until <= manifest.taken_at or noted.revision <= manifest.revision:
         return None
     return Remedy(
-        f"! Later changes are recorded, at least up to {in_utc(noted.until)}. To restore them too:",
+        f"! Later changes are recorded, at least up to {time_text(noted.until)}. To restore them too:",
         Command("restore --at latest"),
     )
 
@@ -108,7 +106,7 @@ async def snapshot_of_moment(
     from etcdpilot.backups.stream.point_in_time import rebuilt
 
     if moment.time is not None and moment.time > datetime.now(UTC):
-        raise SpecError(f"{in_utc(moment.time)} is in the future.", remedy=f"Write {FORMS}.")
+        raise SpecError(f"{time_text(moment.time)} is in the future.", remedy=f"Write {FORMS}.")
     chains = chains_of(finder)
     async with AsyncExitStack() as stack:
         with naming_second_store(finder.where, BrokenChain, NothingRecorded):
@@ -126,8 +124,8 @@ def periods_text(chains: Sequence[Chain]) -> str:
     periods = periods_of(chains)
     rows = [
         (
-            in_utc(each.first_second),
-            in_utc(each.until),
+            time_text(each.first_second),
+            time_text(each.until),
             f"{each.first} to {each.last}",
             each.cluster_id,
         )
@@ -136,7 +134,7 @@ def periods_text(chains: Sequence[Chain]) -> str:
     lines = ["", "Recorded changes, for --at and --revision:"]
     lines += [columns(("from", "until", "revisions", "cluster ID"), rows)] if rows else []
     lines += [
-        f"! Gap from {in_utc(gap.since)} to {in_utc(gap.until)}: {clean(gap.why)}."
+        f"! Gap from {time_text(gap.since)} to {time_text(gap.until)}: {clean(gap.why)}."
         for gap in (each.gap for each in periods)
         if gap is not None
     ]

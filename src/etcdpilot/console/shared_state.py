@@ -11,7 +11,7 @@ from etcdpilot.console.text import clean, columns
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.reports.shared_state import RevertPlan, SharedFrom, SharingPlan, StateVersion
 from etcdpilot.model.spec.shared_state import KEYS_VARIABLE
-from etcdpilot.model.units import plural
+from etcdpilot.model.units import plural, time_text
 
 
 def short_key(key: str) -> str:
@@ -86,10 +86,7 @@ def version_document(version: StateVersion) -> dict[str, Any]:
 
 
 def history_text(versions: Sequence[StateVersion]) -> str:
-    rows = (
-        (str(x.number), f"{x.at:%Y-%m-%d %H:%M:%S}", x.by, f"…{x.key[-8:]}", x.command)
-        for x in versions
-    )
+    rows = ((str(x.number), time_text(x.at), x.by, f"…{x.key[-8:]}", x.command) for x in versions)
     return clean(columns(("VERSION", "AT", "BY", "KEY", "COMMAND"), rows))
 
 
@@ -98,7 +95,7 @@ def revert_text(plan: RevertPlan) -> str:
     lines = [
         plan.problem,
         f"This writes the records of version {target.number}{origin} to {plan.store}.",
-        f"That version is from `{target.command}` by {target.by}, at {target.at:%Y-%m-%d %H:%M} UTC.",
+        f"That version is from `{target.command}` by {target.by}, at {time_text(target.at)}.",
         f"These records change: {', '.join(plan.differing)}" if plan.differing else "",
         ""
         if plan.problem

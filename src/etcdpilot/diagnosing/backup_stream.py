@@ -9,8 +9,8 @@ from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.reports.stream import SILENT_AFTER, Recording, in_utc
-from etcdpilot.model.units import plural
+from etcdpilot.model.reports.stream import SILENT_AFTER, Recording
+from etcdpilot.model.units import plural, time_text
 
 GAP_IS_NEWS = timedelta(days=1)
 
@@ -38,9 +38,7 @@ def not_recording(evidence: ClusterEvidence) -> Iterator[Finding]:
         what = "The cluster file asks for `backup.stream`, but nothing was recorded from here."
         yield Finding("BAK-005", Severity.WARNING, CLUSTER, what, why, remedy)
     else:
-        what = (
-            f"No changes were recorded since {in_utc(noted.until)}, at revision {noted.revision}."
-        )
+        what = f"No changes were recorded since {time_text(noted.until)}, at revision {noted.revision}."
         why = why or "Later moments cannot be restored. After the next compaction, there is a gap."
         yield Finding("BAK-005", Severity.ERROR, CLUSTER, what, why, remedy)
 
@@ -58,7 +56,7 @@ def gaps_in_recording(evidence: ClusterEvidence) -> Iterator[Finding]:
         "BAK-006",
         Severity.WARNING,
         CLUSTER,
-        f"The recorded changes have a gap from {in_utc(gap.since)} to {in_utc(gap.until)}.{more}",
+        f"The recorded changes have a gap from {time_text(gap.since)} to {time_text(gap.until)}.{more}",
         f"The cause: {gap.why}. The moments between revisions {gap.last} and {gap.resumed} cannot be restored. "
         "A snapshot has closed it, so later ones can.",
         "See what can be restored: " + Command("backup list"),
@@ -73,7 +71,7 @@ def not_copying(evidence: ClusterEvidence) -> Iterator[Finding]:
             "BAK-005",
             Severity.WARNING,
             CLUSTER,
-            f"The second store has got no recorded changes since {in_utc(since)}.",
+            f"The second store has got no recorded changes since {time_text(since)}.",
             noted.copy_trouble,
             "Repair that store. The recorder then copies what is missing.",
         )

@@ -122,7 +122,7 @@ def start(member: FailedMember, evidence: ClusterEvidence) -> Command:
 
 
 def suffix(evidence: ClusterEvidence) -> str:
-    return f"{evidence.now:%Y%m%d-%H%M%S}"
+    return f"{evidence.now:%Y%m%dT%H%M%SZ}"
 
 
 def renaming(member: FailedMember, evidence: ClusterEvidence) -> Remedy:

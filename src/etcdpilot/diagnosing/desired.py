@@ -23,6 +23,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.steps import StartMembers
+from etcdpilot.model.units import time_text
 
 # Promises that a plan breaks only because something else is wrong.
 FOLLOWING = ("I2", "I5", "I7", "I8", "I9", "I18", "I22")
@@ -209,7 +210,7 @@ def backup_stores(evidence: ClusterEvidence) -> Iterator[Finding]:
                 "BAK-007",
                 Severity.ERROR if lag > 2 * (found.wanted_every or lag) else Severity.WARNING,
                 CLUSTER,
-                f"The second store, {copy.store}, has lagged behind since {copy.behind_since:%Y-%m-%d %H:%M} UTC.",
+                f"The second store, {copy.store}, has lagged behind since {time_text(copy.behind_since)}.",
                 copy.problem or "The last copy was interrupted.",
                 "Take a backup, which also copies those that were missed: "
                 + Command("backup save"),

@@ -151,7 +151,7 @@ def giving_up(copy: DataCopy, evidence: ClusterEvidence) -> Remedy:
     return Remedy(
         f"On {place.host or 'this machine'}, {task}:",
         copy.stop,
-        *(Command.shell("mv -T {} {}", x, f"{x}.{evidence.now:%Y%m%d-%H%M%S}") for x in folders),
+        *(Command.shell("mv -T {} {}", x, f"{x}.{evidence.now:%Y%m%dT%H%M%SZ}") for x in folders),
     )
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 
 
 def plural(number: int, one: str, many: str = "") -> str:
@@ -43,3 +43,11 @@ def briefly(time: timedelta) -> str:
         if seconds >= 2 * length:
             return f"{seconds // length} {unit}"
     return f"{seconds} s"
+
+
+def time_text(at: datetime, *, local: bool = False) -> str:
+    """Write a time so that `--at` reads it as the same moment in any zone. A `local` one has its
+    offset, because names such as CST stand for several zones."""
+    shown = at.astimezone(None if local else UTC)
+    zone = f"{shown:%z}" if shown.utcoffset() else "UTC"
+    return f"{shown:%Y-%m-%d %H:%M:%S} {zone}"

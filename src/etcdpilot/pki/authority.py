@@ -18,6 +18,7 @@ from etcdpilot.model.spec.certificates import (
     DistinguishedName,
     KeyUsage,
 )
+from etcdpilot.model.units import time_text
 from etcdpilot.pki.certificate_parser import load_certificates, pem
 from etcdpilot.pki.keys import (
     PrivateKey,
@@ -166,7 +167,7 @@ def sign(
     if not_after <= now:
         raise SpecError(
             "The CA has expired.",
-            why=f"It expired on {authority.not_after:%Y-%m-%d %H:%M} UTC, and certificates that it signs now are rejected.",
+            why=f"It expired on {time_text(authority.not_after)}, and certificates that it signs now are rejected.",
             remedy="Create a new CA, or renew this one.",
         )
     key = _signable(public_key)

@@ -21,6 +21,7 @@ from etcdpilot.model.spec.certificates import (
     Purpose,
     name_text,
 )
+from etcdpilot.model.units import time_text
 from etcdpilot.pki.remedies import APPLY, IssuedBy, issue_again, replace_authority
 
 ANY_USAGE = "any"
@@ -84,8 +85,8 @@ def lifetime(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> 
             "TLS-001",
             Severity.ERROR,
             use.where,
-            f"is not valid before {_date(leaf.not_before)}",
-            f"The clock shows {_date(now)}, so every handshake is refused.",
+            f"is not valid before {time_text(leaf.not_before)}",
+            f"The clock shows {time_text(now)}, so every handshake is refused.",
             issue_again(
                 use.issuer, "Correct the clock. If it is right, issue the certificate again"
             ),
@@ -96,9 +97,9 @@ def lifetime(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> 
     elif severity := _urgency(leaf.not_after - now):
         days = leaf.days_left(now)
         what = (
-            f"expired on {_date(leaf.not_after)}"
+            f"expired on {time_text(leaf.not_after)}"
             if days < 0
-            else f"expires in {days} days, on {_date(leaf.not_after)}"
+            else f"expires in {days} days, on {time_text(leaf.not_after)}"
         )
         # etcd starts with an expired certificate, and open connections continue, so a cluster may
         # look healthy until its next restart.
@@ -281,7 +282,7 @@ def _link(
             stops=True,
         )
     if issuer.not_after < now <= signed.not_after:
-        why = f"{name} expired on {_date(issuer.not_after)}, so all certificates that it signed are rejected."
+        why = f"{name} expired on {time_text(issuer.not_after)}, so all certificates that it signed are rejected."
         yield Finding(
             "TLS-001",
             Severity.CRITICAL,
@@ -296,7 +297,7 @@ def _link(
             "TLS-015",
             Severity.WARNING,
             use.where,
-            f"is valid until {_date(signed.not_after)}, but its CA only until {_date(issuer.not_after)}",
+            f"is valid until {time_text(signed.not_after)}, but its CA only until {time_text(issuer.not_after)}",
             "It is rejected when its CA has expired.",
             replace_authority(use.issuer, expired=False),
         )
@@ -380,7 +381,7 @@ def authority_lifetime(
     days = authority.days_left(now)
     if days < 0:
         what, why = (
-            f"expired on {_date(authority.not_after)}",
+            f"expired on {time_text(authority.not_after)}",
             "All certificates that it signed are rejected.",
         )
         yield Finding(
@@ -394,7 +395,7 @@ def authority_lifetime(
         )
     elif days < 365:
         severity = Severity.ERROR if days < 90 else Severity.WARNING
-        what = f"expires in {days} days, on {_date(authority.not_after)}"
+        what = f"expires in {days} days, on {time_text(authority.not_after)}"
         why = "All certificates that it signed expire with it."
         yield Finding(
             "TLS-002",
@@ -423,7 +424,3 @@ def _urgency(left: timedelta) -> Severity | None:
         if left < timedelta(days=days):
             return severity
     return None
-
-
-def _date(moment: datetime) -> str:
-    return f"{moment:%Y-%m-%d %H:%M} UTC"

@@ -10,6 +10,7 @@ from cryptography import x509
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.certificates import CertificateFacts, CertificateSpec, KeyUsage
+from etcdpilot.model.units import time_text
 from etcdpilot.pki.authority import Issued
 from etcdpilot.pki.certificate_parser import chain, load_certificates, pem, read_certificate
 from etcdpilot.pki.keys import load_key, public_key_digest
@@ -67,6 +68,6 @@ def faults_of_validity(
 ) -> Iterator[str]:
     left, whole = facts.not_after - now, facts.not_after - facts.not_before
     if facts.not_before > now + CLOCK_AHEAD:
-        yield f"is not valid before {facts.not_before:%Y-%m-%d %H:%M:%S} UTC"
+        yield f"is not valid before {time_text(facts.not_before)}"
     elif left <= timedelta(0) or (spec.lifetime > SHORT_LIVED and left < whole / 3):
-        yield f"expires on {facts.not_after:%Y-%m-%d %H:%M} UTC, so it would be renewed again at once"
+        yield f"expires on {time_text(facts.not_after)}, so it would be renewed again at once"

@@ -67,7 +67,7 @@ async def test_a_bucket_with_object_lock_takes_backups_and_prune_leaves_locked_o
         pruned = await prune(store, "prod", LAST, tmp_path, delete=delete, every=True)
         assert [each.name for each in pruned.gone] == [expired]
         text = pruned_text(pruned, done=delete)
-        assert f"keep  {locked}    locked until 2099-03-04 05:06 UTC" in text
+        assert f"keep  {locked}    locked until 2099-03-04 05:06:07 UTC" in text
         assert "only hides a backup" in text
     assert [each.name for each in (await list_backups(store, "prod")).backups] == [locked, newest]
 
@@ -81,7 +81,7 @@ async def test_a_real_server_tells_until_when_it_locks_a_backup(
     names = await three_backups(store, tmp_path)
     pruned = await prune(store, "prod", LAST, tmp_path, delete=True, every=True)
     assert not pruned.gone and len((await list_backups(store, "prod")).backups) == len(names)
-    until = datetime.strptime(pruned.kept[-1].reasons[0], "locked until %Y-%m-%d %H:%M UTC")
+    until = datetime.strptime(pruned.kept[-1].reasons[0], "locked until %Y-%m-%d %H:%M:%S UTC")
     assert until.replace(tzinfo=UTC) > datetime.now(UTC) + timedelta(days=1)
 
 

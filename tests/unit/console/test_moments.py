@@ -2,26 +2,37 @@
 
 from __future__ import annotations
 
+import json
+import os
+import re
 import time
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
+from itertools import product
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
+import etcdpilot
+from etcdpilot.console.documents import dump
 from etcdpilot.diagnosing import backup_stream
+from etcdpilot.features.operator.requests import read_request
 from etcdpilot.model.moments import moment_of
 from etcdpilot.model.reports.backups import Backups
-from etcdpilot.model.reports.stream import Recording, StreamGap, in_utc
+from etcdpilot.model.reports.stream import Recording, StreamGap
+from etcdpilot.model.units import time_text
 
 NOW = datetime(2026, 1, 31, 23, 30, tzinfo=UTC)
 HOUR = timedelta(hours=1)
+BERLIN = "CET-1CEST,M3.5.0,M10.5.0/3"
+ZONES = ("UTC0", BERLIN, "CST6", "CST-8", "NPT-5:45")
 
 
 @pytest.fixture
 def an_hour_east(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     with monkeypatch.context() as patch:
-        patch.setenv("TZ", "CET-1")
+        patch.setenv("TZ", BERLIN)
         time.tzset()
         yield
     time.tzset()
@@ -36,8 +47,17 @@ def an_hour_east(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         ("2026-01-31 23:00", 90),
         ("2026-01-31T18:00-05:00", 30),
         ("00:20", 10),
+        ("0:20", 10),
+        ("yesterday 23:30", 60),
+        ("2026-02-01", 30),
+        ("2026-01-31T23Z", 30),
+        ("20260131T2300", 90),
+        ("2026-01-31 23:00 CET", 90),
+        ("2026-01-31 23:00:00.000000000 +0000 UTC", 30),
+        ("prod/20260131T230000Z-1234-0a1b2c3d", 30),
+        ("prod-state-destroyed-20260131t230000z", 30),
         ("23:25 UTC", 5),
-        (in_utc(NOW), 0),
+        (time_text(NOW), 0),
     ],
 )
 @pytest.mark.usefixtures("an_hour_east")
@@ -69,6 +89,45 @@ def test_the_same_words_mean_the_moment_of_an_interrupted_command(
 def test_anything_else_is_no_time(text: str) -> None:
     with pytest.raises(ValueError):
         moment_of(text, NOW)
+
+
+@pytest.mark.parametrize(
+    ("text", "why"),
+    [
+        ("2026-10-25 02:30", r"twice.*\+0200 or \+0100"),
+        ("2026-03-29 02:30", "does not exist"),
+        ("2026-01-31 14:05 CST", "not the local zone"),
+        ("2:05 pm", "PM"),
+        ("2026-10-25_14-05", "not a time"),
+        ("2026-10-25 14.05", "not a time"),
+        ("2026-10-25 14:05.30", "not a time"),
+    ],
+)
+@pytest.mark.usefixtures("an_hour_east")
+def test_a_time_that_could_be_misread_is_refused(text: str, why: str) -> None:
+    with pytest.raises(ValueError, match=why):
+        moment_of(text, NOW)
+
+
+@pytest.mark.usefixtures("an_hour_east")
+def test_a_printed_time_means_the_same_moment_in_every_zone() -> None:
+    repeated = datetime(2026, 10, 25, 0, 30, 7, tzinfo=UTC)
+    for at, printed_in, read_in in product((NOW, repeated, repeated + HOUR), ZONES, ZONES):
+        os.environ["TZ"] = printed_in
+        time.tzset()
+        texts = (time_text(at), time_text(at, local=True), json.loads(dump({"at": at}))["at"])
+        os.environ["TZ"] = read_in
+        time.tzset()
+        for text in texts:
+            assert moment_of(text, NOW).time == at
+            assert read_request(f"restore --at '{text}' --lost a").moment.time == at
+
+
+def test_only_one_function_writes_a_time_of_day_that_does_not_end_with_z() -> None:
+    clock = re.compile(r"%H[:.-]?%M(?!:?%S(?:\.%f|\}|\}\.\{[^}]*\})?[Zz])|\.(?:c|asc)time\(")
+    package = Path(etcdpilot.__file__).parent
+    writers = {x.name for x in package.rglob("*.py") if clock.search(x.read_text())}
+    assert writers == {"units.py", "charts.py"}, "use time_text; only axes have bare times"
 
 
 def gap_until(until: datetime) -> StreamGap:

@@ -30,7 +30,8 @@ from etcdpilot.backups.stream.segments import (
 )
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import NamedRefusal
-from etcdpilot.model.reports.stream import Recording, in_utc
+from etcdpilot.model.reports.stream import Recording
+from etcdpilot.model.units import time_text
 
 READ_AHEAD, BYTES_AHEAD = 16, 4 << 20
 MOST_DAMAGED = 20  # segments in a row that are reported one by one
@@ -159,7 +160,7 @@ class Chains:
         if head.name in self.unsigned:
             raise BrokenChain(
                 f"The segment {head.name} is not signed, although this cluster signs its backups. "
-                f"If signing began after {in_utc(head.until)}, add --without-signature."
+                f"If signing began after {time_text(head.until)}, add --without-signature."
             )
 
     async def content(self, name: str) -> bytes:

@@ -14,8 +14,8 @@ from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import PastMoment
-from etcdpilot.model.reports.stream import Recording, in_utc
-from etcdpilot.model.units import plural
+from etcdpilot.model.reports.stream import Recording
+from etcdpilot.model.units import plural, time_text
 
 # While nothing changes, the recorder writes only twice a minute. So the newest segment of a running
 # recorder can be this old.
@@ -53,7 +53,7 @@ async def locate(chains: Chains, moment: PastMoment) -> Located:
     stored.attribution.require_one(timelines, (x.cluster_id for x in every), chains.store.url)
     located: Located | None
     if moment.revision:
-        located = at_revision(found, moment.revision)
+        located = at_revision(begun_by(found, moment.time), moment.revision)
     elif moment.time is None:
         stored.attribution.require_newest_timeline(stored.manifests, chains.store.url)
         located = at_end(found)
@@ -68,6 +68,11 @@ async def locate(chains: Chains, moment: PastMoment) -> Located:
     if moment.time is None and not moment.revision:
         notes += later_than(last, stored.backups, chains.noted)
     return replace(located, notes=notes)
+
+
+def begun_by(chains: Sequence[Chain], time: datetime | None) -> list[Chain]:
+    """Leave out later histories, which can have the same revisions."""
+    return [x for x in chains if time is None or any(each.since <= time for each in x.stretches)]
 
 
 def newest_first(chains: Sequence[Chain]) -> list[Stretch]:
@@ -92,7 +97,7 @@ def at_end(chains: Sequence[Chain]) -> Located | None:
     stretch = chains[-1].stretches[-1]
     head = stretch.last
     return Located(
-        stretch, head.last, head.users, (f"The recording ends at {in_utc(head.until)}.",)
+        stretch, head.last, head.users, (f"The recording ends at {time_text(head.until)}.",)
     )
 
 
@@ -101,7 +106,7 @@ def later_than(
 ) -> tuple[str, ...]:
     """Notes about data that is newer than the end of this recording."""
     notes = [
-        f"! The snapshot {each.name} is newer: it has revision {each.revision}, of {in_utc(each.taken_at)}."
+        f"! The snapshot {each.name} is newer: it has revision {each.revision}, of {time_text(each.taken_at)}."
         for each in stored[-1:]
         if each.taken_at > end.until and each.revision != end.last
     ]
@@ -135,7 +140,7 @@ async def at_time(chains: Chains, found: Sequence[Chain], time: datetime) -> Loc
         if earlier is None or begins_anew(stretch.first):
             return None
         stretch = earlier.stretch
-    notes = (f"That is the cluster at {in_utc(time)}.", *notes)
+    notes = (f"That is the cluster at {time_text(time, local=True)}.", *notes)
     return Located(stretch, mark.revision, head.users, notes)
 
 
@@ -174,7 +179,7 @@ def uncertainty(mark: TimeMark, following: TimeMark) -> tuple[str, ...]:
 def not_recorded(chains: Chains, found: Sequence[Chain], moment: PastMoment) -> Exception:
     problems = [problem for chain in found for problem in chain.problems]
     periods = [
-        f"Recorded: {in_utc(each.first_second)} to {in_utc(each.until)}, revisions {each.first} to {each.last}."
+        f"Recorded: {time_text(each.first_second)} to {time_text(each.until)}, revisions {each.first} to {each.last}."
         for each in periods_of(found)[-MOST_NAMED:]
     ]
     if problems:
@@ -189,7 +194,7 @@ def not_recorded(chains: Chains, found: Sequence[Chain], moment: PastMoment) -> 
                 Command("backup stream"),
             ),
         )
-    what = f"The time {in_utc(moment.time)}" if moment.time else f"Revision {moment.revision}"
+    what = f"The time {time_text(moment.time)}" if moment.time else f"Revision {moment.revision}"
     return NotRecorded(
         f"{what} is not recorded in {chains.store.url}.",
         why="\n".join(periods),

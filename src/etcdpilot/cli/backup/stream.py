@@ -17,7 +17,7 @@ from etcdpilot.console.endpoints import opened
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.reports.stream import in_utc
+from etcdpilot.model.units import time_text
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec
@@ -103,4 +103,4 @@ def has_usable_logins(chosen: SelectedCluster) -> bool:
 def log_line(call: Invocation, text: str) -> None:
     with suppress(OSError):  # a full disk or a closed pipe must not end the recording
         now = datetime.now(UTC)
-        call.print_result({"at": now, "message": text}, f"{in_utc(now)}  {clean(text)}")
+        call.print_result({"at": now, "message": text}, f"{time_text(now)}  {clean(text)}")

@@ -32,7 +32,7 @@ class RepairDialog(Terminal):
         await super().ask(context, plan)
         has_own = any(isinstance(each.step, SaveSnapshot) for each in plan.steps)
         if self.saves and self.report.backup is None and not has_own:
-            file = context.state.root / f"before-repair-{context.clock.now():%Y%m%dT%H%M%S}.db"
+            file = context.state.root / f"before-repair-{context.clock.now():%Y%m%dT%H%M%SZ}.db"
             try:
                 self.report.backup = (await save(context, file)).where
             except EtcdpilotError as error:

@@ -16,7 +16,7 @@ from etcdpilot.features.dashboard.pieces import local
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import LATEST, PastMoment
-from etcdpilot.model.reports.stream import in_utc
+from etcdpilot.model.units import time_text
 
 if TYPE_CHECKING:
     from etcdpilot.backups.plain_snapshot import BackupInput
@@ -90,7 +90,7 @@ async def keys_of_backup(wish: UndoWish, cluster: WatchedCluster) -> EarlierKeys
 
     async with snapshot_named(wish.backup, cluster.store(), cluster.name) as snapshot:
         kvs = await asyncio.to_thread(keys_in, snapshot, wish.prefix)
-    taken = f", taken at {in_utc(snapshot.manifest.taken_at)}" if snapshot.manifest else ""
+    taken = f", taken at {time_text(snapshot.manifest.taken_at)}" if snapshot.manifest else ""
     return EarlierKeys(
         one_by_one(kvs), (f"From the backup {snapshot.name}{taken}.", *snapshot.notes)
     )
@@ -123,7 +123,7 @@ async def keys_at_time(wish: UndoWish, cluster: WatchedCluster, client: CoreClie
 
     time = None if wish.at.lower() == LATEST else time_of(wish.at)
     if time is not None and time > datetime.now(UTC):
-        raise SpecError(f"{in_utc(time)} is in the future.")
+        raise SpecError(f"{time_text(time)} is in the future.")
     try:
         return await recorded_keys(wish.prefix, PastMoment(time), cluster)
     except NotRecorded:
@@ -132,7 +132,7 @@ async def keys_at_time(wish: UndoWish, cluster: WatchedCluster, client: CoreClie
         if seen is None:
             raise
     found = await keys_at_revision(wish.prefix, seen[1], cluster, client)
-    note = f"The dashboard saw this revision last before {local(seen[0]):%Y-%m-%d %H:%M:%S %Z}."
+    note = f"The dashboard saw this revision last before {time_text(local(seen[0]), local=True)}."
     return EarlierKeys(found.kvs, (*found.notes, note), found.revision)
 
 

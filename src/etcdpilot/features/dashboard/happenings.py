@@ -14,7 +14,7 @@ from etcdpilot.features.dashboard.history import MOST_EVENTS
 from etcdpilot.features.dashboard.html import Html, joined, tag
 from etcdpilot.features.dashboard.layout import address, link_to
 from etcdpilot.features.dashboard.pieces import local, sign
-from etcdpilot.model.units import plural, size
+from etcdpilot.model.units import plural, size, time_text
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
@@ -83,17 +83,17 @@ def happening_text(event: Happening) -> Html:
 def happening_time(cluster: WatchedCluster, event: Happening, *, short: bool = False) -> Html:
     """A link to the charts around it."""
     at = local(event.at)
-    text = f"{at:%Y-%m-%d %H:%M:%S}"
+    text = time_text(at, local=True)
     if short:
         is_today = at.date() == datetime.now().date()
-        text = f"{at:%H:%M:%S}" if is_today else f"{at:%b} {at.day}"
+        text = text.partition(" ")[2] if is_today else f"{at:%b} {at.day}"
     ends = {"from": event.at - AROUND_SECONDS, "until": event.at + AROUND_SECONDS}
-    around = {name: f"{local(each):%Y-%m-%d %H:%M:%S}" for name, each in ends.items()}
+    around = {name: time_text(local(each), local=True) for name, each in ends.items()}
     return tag(
         "a",
         tag("time", text, datetime=at.isoformat(timespec="seconds")),
         href=link_to(cluster, "timeline", **around),
-        title=f"{at:%Y-%m-%d %H:%M:%S %Z}: show the charts around it",
+        title=f"{time_text(at, local=True)}: show the charts around it",
         class_="quiet",
     )
 

@@ -17,6 +17,7 @@ from etcdpilot.features.dashboard.html import Html, joined, tag
 from etcdpilot.features.dashboard.layout import Visit, link_to
 from etcdpilot.features.dashboard.periods import ShownPeriod, asked_seconds
 from etcdpilot.features.dashboard.pieces import local, notice, zone
+from etcdpilot.model.units import time_text
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.changes import Happening
@@ -145,7 +146,6 @@ def outages_in(found: Recollection) -> Iterator[tuple[float, float]]:
 def points_of(found: Recollection) -> str:
     """For page.js: the time of each point, followed by its events."""
     period = found.period
-    form = "%H:%M:%S" if period.width < 120 else "%b %d, %H:%M"
     events: dict[int, list[str]] = defaultdict(list)
     for event in reversed(found.events):
         events[period.index(event.at)].append(event.what)
@@ -153,9 +153,8 @@ def points_of(found: Recollection) -> str:
     for place in range(period.points):
         own = events.get(place, [])
         more = [f"and {len(own) - MOST_TOLD} more"] if len(own) > MOST_TOLD else []
-        points.append(
-            [f"{local(period.begin + place * period.width):{form}}", *own[:MOST_TOLD], *more]
-        )
+        at = local(period.begin + place * period.width)
+        points.append([time_text(at, local=True), *own[:MOST_TOLD], *more])
     return json.dumps(points, separators=(",", ":"), ensure_ascii=False)
 
 

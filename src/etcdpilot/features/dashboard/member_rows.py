@@ -24,7 +24,7 @@ from etcdpilot.features.dashboard.pieces import (
     whole,
 )
 from etcdpilot.features.dashboard.readings import MeasuredValues
-from etcdpilot.model.units import size
+from etcdpilot.model.units import size, time_text
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
@@ -46,7 +46,9 @@ def members_table(cluster: WatchedCluster) -> Html:
 def staleness(cluster: WatchedCluster) -> Html | None:
     if cluster.problem is None or not cluster.status_at:
         return None
-    return notice("warn", f"This was last seen at {local(cluster.status_at):%Y-%m-%d %H:%M:%S %Z}.")
+    return notice(
+        "warn", f"This was last seen at {time_text(local(cluster.status_at), local=True)}."
+    )
 
 
 def member_cells(row: MemberRow, cluster: WatchedCluster) -> list[Content]:

@@ -76,5 +76,5 @@ def time_of(text: str) -> datetime:
     now = datetime.now(UTC)
     try:
         return moment_of(text, now).time or now
-    except (ValueError, OverflowError):
-        raise SpecError(f"{text!r} is not a time.", remedy=f"Write {TIME_FORMS}.") from None
+    except ValueError as error:
+        raise SpecError(str(error), remedy=f"Write {TIME_FORMS}.") from None

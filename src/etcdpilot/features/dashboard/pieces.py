@@ -11,6 +11,7 @@ from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.model.advice import Advice, Remedy, rendered, set_apart
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import clean
+from etcdpilot.model.units import time_text
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
@@ -116,9 +117,8 @@ def zone() -> str:
     return datetime.now(UTC).astimezone().tzname() or "local time"
 
 
-def when(at: datetime, *, seconds: bool = False) -> Html:
-    form = "%Y-%m-%d %H:%M:%S %Z" if seconds else "%Y-%m-%d %H:%M %Z"
-    return tag("time", f"{at.astimezone():{form}}", datetime=at.isoformat(timespec="seconds"))
+def when(at: datetime) -> Html:
+    return tag("time", time_text(at, local=True), datetime=at.isoformat(timespec="seconds"))
 
 
 def quorum_view(quorum: Quorum) -> Html:

@@ -6,7 +6,7 @@ import asyncio
 import os
 import sys
 from contextlib import AbstractAsyncContextManager
-from datetime import datetime
+from datetime import UTC, datetime
 from itertools import islice
 from pathlib import Path
 from typing import Any
@@ -33,7 +33,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.inputs import FLANNEL_NETWORK, KEY_VALUE
 from etcdpilot.model.moments import PastMoment
-from etcdpilot.model.units import size
+from etcdpilot.model.units import size, time_text
 from etcdpilot.rendering.consumers import FLANNEL_PREFIX
 
 
@@ -291,7 +291,9 @@ async def follow(
                 else:
                     lines = list(
                         views.event_text(
-                            event, secrets=secrets, stamp=f"{datetime.now():%H:%M:%S}    "
+                            event,
+                            secrets=secrets,
+                            stamp=f"{time_text(datetime.now(UTC), local=True)}    ",
                         )
                     )
                 click.echo("\n".join(lines))

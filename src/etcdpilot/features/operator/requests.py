@@ -74,6 +74,8 @@ def read_request(text: str) -> OperatorRequest:
             raise wrong(text, f"{name[:40]!r} is not one of: {', '.join(OPTIONS[verb])}.")
         if name in TAKE_VALUES and not words:
             raise wrong(text, f"Name {TAKE_VALUES[name]} after {name}.")
+        while name == AT and words[1:] and not words[1].startswith("--"):
+            words[:2] = [" ".join(words[:2])]  # a printed time has spaces
         options.append((name, checked(text, name, words.pop(0)) if name in TAKE_VALUES else ""))
     moments = [name for name, _ in options if name in (AT, REVISION)]
     if verb == RESTORE and (
@@ -90,10 +92,10 @@ def checked(text: str, option: str, value: str) -> str:
     if option != AT:
         return value
     try:
-        time = moment_of(value, datetime.now(UTC)).time
-    except ValueError:
+        time = moment_of(value.strip("'\""), datetime.now(UTC)).time
+    except ValueError as error:
         forms = "10m, 2026-01-31T14:05:30Z or latest"
-        raise wrong(text, f"Write the time as one word, such as {forms}.") from None
+        raise wrong(text, f"{error} Write {forms}.") from None
     return time.isoformat().replace("+00:00", "Z") if time else LATEST
 
 

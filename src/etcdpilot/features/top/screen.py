@@ -18,7 +18,7 @@ from etcdpilot.diagnosing.thresholds import (
 )
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.reports.status import ROLES
-from etcdpilot.model.units import milliseconds, plural, size
+from etcdpilot.model.units import milliseconds, plural, size, time_text
 from etcdpilot.workflows.live.rates import MemberView, View
 
 GOOD, WARNING, BAD, FAINT, HEAD = "green", "yellow", "bold red", "dim", "bold"
@@ -57,7 +57,7 @@ def headline(view: View) -> Text:
     line = Text(f"{clean(view.name)}: ", HEAD)
     line.append(quorum_text(view.quorum), GOOD if fine else BAD)
     line.append(f"    {per_second(requests)} requests/s    etcd {clean(view.version) or '?'}", "")
-    line.append(f"    {view.at.astimezone():%H:%M:%S}", FAINT)
+    line.append(f"    {time_text(view.at, local=True).partition(' ')[2]}", FAINT)
     return line
 
 

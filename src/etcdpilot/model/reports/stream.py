@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.units import time_text
 
 # The recorder writes at least twice a minute, also if nothing changes.
 SILENT_AFTER = timedelta(minutes=2)
@@ -43,6 +44,4 @@ class Recording:
         return self.until is None or now - self.until > SILENT_AFTER
 
 
-def in_utc(time: datetime) -> str:
-    """To the second, as `--at` takes it."""
-    return f"{time.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
+in_utc = time_text

@@ -8,11 +8,12 @@ it, however that change was interrupted, and whichever hosts were down.
 from __future__ import annotations
 
 from dataclasses import field
-from datetime import UTC, datetime
+from datetime import datetime
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.state.restore_record import Former
+from etcdpilot.model.units import time_text
 
 # The parts of a state, as messages name them.
 CLUSTER_ID, CAS, LOGINS, MEMBERS, OTHERS = (
@@ -45,7 +46,7 @@ class Authorship:
     at: datetime
 
     def __str__(self) -> str:
-        when = f"{self.at.astimezone(UTC):%Y-%m-%d %H:%M} UTC"
+        when = time_text(self.at)
         return f"{self.command}, by {self.user} on {self.host}, {when}"
 
 

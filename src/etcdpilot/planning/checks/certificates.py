@@ -11,6 +11,7 @@ from etcdpilot.model.spec.certificates import CertificateFacts, CertificateSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.certificate_steps import CreateAuthorities, IssueOperatorCertificate
+from etcdpilot.model.units import time_text
 from etcdpilot.planning.checks.signers import signers_to_take
 from etcdpilot.rendering.certificate_files import client_authority, leaf_name, peer_authority
 from etcdpilot.rendering.process_options import options_in_force
@@ -153,5 +154,5 @@ def is_running_out(observed: CertificateFacts, now: datetime) -> bool:
 
 def ends(observed: CertificateFacts, now: datetime) -> str:
     if observed.not_after <= now:
-        return f"it expired on {observed.not_after:%Y-%m-%d %H:%M} UTC"
+        return f"it expired on {time_text(observed.not_after)}"
     return f"it expires in {observed.days_left(now)} days"

@@ -16,6 +16,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import InstalledFile, ProvidedFile
 from etcdpilot.model.spec.given import OPERATOR_PAIR, GivenFiles, GivenPair, secret_of, source_name
 from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.units import time_text
 from etcdpilot.planning.checks.signers import signer_refusals, signer_warnings
 
 UNTOUCHED = "Nothing was changed."
@@ -63,7 +64,7 @@ def installed_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         and any(host.runs for host in observed.reachable.values())
     ):
         yield Refusal(
-            f"The certificates of {inputs.wanted.name} expired on {own.not_after:%Y-%m-%d %H:%M} UTC.",
+            f"The certificates of {inputs.wanted.name} expired on {time_text(own.not_after)}.",
             "The members run, but etcdpilot cannot ask them for their state, so a change could stop a healthy cluster. "
             f"{UNTOUCHED}",
             "Install new certificates on the hosts, and run this again. etcd reads them without a restart.",
@@ -242,8 +243,8 @@ def clock_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             each.stops for each in pair.findings
         ):
             yield Refusal(
-                f"By the clock of {pair.owner}'s host it is {clock:%Y-%m-%d %H:%M} UTC, and its certificate is valid "
-                f"from {pair.facts.not_before:%Y-%m-%d %H:%M} to {pair.facts.not_after:%Y-%m-%d %H:%M}.",
+                f"By the clock of {pair.owner}'s host it is {time_text(clock)}, and its certificate is valid "
+                f"from {time_text(pair.facts.not_before)} to {time_text(pair.facts.not_after)}.",
                 f"It would refuse every handshake. {UNTOUCHED}",
                 f"Set the clock of {inputs.wanted.member(pair.owner).host} right, and run this again.",
                 "REF-018",

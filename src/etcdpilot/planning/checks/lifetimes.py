@@ -22,6 +22,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step, WriteFiles
+from etcdpilot.model.units import time_text
 from etcdpilot.planning.checks.adopted import expired_peer_refusals, is_untouched
 from etcdpilot.planning.checks.certificates import authority_names, ends, is_running_out
 from etcdpilot.planning.checks.files import with_files, without
@@ -231,7 +232,7 @@ def late_clock_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterato
         if name in getting and clock < inputs.now - TOLERANCE:
             yield Refusal(
                 f"The clock of {name}'s host is {in_words(inputs.now - clock)} behind this machine's.",
-                f"It shows {clock:%Y-%m-%d %H:%M} UTC. A certificate that is issued now would not be valid there yet, so every "
+                f"It shows {time_text(clock)}. A certificate that is issued now would not be valid there yet, so every "
                 "connection would be rejected. Nothing was changed.",
                 f"Correct the wrong clock (timedatectl on {inputs.wanted.machine(name).host}), and run this again.",
                 "REF-018",
@@ -245,7 +246,7 @@ def late_clock_warnings(observed: Observation) -> Iterator[str]:
         host = observed.reachable[name]
         for path in invalid_at(host, clock):
             yield (
-                f"The clock of {name}'s host shows {clock:%Y-%m-%d %H:%M} UTC. At this time its certificate {path} "
+                f"The clock of {name}'s host shows {time_text(clock)}. At this time its certificate {path} "
                 "is not valid."
             )
 

@@ -20,6 +20,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation, IssueOperatorCertificate
 from etcdpilot.model.steps.steps import InstallBinaries, StartMembers, Step, StopMembers, WriteFiles
+from etcdpilot.model.units import time_text
 from etcdpilot.planning.checks.adopted import expired_originals, is_untouched
 from etcdpilot.planning.checks.certificates import authority_names, operator_due
 from etcdpilot.planning.checks.data import data_refusals, lost_data, lost_warnings, once_others_run
@@ -247,7 +248,7 @@ def no_authority_to_sign(inputs: PlanningInput) -> Iterator[Refusal]:
             )
         elif kept.facts.not_after <= inputs.now:
             yield Refusal(
-                f"{name} expired on {kept.facts.not_after:%Y-%m-%d %H:%M} UTC.",
+                f"{name} expired on {time_text(kept.facts.not_after)}.",
                 "Certificates that it signs are rejected.",
                 Remedy(
                     "Create a new CA. Every client then needs a new certificate and the new ca.crt:",

@@ -24,6 +24,7 @@ from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation, IssueOper
 from etcdpilot.model.steps.consumer_steps import RenewClients, UpdateConsumer
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import SaveSnapshot, Step, WriteFiles
+from etcdpilot.model.units import time_text
 from etcdpilot.planning.checks.adopted import is_as_found, not_taken_over
 from etcdpilot.planning.checks.certificates import authority_names, authority_steps
 from etcdpilot.planning.checks.files import all_changes
@@ -252,7 +253,7 @@ def just_rotated(recorded: RecordedState, now: datetime) -> bool:
 def rotated_words(recorded: RecordedState) -> Advice:
     assert recorded.rotated is not None
     return (
-        f"The CAs were replaced at {recorded.rotated:%Y-%m-%d %H:%M} UTC. To replace them again, run: "
+        f"The CAs were replaced at {time_text(recorded.rotated)}. To replace them again, run: "
         + Command("pki rotate-ca --again")
     )
 

@@ -205,7 +205,7 @@ def leave_namespace(wanted: ClusterSpec, root: Path, known: bool) -> Destroyed:
             rename_durably(state.backups, place / state.backups.name)
         rest = tuple(each for each in held.operations() if each.kind is not OperationKind.DESTROY)
         forgotten = {KEPT_DATA.name: None, OPERATIONS.name: OPERATIONS.content_of(rest)}
-        secret = state.store.retire(f"destroyed-{now:%Y%m%d-%H%M%S}", forgotten)
+        secret = state.store.retire(f"destroyed-{now:%Y%m%dt%H%M%Sz}", forgotten)
     claims = sorted(each.path for each in data)
     current = f"{DATA_LABEL}={ClaimState.CURRENT.value}"
     labelling = [wanted.pods.kubectl("label {} {} --overwrite", claims, current)] if claims else []

@@ -21,6 +21,7 @@ from etcdpilot.model.spec.upkeep_policy import (
     UpkeepPolicy,
 )
 from etcdpilot.model.steps.space_steps import CompactHistory
+from etcdpilot.model.units import time_text
 from etcdpilot.observing.clock import Clock, SystemClock
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.checks.general_checks import plan_of
@@ -133,7 +134,7 @@ def repeated(before: MadeChange) -> Refused:
     """The problem is back, or the repair did not help."""
     return Refused(
         f"{before.change.title} again, and is not repaired automatically a second time.",
-        why=f"The automatic repair of {before.began:%Y-%m-%d %H:%M} did not last.",
+        why=f"The automatic repair of {time_text(before.began)} did not last.",
         remedy=before.change.remedy,
         code="REF-004",
     )

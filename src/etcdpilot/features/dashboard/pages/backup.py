@@ -116,7 +116,7 @@ def summary_view(found: BackupChanges) -> Html:
         facts = (
             f" · revision {backup.revision:,} · {counted(backup.keys, 'key')} · {size(backup.size)}"
         )
-        about = tag("p", "Taken ", when(backup.taken_at, seconds=True), facts, class_="why")
+        about = tag("p", "Taken ", when(backup.taken_at), facts, class_="why")
     since = totals or label("good", "no key has changed")
     if not found.is_compared:
         since = label("note", "unknown while the cluster does not answer")

@@ -61,7 +61,7 @@ async def backups_page(visit: Visit) -> Page:
         body = error_view(error, cluster) if error else waiting("The backups are being listed…")
     else:
         listed = datetime.fromtimestamp(cluster.backups_at, UTC)
-        old = notice("warn", "This list is from ", when(listed, seconds=True), ".")
+        old = notice("warn", "This list is from ", when(listed), ".")
         body = joined(
             [
                 [error_view(error, cluster), old] if error else None,
@@ -164,8 +164,8 @@ def periods_view(cluster: WatchedCluster, periods: list[Period] | EtcdpilotError
         return NOTHING
     rows: list[list[Content]] = [
         [
-            when(each.first_second, seconds=True),
-            when(each.until, seconds=True),
+            when(each.first_second),
+            when(each.until),
             f"{each.first:,} to {each.last:,}",
             label("warn", each.gap.why) if each.gap else "–",
         ]

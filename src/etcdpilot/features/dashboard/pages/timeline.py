@@ -21,7 +21,7 @@ from etcdpilot.features.dashboard.member_charts import (
     spans_view,
 )
 from etcdpilot.features.dashboard.periods import asked_period
-from etcdpilot.features.dashboard.pieces import actions, button, empty, table, text_field, zone
+from etcdpilot.features.dashboard.pieces import actions, button, empty, table, text_field
 from etcdpilot.model.advice import Command
 
 if TYPE_CHECKING:
@@ -81,7 +81,7 @@ def events_table(visit: Visit, events: Sequence[Happening], number: int) -> Html
         [
             table(
                 f"Events ({number:,}), the newest first",
-                (f"Time ({zone()})", "Event"),
+                ("Time", "Event"),
                 rows,
                 kind="list",
             ),

@@ -30,7 +30,7 @@ from etcdpilot.features.dashboard.pieces import (
 )
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
-from etcdpilot.model.units import size
+from etcdpilot.model.units import size, time_text
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.keys.undo import KeyUndo, Reversal, UndoPlan
@@ -88,7 +88,7 @@ async def undo_page(visit: Visit) -> Page:
 def wish_form(visit: Visit, wish: UndoWish) -> Html:
     stored = visit.cluster.backups.backups if visit.cluster.backups else ()
     names = {
-        each.name.partition("/")[2]: f"{each.taken_at.astimezone():%Y-%m-%d %H:%M:%S %Z}"
+        each.name.partition("/")[2]: time_text(each.taken_at, local=True)
         for each in reversed(stored)
     }
     options = [
