@@ -24,8 +24,10 @@ async def test_a_fourth_member_is_added_as_a_learner_promoted_and_removed(
             and not added.member.name
             and added.member.id in {m.id for m in added.members}
         )
+        await _await_applied(cluster, client)
         with pytest.raises(NotYet, match="in sync with leader"):
             await client.cluster.promote(added.member.id)
+        await _await_applied(cluster, client)
         with pytest.raises(Rejected, match="already exist"):
             await client.cluster.add([fourth.peer_url])
 
@@ -38,16 +40,26 @@ async def test_a_fourth_member_is_added_as_a_learner_promoted_and_removed(
         await client.kv.put("four", "4")
         await eventually(lambda: _reads(client, fourth.client_url))
         new_url = fourth.peer_url.replace("127.0.0.1", "localhost")
+        await _await_applied(cluster, client)
         changed = await client.cluster.update(added.member.id, [new_url])
         assert {m.peer_urls for m in changed.members if m.id == added.member.id} == {(new_url,)}
+        await _await_applied(cluster, client)
         left = await client.cluster.remove(added.member.id)
         assert added.member.id not in {member.id for member in left.members}
+        await _await_applied(cluster, client)
         with pytest.raises(NotFound):
             await client.cluster.remove(added.member.id)
     finally:
         fourth.kill()
         del cluster.members["d"]
     await eventually(lambda: _reads(client, cluster.endpoints[0]))
+
+
+async def _await_applied(cluster: RawCluster, client: CoreClient) -> None:
+    """Raft silently drops a change of the members until the leader has finished the one before.
+    A write through each of the first members proves that, whichever of them leads."""
+    for name in "abc":
+        await client.at(cluster.members[name].client_url).kv.put("applied", name)
 
 
 async def _added(client: CoreClient, peer_url: str) -> MemberAdded:
