@@ -49,6 +49,30 @@ def test_the_only_copy_is_not_replaced_and_can_be_chosen(forked):
 
 
 @only_long
+def test_a_copy_whose_keys_are_only_in_the_wal_is_not_replaced(forked):
+    cluster, folders = forked
+    shutil.copy(folders[2].parents[1] / "early/snap/db", folders[2] / "snap/db")
+    for number in range(5):  # so that the log of the others is the longer one
+        cluster.run("kv", "put", f"/later/{number}", "1")
+    assert "CLU-002" in repr(cluster.run("member", "replace", "etcd-2", "--yes", code=3))
+
+
+@only_long
+def test_keys_in_the_wal_that_the_others_have_deleted_make_no_other_history(forked):
+    cluster, folders = forked
+    cluster.run("down", "--yes")
+    for each in folders[:2]:
+        shutil.rmtree(each)
+        (each.parents[1] / "late").rename(each)
+    late = folders[2].rename(folders[2].parents[1] / "late")
+    shutil.copy(late.parent / "early/snap/db", late / "snap/db")
+    cluster.run("up", code=None)
+    cluster.run("kv", "del", "/kept")
+    late.rename(folders[2])
+    assert "is healthy" in cluster.run("member", "replace", "etcd-2", "--yes").out
+
+
+@only_long
 def test_a_recovery_lets_the_user_choose(forked):
     cluster, folders = forked
     cluster.run("down", "--yes")

@@ -13,6 +13,7 @@ from etcdpilot.libs.snapshot.mvcc import newest_record, read_revisions, records
 from etcdpilot.libs.snapshot.records import is_tombstone, key_value
 
 SAMPLES = 8
+UNAPPLIED_ENTRIES = 16  # the sample of a WAL: the first entries that its database lacks
 SEARCHED_REVISIONS = 64
 
 

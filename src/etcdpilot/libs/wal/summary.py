@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Container
 from dataclasses import dataclass, field
 
 from etcdpilot.libs.wal.frames import (
@@ -34,9 +35,10 @@ class WalSummary:
     end: int = 0
     snapshots: list[tuple[int, int]] = field(default_factory=list)  # term, index
     changes: list[tuple[int, bytes]] = field(default_factory=list)  # index, raft's ConfChange
+    requests: dict[int, bytes] = field(default_factory=dict)  # the entries asked for, by index
 
 
-def read_log(content: bytes) -> WalSummary:
+def read_log(content: bytes, wanted: Container[int] = ()) -> WalSummary:
     log = WalSummary()
     for end, kind, checksum, data in intact_records(content):
         log.end, log.checksum = end, checksum
@@ -49,6 +51,8 @@ def read_log(content: bytes) -> WalSummary:
             if data.startswith(OF_MEMBERS):
                 change = numbers_and_texts(data).get(4)
                 log.changes += [(index, change)] if isinstance(change, bytes) else []
+            elif index in wanted:
+                log.requests[index] = data
         elif kind == SNAPSHOT:
             log.snapshots.append((number(data, 2), number(data, 1)))
             log.position = max(log.position, log.snapshots[-1])

@@ -195,6 +195,7 @@ class DataReport:
     revision: int | None = None  # None unless its database is sound
     keys: int | None = None
     writes: tuple[KeyValue, ...] = ()  # its newest ones, with digests as values
+    unapplied_keys: tuple[bytes, ...] = ()  # of the next committed puts, which only its WAL has
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,12 +6,13 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from itertools import product
 
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Compacted
 from etcdpilot.etcd.txn import SortBy
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.snapshot.samples import SAMPLES, digested, have_diverged
+from etcdpilot.libs.snapshot.samples import SAMPLES, UNAPPLIED_ENTRIES, digested, have_diverged
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import RangeResult
 from etcdpilot.model.reports.histories import DataCopy
@@ -37,7 +38,7 @@ async def compared(copy: DataCopy, data: DataReport, serving: Mapping[str, CoreC
                 verdicts[name] = False
     return replace(
         copy,
-        keys=data.keys,
+        keys=len(data.unapplied_keys) if data.keys == 0 else data.keys,
         revision=data.revision or copy.revision,
         missing_in=frozenset(name for name in others if verdicts[name] is False),
         found_in=frozenset(name for name in others if verdicts[name]),
@@ -74,12 +75,26 @@ async def has_writes(member: CoreClient, data: DataReport) -> bool | None:
             return False if data.committed > status.raft_index else None
         if data.revision > status.revision:
             return False
+        next_revisions = range(data.revision + 1, status.revision + 1)[:UNAPPLIED_ENTRIES]
+        if await never_had(member, data.unapplied_keys, next_revisions):
+            return False
         pairs = await counterparts(member, data.writes)
     except ClusterFailed:
         return None
     if have_diverged(pairs):
         return False
     return True if pairs and pairs[0][1] == data.writes[0] else None
+
+
+async def never_had(member: CoreClient, keys: Sequence[bytes], revisions: range) -> bool:
+    """Tell whether it has none of the keys, now or at these revisions. One key is enough for a
+    shared history, because a WAL also has the requests that etcd rejected."""
+    with suppress(Compacted):
+        for revision, key in product((0, *revisions), keys):
+            if await member.kv.get(key, revision=revision, timeout=DECIDING_SECONDS):
+                return False
+        return bool(keys)
+    return False
 
 
 async def has_forked(member: CoreClient, other: CoreClient, revision: int) -> bool:

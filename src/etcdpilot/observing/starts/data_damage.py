@@ -9,6 +9,7 @@ from __future__ import annotations
 import posixpath
 import stat
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from itertools import pairwise
@@ -19,12 +20,14 @@ from etcdpilot.hosts.data import INDEXED, indexes
 from etcdpilot.hosts.failed_start_scripts import BLOCK
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.libs.replay.machine import UnknownRequest, parts_of, request_in
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt, NoMetaPage
 from etcdpilot.libs.snapshot.mvcc import KEYS, live_count, read_revisions
 from etcdpilot.libs.snapshot.records import fields
-from etcdpilot.libs.snapshot.samples import newest_writes
+from etcdpilot.libs.snapshot.samples import UNAPPLIED_ENTRIES, newest_writes
 from etcdpilot.libs.snapshot.table_values import AppliedProgress, StoredMember
 from etcdpilot.libs.snapshot.tables import read_tables
+from etcdpilot.libs.wal.entries import RaftEntry
 from etcdpilot.libs.wal.frames import is_torn, last_entry_after, number, numbers_and_texts
 from etcdpilot.libs.wal.head import HEAD, owner
 from etcdpilot.libs.wal.summary import WalSummary, read_log
@@ -126,7 +129,8 @@ def data_report(
     start = raft_snapshot(snaps, read)
     is_behind = bool(database.damage) or database.applied < start.index
     may_rebuild = is_behind and bool(logs) and (not database.damage or index_of(logs[0]) == 0)
-    wal = read_wal(logs, read, MOST_WAL_FILES if may_rebuild else 1)
+    unapplied = range(database.applied + 1, database.applied + 1 + UNAPPLIED_ENTRIES)
+    wal = read_wal(logs, read, MOST_WAL_FILES if may_rebuild else 1, unapplied)
     damage = [*wal_damage(asked, logs, wal, database)]
     if logs and not damage and needs_snap_files:
         damage += snapshot_damage(logs, wal, start)
@@ -154,6 +158,7 @@ def data_report(
         revision=database.revision,
         keys=database.keys,
         writes=database.writes,
+        unapplied_keys=tuple({key for log in wal.files for key in committed_keys(log)}),
         version=".".join(version.split(".")[:2]),
         in_the_way=in_the_way(asked, logs, snaps, wal, database, needs_snap_files)
         if is_wal_sound
@@ -208,7 +213,7 @@ def read_database(file: ListedFile | None, read: ReadPiece, limit: int) -> Datab
     return found
 
 
-def read_wal(files: list[ListedFile], read: ReadPiece, most: int) -> WalReading:
+def read_wal(files: list[ListedFile], read: ReadPiece, most: int, wanted: range) -> WalReading:
     """The newest `most` files, or one more if the last has no entry yet."""
     found = WalReading()
     for file in reversed(files):
@@ -216,7 +221,7 @@ def read_wal(files: list[ListedFile], read: ReadPiece, most: int) -> WalReading:
             found.is_read = False
             break
         content = written_part(file, read)
-        log = read_log(content)
+        log = read_log(content, wanted)
         later = last_entry_after(content, log.end)
         found.files.insert(0, log)
         found.last = found.last or max(log.position[1], later[1])
@@ -229,6 +234,15 @@ def read_wal(files: list[ListedFile], read: ReadPiece, most: int) -> WalReading:
         elif not is_torn(content, log.end, file.size):
             found.damage = f"is damaged: the record at byte {log.end} of {name_of(file)} is invalid"
     return found
+
+
+def committed_keys(log: WalSummary) -> Iterator[bytes]:
+    """Yield the keys that the requests of the summary put, or may put."""
+    for index, entry in log.requests.items():
+        if index <= log.committed:
+            with suppress(UnknownRequest):
+                kind, request, _ = request_in(RaftEntry(index, 0, False, part(entry, 4)))
+                yield from (put.key for _, verb, put in parts_of(kind, request) if verb == "put")
 
 
 def written_part(file: ListedFile, read: ReadPiece) -> bytes:

@@ -52,7 +52,7 @@ async def with_copies(
     for member in failed_members(evidence) if serving else ():
         data = member.data
         is_related = evidence.managed or member.is_supported or data.cluster_id in cluster_ids
-        has_writes = data.revision > 1 if data.revision else data.has_wal
+        has_writes = (data.revision > 1 or data.unapplied_keys) if data.revision else data.has_wal
         is_restored = data.cluster_id in connection.former_ids  # the user has given that up
         if is_related and has_writes and not is_restored and member.asked not in places:
             copy = DataCopy(member.name, data.cluster_id, data.member_id, data.stored)
