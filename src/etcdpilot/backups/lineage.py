@@ -12,11 +12,13 @@ from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from datetime import datetime
+from itertools import pairwise
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import NamedRefusal, SpecError
+from etcdpilot.model.etcd.revisions import BUMP
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import FORMER, LINEAGE_SUFFIX, SAVED_CLUSTER
 
@@ -100,6 +102,11 @@ class Attribution:
             # A machine without the state takes the present ID for the first one.
             if manifest.lineage and lineages.get(timeline, timeline) == timeline:
                 lineages[timeline] = manifest.lineage
+        # Earlier releases name no lineage. But a restore raises the revision, unlike a new start.
+        by_time = sorted(manifests, key=lambda each: each.taken_at)
+        for pair in pairwise(by_time):
+            if pair[1].revision < BUMP and len(set(map(timeline_of, pair))) > 1:
+                lineages = {timeline_of(each): timeline_of(each) for each in pair} | lineages
         requested = REQUESTED.get()
         if requested == ANOTHER_CLUSTER and all(map(own.owns, manifests)):
             requested = ""

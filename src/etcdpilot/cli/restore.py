@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.backup_stores import Finder, with_keys
+from etcdpilot.console.backup_stores import Finder, is_path, key_options, with_keys
 from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.dialog import Terminal
@@ -33,7 +34,9 @@ from etcdpilot.console.restores import (
     backup_text,
     confirm_restore,
 )
+from etcdpilot.console.state_copies import TRUST_STATE_COPY, believes, given_recovery_key
 from etcdpilot.console.text import clean
+from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
@@ -67,6 +70,8 @@ from etcdpilot.workflows.context.selected_cluster import SelectedCluster
     "file, or the state directory]",
 )
 @with_keys
+@TRUST_STATE_COPY
+@click.option("--without-state", is_flag=True, help="If the state is lost, create new CAs.")
 @LOST
 @click.option(
     "--without-checksum",
@@ -91,6 +96,8 @@ def restore(
     revision: int | None,
     ignore_hash: bool,
     into: str | None,
+    trust_state_copy: bool,
+    without_state: bool,
     lost: tuple[str, ...],
     without_checksum: bool,
     of_another: bool,
@@ -102,7 +109,7 @@ def restore(
 
     All members stop for a moment and start as a new cluster. The old data is renamed and stays on
     the hosts. FILE may be encrypted, compressed, an archive, or a data directory, whose WAL is
-    applied.
+    applied. If the hosts and the state are lost, the state comes from the store too.
 
     Without FILE or a moment, an interrupted restore continues. To bring back only some keys, see
     `kv undo`.
@@ -150,6 +157,11 @@ def restore(
     moment = one_moment(at, revision, snapshot_name)
     continues = snapshot_name is None and moment is None
     chosen = select_target()
+    word = snapshot_name or ""
+    if not (continues or into or of_another or (word and is_path(word))):
+        prepare_state(
+            chosen, url, word, moment, is_trusted=trust_state_copy, is_wanted=not without_state
+        )
     if moment is not None and (source := interrupted_at(chosen.state, moment)):
         click.echo(f"Continuing the interrupted restore of {clean(source.name)}.", err=True)
         continues = True
@@ -159,9 +171,36 @@ def restore(
             f"Nothing to do: the last restore, from {clean(last.source.name)}, is complete.",
         )
         return
-    asyncio.run(restore_from(None) if continues else restore_named(snapshot_name or ""))
+    asyncio.run(restore_from(None) if continues else restore_named(word))
     if call.prints_text:
         say(after_text(chosen.wanted, completed_restore(chosen.state)))
+
+
+def prepare_state(
+    cluster: SelectedCluster,
+    url: str | None,
+    word: str,
+    moment: PastMoment | None,
+    *,
+    is_trusted: bool,
+    is_wanted: bool,
+) -> None:
+    """Bring back the state of a lost site, or check that `latest` means the right cluster."""
+    from etcdpilot.workflows.state import lost_site, take_over
+
+    tell = partial(say, err=True)
+    again = Command("restore {}", [word] if word else [], again=True).option("--store", url)
+    if moment is not None:
+        again = again.option("--at", moment.words).option("--revision", moment.revision or None)
+    if asyncio.run(lost_site.is_site_lost(cluster)):
+        public = cluster.wanted.backup.recovery_key if cluster.wanted.backup else ""
+        private = given_recovery_key(public) if public and is_wanted else ""
+        decide = partial(believes, is_trusted=is_trusted)
+        again = again.plus("{}", key_options())
+        request = take_over.StateRequest(private, again, decide, tell, word)
+        asyncio.run(lost_site.recover_state(cluster, request, url))
+    elif word == "latest" or (moment and not moment.time and not moment.revision):
+        asyncio.run(lost_site.check_predecessor(cluster, url, tell))
 
 
 def source_state(call: Invocation) -> Path | None:

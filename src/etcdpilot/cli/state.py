@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
-import sys
 from functools import partial
 from pathlib import Path
 
@@ -16,11 +14,9 @@ from etcdpilot.console.backup_stores import find_where, with_lineage, with_store
 from etcdpilot.console.dialog import confirm
 from etcdpilot.console.groups import RenamedOption, Verbs
 from etcdpilot.console.invocation import FILE, OUTPUT, YES, Invocation, shared
+from etcdpilot.console.state_copies import TRUST_STATE_COPY, believes, passphrase
 from etcdpilot.console.text import clean
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.errors import SpecError
-
-PASSPHRASE = "ETCDPILOT_PASSPHRASE"
 
 
 @click.group(cls=Verbs)
@@ -183,7 +179,10 @@ def new_key(call: Invocation, target: str | None) -> None:
     is_flag=True,
     help="Use the state that this machine has, although it is outdated, and not that of a backup.",
 )
-def take_over(call: Invocation, url: str | None, key: str | None, this_copy: bool) -> None:
+@TRUST_STATE_COPY
+def take_over(
+    call: Invocation, url: str | None, key: str | None, this_copy: bool, trust_state_copy: bool
+) -> None:
     """Manage the cluster from this machine, because the old machine is lost.
 
     Needs the cluster file, the backup store, and the recovery key or its passphrase. Gets the state
@@ -191,7 +190,7 @@ def take_over(call: Invocation, url: str | None, key: str | None, this_copy: boo
     hosts. If the old machine returns, the hosts refuse its changes.
     """
     from etcdpilot.workflows.state import take_over as workflow
-    from etcdpilot.workflows.state.state_copies import recovery_secret
+    from etcdpilot.workflows.state.state_copies import recovery_key
 
     if this_copy and (url or key):
         raise click.UsageError("--this-copy uses no backup, so it needs neither a store nor a key.")
@@ -200,10 +199,14 @@ def take_over(call: Invocation, url: str | None, key: str | None, this_copy: boo
         workflow.require_own_copy(chosen)
     else:
         where = find_where(call.file, call.state, url, needs_hosts=True)
-        chosen, secret = where.chosen, partial(recovery_secret, key=key, passphrase=passphrase)
-        again = Command("state take-over").option("--decrypt-with", key).option("--store", url)
-        fetching = workflow.fetch_state(chosen.wanted, chosen.state, where.store, secret, again)
-        name = asyncio.run(fetching)
+        workflow.require_no_shared_state(where.chosen)
+        backup = where.chosen.wanted.backup
+        private = recovery_key(backup.recovery_key if backup else "", key, passphrase)
+        again = Command("state take-over", again=True).option("--decrypt-with", key)
+        decide = partial(believes, is_trusted=trust_state_copy)
+        request = workflow.StateRequest(private, again.option("--store", url), decide, say)
+        name = asyncio.run(workflow.fetch_state(where.chosen, [where.store], request))
+        chosen = call.select_cluster()  # its file may have a new `state.signed-by`
         source = f"from {clean(name)}"
     taken = {"cluster": chosen.wanted.name, "state": chosen.places.whole, "backup": name}
     if chosen.wanted.pods is not None:
@@ -221,21 +224,3 @@ def take_over(call: Invocation, url: str | None, key: str | None, this_copy: boo
             Command("upkeep install"),
         ),
     )
-
-
-def passphrase(*, confirm: bool = False) -> str:
-    """The passphrase, from the environment or the terminal. It is not an option, because other
-    users can read command lines."""
-    entered = os.environ.get(PASSPHRASE)
-    if entered is None and sys.stdin.isatty():
-        question = "New passphrase" if confirm else "Passphrase"
-        entered = str(
-            click.prompt(question, hide_input=True, confirmation_prompt=confirm, err=True)
-        )
-    if not entered:
-        raise SpecError(
-            "No passphrase was given.",
-            why="It cannot be asked for, because there is no terminal.",
-            remedy=f"Set ${PASSPHRASE}.",
-        )
-    return entered

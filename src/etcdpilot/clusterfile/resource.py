@@ -8,6 +8,7 @@ command, a login or another namespace. A new key of the cluster file is refused 
 from __future__ import annotations
 
 import ipaddress
+import re
 from collections.abc import Iterator, Mapping
 from copy import deepcopy
 from difflib import get_close_matches
@@ -49,6 +50,7 @@ ALLOWED = keys(
         "signed-by",
         copy=keys("store endpoint region secret"),
     ),
+    start=keys("from secret"),
     upkeep=keys("automatic windows changes-per-day repair-after"),
     auth=keys("enabled roles", users=keys("name roles login")),
     consumers=keys("program name etcd-user secret"),
@@ -62,6 +64,7 @@ def file_text(resource: Mapping[str, Any], name: ResourceName, tools_image: str)
     found = [*unlisted(spec, ALLOWED, ()), *other_problems(spec)]
     if found:
         raise invalid(name, [(path_text(path), what) for path, what in found])
+    spec.pop("start", None)  # only the operator reads it
     members = spec.pop("member-list", None) or spec.pop("members")
     if section(spec, "tls").get("mode") is False:  # how kubectl reads `off`
         spec["tls"]["mode"] = "off"
@@ -125,6 +128,9 @@ def other_problems(spec: Mapping[str, Any]) -> Iterator[tuple[Path, str]]:
         yield ("etcd", "version"), f"is missing; write a release, such as {max(NEWEST)}"
     if section(spec, "hosts").get("kind", "kubernetes") != "kubernetes":
         yield ("hosts", "kind"), "can only be kubernetes; remove it"
+    for key, value in section(spec, "start").items():
+        if not isinstance(value, str) or not re.fullmatch(r"\w[\w.-]*(/\w[\w.-]*)?", value):
+            yield ("start", key), "must be one name"
     if spec.get("backup") is not None:
         yield from store_problems(section(spec, "backup"), ("backup",))
     if isinstance(copy := section(spec, "backup").get("copy"), dict):

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from contextvars import ContextVar
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from etcdpilot.console.cluster_selection import Callback, select_cluster
+from etcdpilot.console.cluster_selection import Callback, NoClusterFile, select_cluster
 from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.text import clean
 from etcdpilot.libs.values import dataclass
@@ -70,6 +71,13 @@ with_lineage = click.option(
     callback=remember_for_reading,
     help="Use the backups of another cluster with this name. `backup list` shows the ID.",
 )
+with_cluster = click.option(
+    "--cluster",
+    metavar="NAME",
+    expose_value=False,
+    callback=lambda context, _, name: context.meta.update(cluster=name),
+    help="Without a cluster file: whose backups to read from --store.",
+)
 decrypt_with = click.option(
     "--decrypt-with",
     multiple=True,
@@ -93,7 +101,7 @@ def key_options() -> list[str]:
 
 def with_keys(command: Callback) -> Callback:
     """For every command that reads a backup."""
-    return decrypt_with(without_signature(with_lineage(command)))
+    return decrypt_with(without_signature(with_lineage(with_cluster(command))))
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,6 +120,64 @@ def find_where(
 
     chosen = select_cluster(file, state, needs_hosts=needs_hosts)
     return BackupLocation(store_of(chosen.wanted, chosen.state, url), chosen.wanted.name, chosen)
+
+
+def select_for_reading(file: str | None, state: str | None, url: str | None) -> SelectedCluster:
+    """Select the cluster. Stand-ins replace a missing cluster file, and an unusable state."""
+    from etcdpilot.model.spec.cluster import ClientAccess
+    from etcdpilot.model.spec.external import external_cluster
+    from etcdpilot.workflows.context.backup_stores import keyring_of
+
+    try:
+        cluster = select_cluster(file, state, needs_hosts=False)
+    except NoClusterFile:
+        if url is None:
+            raise
+        wanted = external_cluster(only_name_in(url), ClientAccess(()), ())
+        return SelectedCluster(Path(), wanted, empty_state(""), ())
+    try:
+        keyring_of(cluster.wanted, cluster.state).signing_key()
+    except EtcdpilotError as error:
+        if not url and not (cluster.wanted.backup and cluster.wanted.backup.store):
+            raise
+        return replace(cluster, state=empty_state(f"! {error.what} Reading without the state."))
+    return cluster
+
+
+def empty_state(notice: str) -> Path:
+    """Return a directory that lasts until the command ends. The notice is printed once."""
+    from tempfile import TemporaryDirectory
+
+    context = click.get_current_context()
+    if "empty state" not in context.meta:
+        context.meta["empty state"] = context.with_resource(TemporaryDirectory(prefix="etcdpilot-"))
+        click.echo(clean(notice), err=True, nl=bool(notice))
+    return Path(context.meta["empty state"])
+
+
+def names_in(store: SnapshotStore) -> list[str]:
+    """List the clusters that have backups there. The caller may be in an event loop."""
+    import asyncio
+    from concurrent.futures import ThreadPoolExecutor
+
+    with ThreadPoolExecutor(1) as thread:
+        files = thread.submit(asyncio.run, store.list()).result()
+    manifests = (x.name for x in files if x.name.endswith(".json") and x.name.count("/") == 1)
+    return sorted({name.partition("/")[0] for name in manifests})
+
+
+def only_name_in(url: str) -> str:
+    from etcdpilot.backups.store_urls import open_store
+
+    given = click.get_current_context().meta
+    names = [given["cluster"]] if given.get("cluster") else names_in(open_store(url))
+    if len(names) != 1:
+        raise SpecError(
+            f"{url} has backups of {', '.join(names) or 'no cluster'}.",
+            remedy="Choose one with --cluster NAME." if names else "Check --store.",
+        )
+    given["cluster"] = names[0]
+    return names[0]
 
 
 def other_folder(where: BackupLocation) -> Path | None:
@@ -143,7 +209,11 @@ class Finder:
 
     @property
     def where(self) -> BackupLocation:
-        return find_where(self.file, self.state, self.url)
+        from etcdpilot.workflows.context.backup_stores import store_of
+
+        chosen = select_for_reading(self.file, self.state, self.url)
+        store = store_of(chosen.wanted, chosen.state, self.url)
+        return BackupLocation(store, chosen.wanted.name, chosen)
 
     def keyring(self) -> Keyring:
         """That of the cluster. A file can also be read where there is no cluster file."""
@@ -151,7 +221,7 @@ class Finder:
         from etcdpilot.workflows.backup.backups import keyring_of
 
         try:
-            chosen = select_cluster(self.file, self.state, needs_hosts=False)
+            chosen = select_for_reading(self.file, self.state, None)
         except SpecError:
             if self.file is not None:
                 raise

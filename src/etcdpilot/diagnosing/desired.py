@@ -62,7 +62,9 @@ def not_built(evidence: ClusterEvidence) -> Iterator[Finding]:
             CLUSTER,
             "The cluster does not exist.",
             "There is a cluster file, but its cluster was not created yet, or it was destroyed.",
-            "Create it: " + Command("apply"),
+            Remedy(stored, "For an empty cluster:", Command("apply"))
+            if (stored := evidence.desired.stored_backups)
+            else "Create it: " + Command("apply"),
         )
 
 

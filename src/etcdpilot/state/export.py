@@ -36,6 +36,7 @@ if TYPE_CHECKING:
 MAGIC = b"etcdpilot state 1\n"
 SALT, NONCE = 16, 12
 ROUNDS, BLOCKS = 1 << 17, 8
+SIGNATURE = "signature"  # beside the records, in a copy that is stored with backups
 WRONG = "The passphrase is wrong, or the file was changed."
 
 
@@ -118,6 +119,7 @@ def files_of(payload: bytes, where: str) -> dict[str, bytes]:
         found = {name: base64.b64decode(text) for name, text in json.loads(payload).items()}
     except (ValueError, TypeError, AttributeError, RecursionError):
         raise SpecError(f"{where} does not contain a state directory.") from None
+    found.pop(SIGNATURE, None)
     if odd := [name for name in found if not is_exported(name)]:
         raise SpecError(
             f"{where} contains {odd[0]}, which does not belong in a state directory.",

@@ -227,5 +227,6 @@ SCHEDULES = Note("schedules.json", NotedSchedules, NotedSchedules(), if_damaged=
 
 # A shared state keeps them when it goes back to an earlier version. Hosts compare them with theirs.
 NEVER_REVERTED = (JOURNAL, CONTROLLER)
+ABOUT_HOSTS = {each.name for each in (MACHINES, LEFT, LAST_RUNS, ADDRESSES, ROLLOUT, OPERATIONS)}
 NOTES = tuple(each for each in globals().values() if isinstance(each, Note))
 EXPORTED = tuple(each for each in globals().values() if isinstance(each, Record | Family))

@@ -12,6 +12,7 @@ authenticated.
 from __future__ import annotations
 
 import base64
+import json
 import os
 import re
 from contextlib import suppress
@@ -19,12 +20,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.archives.formats import is_age
+from etcdpilot.libs.envelope.signatures import is_signed_by, sign
 from etcdpilot.model.advice import mention
 from etcdpilot.model.errors import SpecError
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.export import BLOCKS, ROUNDS, files_of, payload_of
+from etcdpilot.state.export import BLOCKS, ROUNDS, SIGNATURE, files_of, payload_of
 from etcdpilot.state.places import RecordPlaces
-from etcdpilot.state.records import CONTROLLER
+from etcdpilot.state.records import BACKUP_SIGNING, CONTROLLER
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
@@ -32,6 +34,7 @@ if TYPE_CHECKING:
 
 MAGIC = b"etcdpilot state for a key 1 "
 HEAD = re.compile(rb"%b([0-9]{1,12})\n" % MAGIC)
+PURPOSE = "etcdpilot/state-copy/1"
 SALT, KEY = 16, 32
 OTHER_KEY = "This key does not belong to the recovery key in the cluster file."
 
@@ -102,18 +105,22 @@ def _age_payload(copy: bytes, private: str) -> bytes | None:
 
 
 def seal_state(state: StateFolder, public: str) -> bytes:
-    """SpecError when there is nothing to copy."""
+    """Sign it if the cluster signs its backups. SpecError when there is nothing to copy."""
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PublicKey
 
+    document = json.loads(payload_of(state))
+    if signer := state.read(BACKUP_SIGNING):
+        document[SIGNATURE] = sign(signer.private, PURPOSE, document)
+    payload = json.dumps(document).encode()
     if is_for_age(public):
         import pyrage
 
         from etcdpilot.libs.envelope.keys import recipient_of
 
-        return pyrage.encrypt(payload_of(state), [recipient_of(public)])
+        return pyrage.encrypt(payload, [recipient_of(public)])
     head = MAGIC + str(state.read(CONTROLLER).generation).encode() + b"\n"
     key = X25519PublicKey.from_public_bytes(base64.b64decode(public)[:KEY])
-    return head + suite().encrypt(payload_of(state), key, info=head)
+    return head + suite().encrypt(payload, key, info=head)
 
 
 def generation_of(copy: bytes, private: str = "") -> int:
@@ -129,6 +136,18 @@ def generation_of(copy: bytes, private: str = "") -> int:
 
 def open_copy(copy: bytes, private: str, where: str) -> dict[str, bytes]:
     """Names and contents; SpecError if the key does not open it, or if it was changed."""
+    return files_of(_payload(copy, private, where), where)
+
+
+def is_signed_copy(copy: bytes, private: str, signers: tuple[str, ...]) -> bool:
+    with suppress(SpecError, ValueError, TypeError, RecursionError):
+        document = dict(json.loads(_payload(copy, private, "")))
+        signature = document.pop(SIGNATURE, "")
+        return any(is_signed_by(key, signature, PURPOSE, document) for key in signers)
+    return False
+
+
+def _payload(copy: bytes, private: str, where: str) -> bytes:
     from cryptography.exceptions import InvalidTag
 
     if is_age(copy):
@@ -142,7 +161,7 @@ def open_copy(copy: bytes, private: str, where: str) -> dict[str, bytes]:
             f"The key does not decrypt {where}.",
             why="It was encrypted for another recovery key, or the file was changed.",
         )
-    return files_of(payload, where)
+    return payload
 
 
 def suite() -> Suite:

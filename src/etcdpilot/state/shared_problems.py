@@ -59,6 +59,7 @@ def empty(url: str, *, has_copy: bool) -> StateProblem:
             if has_copy
             else "If the store is new or was emptied, run this on the machine that made the last change:",
             Command("state share"),
+            "" if has_copy else f"Otherwise, {mention('state take-over')} reads it from a backup.",
         ),
     )
 

@@ -10,7 +10,7 @@ import asyncio
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -22,6 +22,7 @@ from etcdpilot.features.operator.agenda import RoundOrder, RoundResult
 from etcdpilot.features.operator.approval import Approval, ApprovalState, approval_in
 from etcdpilot.features.operator.conditions import ResourceCondition, StatusProblem
 from etcdpilot.features.operator.file_confinement import confine
+from etcdpilot.features.operator.first_start import settle_first_start
 from etcdpilot.features.operator.log import log
 from etcdpilot.features.operator.requests import DESTROY
 from etcdpilot.features.operator.setback import Setback
@@ -143,6 +144,11 @@ class Round:
         self.failed_request = self.report.annotation(REQUEST) if self.problems else ""
         if gone := self.why_gone():
             return leave_alone(self.report, gone.reason, gone)
+        try:
+            await settle_first_start(self.report, self.cluster)
+        except EtcdpilotError as error:
+            problem = StatusProblem.of_error("NotStarted", error)
+            return replace(leave_alone(self.report, problem.reason, problem), settled=False)
         with self.noting("ChangeFailed"):
             await self.match_spec()
         if self.changed or self.problems:

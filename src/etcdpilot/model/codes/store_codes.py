@@ -46,6 +46,12 @@ STORE_CODES: dict[str, Explanation] = {
         "Another machine refuses these backups, because it cannot tell them from forged ones.",
         "Add the line that the finding prints.",
     ),
+    "BAK-015": Explanation(
+        "Nothing proves the copy of the state",
+        "No key in `backup.signed-by` has signed it, and no member is left that knows its CAs.",
+        "Whoever has forged it could read and write all keys of the restored cluster.",
+        "If only your team can write to the store, add --trust-state-copy. For new CAs, add --without-state.",
+    ),
     "BAK-010": Explanation(
         "The store has backups of another cluster with this name",
         "The store has nothing of this cluster, or the state that tells which backups are its own is missing.",

@@ -260,6 +260,7 @@ class DesiredState:
 
     plan: Plan  # what `apply` would do
     exists: bool = True  # the cluster was built before
+    stored_backups: Advice = ""  # if it does not exist: what speaks against an empty start
     being_destroyed: bool = False
     zones: tuple[tuple[str, str], ...] = ()  # member, failure domain
     lost: tuple[tuple[str, str], ...] = ()  # member, what became of its data: missing, older than …

@@ -419,8 +419,14 @@ def lost_member_warnings(inputs: RestoreInput) -> Iterator[Advice]:
 
 
 def auth_warnings(inputs: RestoreInput) -> Iterator[Advice]:
-    """A snapshot brings its own users, and whether authentication is enabled."""
+    """A snapshot brings its own users, and whether authentication is enabled, but no CAs."""
     source = inputs.restore.source
+    has_copies = inputs.wanted.backup and inputs.wanted.backup.recovery_key
+    if has_copies and not inputs.recorded.formed and any(authority_steps(inputs)):
+        yield (
+            "The cluster gets new CAs, so every client needs a new certificate. To keep the old CAs, restore from "
+            "the store, with the private key of `backup.recovery-key`."
+        )
     if differences := source.differences_from(inputs.wanted.auth):
         yield Remedy(
             "After the restore, authentication is as in the backup, not as in the cluster file:",

@@ -43,7 +43,19 @@ async def plan(context: ClusterContext) -> Plan:
     await settle_bootstrap(context)
     await include_returned_hosts(context)
     inputs = await look_at_whole_cluster(context)
-    return plan_from_inputs(context, inputs)
+    whole = plan_from_inputs(context, inputs)
+    return whole if inputs.has_formed else await with_stored_backups(context, whole)
+
+
+async def with_stored_backups(context: ClusterContext, first: Plan) -> Plan:
+    """Warn in the plan of a first start if the stores have backups of this name."""
+    if context.wanted.backup is None:
+        return first
+    from etcdpilot.workflows.context.store_survey import survey_stores
+
+    survey = await survey_stores(context.wanted, context.state.root)
+    warnings = ("This creates an empty cluster. " + survey.advice,) if survey.advice else ()
+    return replace(first, warnings=(*warnings, *first.warnings))
 
 
 async def prepare(context: ClusterContext, agreed: Plan) -> None:
@@ -172,7 +184,7 @@ async def start(context: ClusterContext) -> Plan:
     whole = plan_from_inputs(context, inputs)
     if not inputs.has_formed:
         if context.wanted.abilities.is_created_by_up:
-            return whole
+            return await with_stored_backups(context, whole)
         raise Refused(
             f"{context.wanted.name} does not exist yet, and `up` cannot create it on other machines.",
             why="`up` starts stopped members, and creates new clusters on this machine only.",

@@ -8,8 +8,9 @@ from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.backups.catalogue import list_backups, state_copies_of
-from etcdpilot.backups.interface import NAME, AlreadyThere, NotThere, SnapshotStore, StoredFile
+from etcdpilot.backups.catalogue import state_copies_of
+from etcdpilot.backups.interface import NAME, AlreadyThere, SnapshotStore, StoredFile
+from etcdpilot.backups.verification import backups
 from etcdpilot.model.errors import Busy, EtcdpilotError
 from etcdpilot.model.store_errors import StateUnavailable
 from etcdpilot.observing.clock import SystemClock
@@ -17,7 +18,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
 from etcdpilot.state.sealed_copy import seal_state
 from etcdpilot.workflows.change.cluster_lock import tell_on_stderr
-from etcdpilot.workflows.context.backup_stores import stores_of
+from etcdpilot.workflows.context.backup_stores import open_with_login
 
 if TYPE_CHECKING:
     from etcdpilot.libs.snapshot.values import Manifest
@@ -51,19 +52,18 @@ async def renew_state_copy(wanted: ClusterSpec, state: StateFolder) -> None:
     """Add a copy to this cluster's newest backup, with the lock. A store that fails does not stop
     the change."""
     assert wanted.backup is not None
-    try:
-        for store in stores_of(wanted, state.root):
+    for place in wanted.backup.stores:
+        try:
+            store = open_with_login(place, wanted, state.root)
             async with asyncio.timeout(STORE_SECONDS):
-                with suppress(NotThere):
-                    stored = await list_backups(store, wanted.name)
-                    if own := list(filter(stored.attribution.own.owns, stored.manifests)):
-                        copy = seal_state(state, wanted.backup.recovery_key)
-                        await add_copy(store, own[-1], copy)
-    except (EtcdpilotError, TimeoutError) as error:
-        why = error.what if isinstance(error, EtcdpilotError) else "The store does not answer."
-        tell_on_stderr(
-            f"The copy of the state in the backups is outdated now. {why} The next backup has a new one."
-        )
+                stored = await backups(store, wanted.name)
+                if own := list(filter(stored.attribution.own.owns, stored.manifests)):
+                    await add_copy(store, own[-1], seal_state(state, wanted.backup.recovery_key))
+        except (EtcdpilotError, TimeoutError) as error:
+            why = error.what if isinstance(error, EtcdpilotError) else "The store does not answer."
+            tell_on_stderr(
+                f"The copy of the state in {place.store or 'the backups'} is outdated now. {why} The next backup has a new one."
+            )
 
 
 async def add_copy(store: SnapshotStore, manifest: Manifest, copy: bytes) -> None:

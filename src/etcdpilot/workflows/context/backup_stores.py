@@ -40,7 +40,7 @@ def open_with_login(store: StoreSpec, wanted: ClusterSpec, root: Path) -> Snapsh
         from etcdpilot.workflows.context.named_secrets import store_login
 
         options |= store_login(wanted.pods, secret, root)
-    return open_store(store.store, options, keyring_of(wanted, root))
+    return open_store(store.store or str(root / LOCAL_STORE), options, keyring_of(wanted, root))
 
 
 def stores_of(wanted: ClusterSpec, root: Path) -> tuple[SnapshotStore, ...]:

@@ -294,6 +294,7 @@ async def diagnose_cluster(
             desired_state(context, inputs),
             auth=await compare_auth(context, inputs),
             outdated=outdated,
+            stored_backups="" if inputs.has_formed else await stored_backups(context),
         ),
         findings=(
             *certificates,
@@ -312,6 +313,12 @@ async def diagnose_cluster(
     if deep:
         evidence = await look_deeper(evidence, context.connection)
     return replace(diagnosis_of(evidence), inputs=inputs)
+
+
+async def stored_backups(context: ClusterContext) -> Remedy:
+    from etcdpilot.workflows.context.store_survey import survey_stores
+
+    return (await survey_stores(context.wanted, context.state.root)).advice
 
 
 async def pods_of_members(wanted: ClusterSpec) -> PodsEvidence | None:

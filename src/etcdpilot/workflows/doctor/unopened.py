@@ -9,8 +9,10 @@ from tempfile import TemporaryDirectory
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.hosts.cluster_hosts import hosts_of, open_tunnels
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.observing.certificates.member_hosts import look_at_hosts
@@ -18,6 +20,7 @@ from etcdpilot.observing.recorded_state import credentials, open_connection
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.change.returned_members import HOST_SECONDS
 from etcdpilot.workflows.context.adopted_state import assume_member, copy_certificate
+from etcdpilot.workflows.context.store_survey import survey_stores
 from etcdpilot.workflows.doctor.diagnose import ask_members, diagnosis_of, with_cause, with_log
 
 
@@ -40,6 +43,8 @@ async def diagnose_unopened(wanted: ClusterSpec, root: Path, error: EtcdpilotErr
         seen = await look_at_hosts(wanted, dict.fromkeys(wanted.names, ()), hosts, HOST_SECONDS)
     on_hosts = tuple(with_log(wanted, with_cause(name, host)) for name, host in seen)
     diagnosis = diagnosis_of(replace(evidence, managed=True, hosts=on_hosts))
+    if not any(host.value.data.has_member for _, host in seen if isinstance(host, Known)):
+        error.advice = Remedy((await survey_stores(wanted, root)).advice, error.advice)
     first = Finding("TOOL-007", Severity.ERROR, CLUSTER, error.what, error.why, error.advice)
     later = (replace(each, remedy="First solve TOOL-007.") for each in diagnosis.findings)
     unchecked = ("certificates, backups and the cluster file: see TOOL-007", *diagnosis.unchecked)

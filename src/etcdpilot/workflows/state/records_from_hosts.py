@@ -159,11 +159,7 @@ async def trusted_by_members(wanted: ClusterSpec, *, with_peers: bool = False) -
     files = tuple(each for each in found if isinstance(each, bytes))
     if not files:
         failed = next((each for each in found if isinstance(each, HostFailed)), None)
-        raise failed or SpecError(
-            f"No host has the CA of {wanted.name}.",
-            why="So it cannot be checked whether a copy of the state directory belongs to this cluster.",
-            remedy=Remedy("Create new CAs:", Command("pki rescue --new-ca")),
-        )
+        raise failed or SpecError(f"No host has the CA of {wanted.name}.")
     return files
 
 

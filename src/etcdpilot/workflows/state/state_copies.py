@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.user_files import read_bytes, read_password, read_text
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import DECRYPTION_KEY, STATE_EXPORT
 from etcdpilot.state import sealed_copy
@@ -66,6 +66,21 @@ def new_recovery_key(path: Path | None, passphrase: Callable[[], str]) -> str:
     private, public = sealed_copy.new_key()
     write_private(path, private.encode())
     return public
+
+
+def recovery_key(public: str, key: str | None, passphrase: Callable[[], str]) -> str:
+    """Return the private key from the file `key` or the passphrase. SpecError for a wrong one."""
+    if not public:
+        raise SpecError(
+            "The cluster file has no recovery key, so the backups contain no copy of the state directory.",
+            remedy=Remedy(
+                f"If you have a file that {mention('state export')} wrote:",
+                Command("state import FILE"),
+                "To take over with the state that is here:",
+                Command("state take-over --this-copy"),
+            ),
+        )
+    return sealed_copy.private_key_for(public, recovery_secret(public, key, passphrase))
 
 
 def recovery_secret(public: str, key: str | None, passphrase: Callable[[], str]) -> str:

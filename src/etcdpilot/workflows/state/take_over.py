@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.backups.catalogue import list_backups
 from etcdpilot.backups.interface import read_all
 from etcdpilot.backups.lineage import REQUESTED, Attribution, Lineage, timeline_of
-from etcdpilot.model.advice import Advice, Command, Remedy, mention
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
@@ -22,15 +24,26 @@ from etcdpilot.state.export import import_state
 from etcdpilot.state.lock import locked
 from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.record_types import file_record
-from etcdpilot.state.records import CONTROLLER, GENERATION, IDENTITY, IMPORTING
-from etcdpilot.state.sealed_copy import generation_of, open_copy, private_key_for
+from etcdpilot.state.records import (
+    ABOUT_HOSTS,
+    CONTROLLER,
+    GENERATION,
+    IDENTITY,
+    IMPORTING,
+    OPERATIONS,
+)
+from etcdpilot.state.sealed_copy import generation_of, is_signed_copy, open_copy
+from etcdpilot.state.shared_problems import StateFault, StateProblem
+from etcdpilot.state.vault import BEGUN
 from etcdpilot.workflows.change.cluster_lock import hosts_locked, keep_findings
 from etcdpilot.workflows.change.state_in_backups import LARGEST, may_be_a_copy, renew_state_copy
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
 from etcdpilot.workflows.state.records_from_hosts import catch_up, trusted_by_members
+from etcdpilot.workflows.state.share import share, shared_records
 
 if TYPE_CHECKING:
     from etcdpilot.backups.interface import SnapshotStore
+    from etcdpilot.libs.snapshot.values import Manifest
     from etcdpilot.model.spec.cluster import ClusterSpec
 
 COMMAND = "state take-over"
@@ -38,55 +51,116 @@ CLAIM = OpenOperation(OperationKind.TAKE_OVER, ("state", "take-over", "--this-co
 AT_ONCE = 8
 
 
-async def fetch_state(
-    wanted: ClusterSpec,
-    root: Path,
-    store: SnapshotStore,
-    secret: Callable[[str], str],
-    again: Command,
-) -> str:
-    """Bring the newest copy of the state directory here, and return its name. `claim` follows.
+class NoStateCopy(SpecError):
+    """The stores have no copy of this cluster's state."""
 
-    `secret` returns the key or the passphrase for a public key.
-    """
-    public = wanted.backup.recovery_key if wanted.backup else ""
-    present = StateFolder(root)
-    if present.places.is_shared and present.read(file_record(IDENTITY.name)):
-        raise nothing_to_take_over(present.places)
-    if not public:
-        raise SpecError(
-            "The cluster file has no recovery key, so the backups contain no copy of the state directory.",
-            remedy=Remedy(
-                f"If you have a file that {mention('state export')} wrote:",
-                Command("state import FILE"),
-                "To take over with the state that is here:",
-                Command("state take-over --this-copy"),
-            ),
-        )
-    copies = await stored_copies(store, wanted.name)
-    private = private_key_for(public, secret(public))
-    operator = ROOT if wanted.tls.issuer.issues_here else ""
-    trusted = await trusted_by_members(wanted)
+
+@dataclass(frozen=True, slots=True)
+class StateRequest:
+    """Says how to get the state from a store. `private`: the recovery key. `again` repeats the
+    command. `believes` decides on a copy that nothing proves. `backup` selects its lineage."""
+
+    private: str = field(repr=False)
+    again: Command
+    believes: Callable[[str], bool]
+    tell: Callable[[Advice], None]
+    backup: str = ""
+
+
+async def fetch_state(
+    cluster: SelectedCluster,
+    stores: Sequence[SnapshotStore],
+    request: StateRequest,
+    *,
+    is_site_lost: bool = False,
+) -> str:
+    """Import the newest copy of the state, and return its name. `claim` or a restore follows."""
+    wanted = cluster.wanted
+    trusted: Sequence[bytes] = ()
+    with suppress(SpecError):  # no host has a CA
+        trusted = () if is_site_lost else await trusted_by_members(wanted)
+    copies = [each for store in stores for each in await stored_copies(store, wanted.name)]
     if REQUESTED.get() or not trusted:
-        copies = await of_one_lineage(copies, store, wanted.name)
-    name, found = newest_of_cluster(copies, private, trusted, operator)
-    with locked(StateFolder(root), COMMAND, SystemClock().now()) as state:
-        then = CLAIM if wanted.abilities.has_shell else None
-        import_state(state, wanted.name, found, name, tuple(map(str, again.words)), then)
+        copies = await of_one_lineage(copies, stores, wanted.name, request.backup)
+    if not copies:
+        raise NoStateCopy(
+            f"There is no copy of the state directory of {wanted.name} in {stores[0].url}.",
+            why="Backups contain one only if `backup: {recovery-key: …}` was in the cluster file when they were taken.",
+        )
+    if is_site_lost or (wanted.encrypted and not trusted):
+        name, found = believed_copy(copies, wanted, request)
+        found = without_hosts(found)
+    else:
+        operator = ROOT if wanted.tls.issuer.issues_here else ""
+        name, found = newest_of_cluster(copies, request.private, trusted, operator)
+    share_again(cluster, request.tell)
+    with locked(StateFolder(cluster.state), COMMAND, SystemClock().now()) as state:
+        then = CLAIM if wanted.abilities.has_shell and not is_site_lost else None
+        import_state(state, wanted.name, found, name, tuple(map(str, request.again.words)), then)
     return name
 
 
+def believed_copy(
+    copies: Sequence[tuple[str, bytes]], wanted: ClusterSpec, request: StateRequest
+) -> tuple[str, dict[str, bytes]]:
+    """Return the newest signed copy. Without one, the user must vouch for the newest."""
+    signers = wanted.backup.keys.signed_by if wanted.backup else ()
+    signed = [each for each in copies if is_signed_copy(each[1], request.private, signers)]
+    name, found = newest_of_cluster(signed or copies, request.private)
+    if (last := max(copies)[0]) != name:
+        request.tell(f"! The later {last} is damaged, outdated, or not signed by a trusted key.")
+    what = f"No key in `backup.signed-by` has signed {name}."
+    why = "Whoever can write to the store could have forged this copy of the state, with its CAs."
+    if signed or request.believes(f"{what} {why}"):
+        return name, found
+    trusting = request.again.plus("--trust-state-copy")
+    raise Refused(what, why=why, remedy=Remedy("If you trust the store:", trusting), code="BAK-015")
+
+
+def without_hosts(found: dict[str, bytes]) -> dict[str, bytes]:
+    """Leave out what a state knows of its lost hosts, and the unfinished work on them."""
+    operations = OPERATIONS.value_of(found.get(OPERATIONS.name), RecordPlaces(Path()))
+    kept = {name: content for name, content in found.items() if name not in ABOUT_HOSTS}
+    if rotations := OPERATIONS.content_of(tuple(each for each in operations if each.rotation)):
+        kept[OPERATIONS.name] = rotations  # its phase decides which CA signs
+    return kept
+
+
+def has_lost_shared_state(state: StateFolder) -> bool:
+    problem = state.store.problem()
+    return isinstance(problem, StateProblem) and problem.fault is StateFault.EMPTY
+
+
+def share_again(cluster: SelectedCluster, tell: Callable[[Advice], None]) -> None:
+    """Begin a lost shared state anew. Its signing key was lost too, so the cluster file changes."""
+    if has_lost_shared_state(StateFolder(cluster.state)):
+        shared_records(cluster).folder.write(BEGUN, b"")
+        if share(cluster, lambda plan: None).edits_file:
+            tell(f"! The shared state begins anew. Commit `state.signed-by` in {cluster.file}.")
+
+
 async def of_one_lineage(
-    copies: list[tuple[str, bytes]], store: SnapshotStore, cluster: str
+    copies: list[tuple[str, bytes]], stores: Sequence[SnapshotStore], cluster: str, backup: str
 ) -> list[tuple[str, bytes]]:
     """Leave out the copies of other clusters. The state here may be outdated, so it is ignored."""
-    stems = {name.removesuffix(".state").partition(".v0")[0] for name, _ in copies}
-    manifests = [x for x in (await list_backups(store, cluster)).manifests if x.name in stems]
+    manifests: list[Manifest] = []
+    for store in stores:
+        store.keyring = replace(store.keyring, state=None)
+        manifests += (await list_backups(store, cluster)).manifests
     attribution = Attribution.of(Lineage(), manifests)
+    if named := [each for each in manifests if each.name.partition("/")[2] in backup]:
+        attribution = replace(attribution, requested=timeline_of(named[0]))
     selected = {timeline_of(each) for each in manifests if attribution.selects_backup(each)}
-    attribution.require_one(selected, map(timeline_of, manifests), store.url)
+    attribution.require_one(selected, map(timeline_of, manifests), stores[0].url)
     foreign = tuple(each.name for each in manifests if timeline_of(each) not in selected)
     return [(name, copy) for name, copy in copies if not name.startswith(foreign)]
+
+
+def require_no_shared_state(cluster: SelectedCluster) -> None:
+    state = StateFolder(cluster.state)
+    is_shared = state.places.is_shared and not has_lost_shared_state(state)
+    if is_shared and state.read(file_record(IDENTITY.name)) and not state.read(IMPORTING):
+        raise nothing_to_take_over(state.places)
 
 
 def nothing_to_take_over(places: RecordPlaces) -> Refused:
@@ -117,13 +191,7 @@ async def stored_copies(store: SnapshotStore, cluster: str) -> list[tuple[str, b
             return name, await read_all(store, name, LARGEST)
 
     names = [each.name for each in await store.list(f"{cluster}/") if may_be_a_copy(each)]
-    copies = await asyncio.gather(*map(read, names))
-    if not copies:
-        raise SpecError(
-            f"There is no copy of the state directory of {cluster} in {store.url}.",
-            why="Backups contain one only if `backup: {recovery-key: …}` was in the cluster file when they were taken.",
-        )
-    return copies
+    return await asyncio.gather(*map(read, names))
 
 
 def newest_of_cluster(

@@ -1,0 +1,59 @@
+"""Asks for what opens a copy of the state, and whether to believe one."""
+
+from __future__ import annotations
+
+import os
+import sys
+from contextlib import suppress
+
+import click
+
+from etcdpilot.console.dialog import ask
+from etcdpilot.console.text import wrapped
+from etcdpilot.model.errors import SpecError
+
+PASSPHRASE = "ETCDPILOT_PASSPHRASE"
+TRUST_STATE_COPY = click.option(
+    "--trust-state-copy",
+    is_flag=True,
+    help="Accept a copy of the state that no key in `backup.signed-by` has signed. --yes does not.",
+)
+
+
+def believes(doubt: str, *, is_trusted: bool) -> bool:
+    if is_trusted or not sys.stdin.isatty():
+        return is_trusted
+    click.echo(wrapped("", doubt, err=True), err=True)
+    return ask("Use its CAs and passwords anyway?")
+
+
+def given_recovery_key(public: str) -> str:
+    """Return the private key if the user has given it. The keys may be only for the backups."""
+    from etcdpilot.state.sealed_copy import needs_passphrase
+    from etcdpilot.workflows.context.shared_places import key_files
+    from etcdpilot.workflows.state.state_copies import recovery_key
+
+    if needs_passphrase(public) and (PASSPHRASE in os.environ or sys.stdin.isatty()):
+        return recovery_key(public, None, passphrase)
+    for file in key_files():
+        with suppress(SpecError):
+            return recovery_key(public, file, passphrase)
+    return ""
+
+
+def passphrase(*, confirm: bool = False) -> str:
+    """The passphrase, from the environment or the terminal. It is not an option, because other
+    users can read command lines."""
+    entered = os.environ.get(PASSPHRASE)
+    if entered is None and sys.stdin.isatty():
+        question = "New passphrase" if confirm else "Passphrase"
+        entered = str(
+            click.prompt(question, hide_input=True, confirmation_prompt=confirm, err=True)
+        )
+    if not entered:
+        raise SpecError(
+            "No passphrase was given.",
+            why="It cannot be asked for, because there is no terminal.",
+            remedy=f"Set ${PASSPHRASE}.",
+        )
+    return entered

@@ -1,0 +1,86 @@
+"""Prepares a restore after the loss of the hosts and the state."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+
+from etcdpilot.backups.lineage import REQUESTED, UnclearLineage, timeline_of
+from etcdpilot.backups.verification import backups
+from etcdpilot.hosts.cluster_hosts import hosts_of
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.knowledge import Known
+from etcdpilot.observing.certificates.member_hosts import look_at_hosts
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import IMPORTING
+from etcdpilot.state.restores import unfinished
+from etcdpilot.workflows.change.returned_members import HOST_SECONDS
+from etcdpilot.workflows.change.state_in_backups import STORE_SECONDS
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.store_survey import survey_stores
+from etcdpilot.workflows.state.take_over import (
+    NoStateCopy,
+    StateRequest,
+    fetch_state,
+    has_lost_shared_state,
+    share_again,
+)
+
+
+async def is_site_lost(cluster: SelectedCluster) -> bool:
+    """Tell whether the state knows no cluster, and no host shows a member."""
+    wanted, state = cluster.wanted, StateFolder(cluster.state)
+    if not has_lost_shared_state(state) and not state.read(IMPORTING):
+        identity = state.identity()
+        if unfinished(state) or (identity is not None and identity.formed):
+            return False
+    hosts = hosts_of(wanted)
+    try:
+        seen = await look_at_hosts(wanted, dict.fromkeys(wanted.names, ()), hosts, HOST_SECONDS)
+    finally:
+        await hosts.close()
+    return not any(host.value.data.has_member for _, host in seen if isinstance(host, Known))
+
+
+async def recover_state(cluster: SelectedCluster, request: StateRequest, url: str | None) -> None:
+    """Bring the state back if there is a copy, and a key for it."""
+    survey = await survey_stores(cluster.wanted, cluster.state, url, STORE_SECONDS)
+    if survey.unknown and not survey.stores:
+        raise SpecError("No backup can be read.", why="\n".join(survey.unknown))
+    if not survey.stores:
+        return
+    if request.private:
+        with suppress(NoStateCopy):  # the plan warns of new CAs
+            name = await fetch_state(cluster, survey.stores, request, is_site_lost=True)
+            request.tell(f"The state from {name} is in {cluster.places.whole} now.")
+    share_again(cluster, request.tell)
+    if survey.has_changes and request.backup == "latest":
+        request.tell("! To restore the recorded changes too: " + Command("restore --at latest"))
+
+
+async def check_predecessor(
+    cluster: SelectedCluster, url: str | None, tell: Callable[[Advice], None]
+) -> None:
+    """Before `latest` is restored, name a cluster that has ended before this one began. Refuse if
+    this one is empty: it was probably built by mistake, after the loss of the other."""
+    if REQUESTED.get() or unfinished(StateFolder(cluster.state)):
+        return None
+    for store in (await survey_stores(cluster.wanted, cluster.state, url)).stores:
+        stored = await backups(store, cluster.wanted.name)
+        attribution = stored.attribution
+        own = list(filter(attribution.own.owns, stored.manifests))
+        others = [each for each in stored.manifests if not attribution.own.owns(each)]
+        if not own or not others or others[-1].taken_at > own[0].taken_at:
+            continue
+        earlier, present = (attribution.lineage_of(timeline_of(x[-1])) for x in (others, own))
+        what = f"{store.url} also has backups of an earlier cluster with this name."
+        to_earlier = Command("restore --lineage {}", earlier, again=True)
+        if any(each.keys for each in own):
+            return tell(Remedy(f"! {what} To restore that one instead:", to_earlier))
+        to_present = Command("restore --lineage {}", present, again=True)
+        raise UnclearLineage(
+            f"{what} Nothing was changed.",
+            why="The snapshots of the present cluster have no keys.",
+            remedy=Remedy("Restore the earlier one:", to_earlier, "Or this one:", to_present),
+        )

@@ -1,0 +1,112 @@
+"""The hosts or the namespace are lost together with the state. One restore brings all back."""
+
+import re
+import shutil
+
+import pytest
+
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import CLIENT_CA
+from tests.extent import only_long
+from tests.simulation import sharing
+from tests.simulation.health import why_unhealthy
+from tests.simulation.terminal import KILLED
+from tests.simulation.world.machine import Machine
+
+KINDS = ("StatefulSet", "Pod", "PersistentVolumeClaim", "Secret", "ConfigMap", "Service", "Lease")
+
+
+def protect(user, *, is_shared=False):
+    """Take a signed backup, and return the CA of the clients."""
+    site = user.site
+    with site.editing() as document:
+        document["backup"]["encrypt-to"] = [document["backup"]["recovery-key"]]
+    signer = re.search(r"ssh-ed25519 [^\]]+", site.must("backup", "save"))[0]
+    with site.editing() as document:
+        document["backup"]["signed-by"] = [signer]
+    site.export_key(site.home / "recovery.key")
+    if is_shared:
+        sharing.edit_keys(user, 0)
+        site.must("state", "share")
+    return StateFolder(site.state).read(CLIENT_CA)
+
+
+def lose_site(user):
+    world = user.world
+    if world.kubernetes:
+        for each in (x for kind in KINDS for x in list(world.kubernetes.objects.all(kind))):
+            world.kubernetes.delete(each)
+        for _ in range(3):
+            world.pass_time(60)
+    else:
+        for address, machine in world.machines.items():
+            world.power_off(machine)
+            vars(machine).update(vars(Machine(address)))
+    world.settle()
+    world.promises.forget_destroyed(world.machines.values())
+    user.site.lose_local_state()
+    shutil.rmtree(sharing.store_of(user.site), ignore_errors=True)
+
+
+def restore(user, ca):
+    result = user.type("restore latest")
+    assert result.code == 0 and "anyway" not in result.text, result.text
+    assert StateFolder(user.site.state).read(CLIENT_CA) == ca
+
+
+@pytest.mark.parametrize(
+    "variant",
+    [
+        {"auth": True},
+        pytest.param({"in_pods": True}, marks=only_long),
+        pytest.param({"tls": "off", "auth": True}, marks=only_long),
+        pytest.param({"origin": "adopted"}, marks=only_long),
+        pytest.param({"tls": "signer"}, marks=only_long),
+    ],
+    ids=str,
+)
+def test_the_advised_restore_brings_back_the_cas(begin, variant):
+    user = begin(**variant)
+    ca = protect(user)
+    lose_site(user)
+    for command in ("doctor", "repair"):
+        assert "restore latest --decrypt-with FILE" in user.type(command).text, user.transcript[-1]
+    restore(user, ca)
+    assert user.type("apply").code == 0, user.transcript[-1]
+    assert why_unhealthy(user) == ""
+
+
+@only_long
+@pytest.mark.parametrize("place", ["directory", "shared", "pods"])
+def test_the_same_command_finishes_after_a_kill_at_any_moment(begin, place):
+    user = begin(in_pods=place == "pods", members=1)
+    ca = protect(user, is_shared=place == "shared")
+    store = user.site.home / "backups"
+    before = set(store.glob("*/*"))
+    for moment in range(1, 200):
+        lose_site(user)
+        for path in set(store.glob("*/*")) - before:
+            path.unlink()
+        if (code := user.type("restore latest", killed_at=moment).code) != KILLED:
+            break
+        restore(user, ca)
+    assert code == 0 and moment > 15, user.transcript[-1]
+
+
+@only_long
+def test_a_rotation_after_the_last_backup_is_not_undone(begin):
+    user = begin()
+    protect(user)
+    user.site.must("pki", "rotate-ca", "--until", "trusted")
+    ca = StateFolder(user.site.state).read(CLIENT_CA)
+    lose_site(user)
+    restore(user, ca)
+    assert user.type("pki rotate-ca").code == 0, user.transcript[-1]
+
+
+def test_a_machine_without_the_state_does_not_restore_over_running_members(begin):
+    user = begin(members=1)
+    protect(user)
+    user.site.lose_local_state()
+    assert user.type("restore latest").code == 3
+    assert StateFolder(user.site.state).identity() is None
