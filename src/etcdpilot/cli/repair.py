@@ -25,6 +25,10 @@ PATH = click.Path(exists=True, resolve_path=True)
 @click.option("--accept-guess", is_flag=True, help="Allow corrections that are only likely.")
 @click.option("--new-ca", is_flag=True, help="Allow a new CA. Clients then need new certificates.")
 @click.option("--backup", type=PATH, help="If data is lost, take the keys from this backup.")
+@click.option(
+    "--data-dir", type=FOLDER, help="Repair only this data of a stopped member, in place."
+)
+@click.option("--wal-dir", type=FOLDER, help="With --data-dir: the member's separate WAL.")
 @click.option("--etcd-dir", type=FOLDER, help="For an adoption: directory with etcd's binaries.")
 @click.option("--ca-key", type=PATH, help="For an adoption: the key of the cluster's CA.")
 @invocation.shared(invocation.ENDPOINTS)
@@ -34,6 +38,8 @@ def repair(
     lost: tuple[str, ...],
     member: str | None,
     backup: str | None,
+    data_dir: str | None,
+    wal_dir: str | None,
     etcd_dir: str | None,
     ca_key: str | None,
     **allowed: bool,
@@ -44,10 +50,13 @@ def repair(
     host, one of several histories, or a guess: these have their own options. Exits with 1 if a
     fault is left, and with 3 if an answer is missing."""
     from etcdpilot.console.documents import dump
+    from etcdpilot.console.repair.data_directory import repair_directory
     from etcdpilot.console.repair.loop import RepairLoop
     from etcdpilot.files.scratch import scratch_folder
     from etcdpilot.workflows.members.adopt import AdoptionOptions
 
+    if wal_dir and not data_dir:
+        raise click.UsageError("--wal-dir needs --data-dir.")
     answers: list[tuple[str, ...]] = [("--lost", name) for name in lost]
     answers += [("--member", member)] if member else []
     answers += [("--" + name.replace("_", "-"),) for name, is_set in allowed.items() if is_set]
@@ -60,7 +69,10 @@ def repair(
         loop = RepairLoop(call, answers, adoption, scratch, backup, dry_run)
         report = loop.report
         try:
-            loop.run()
+            if data_dir:
+                repair_directory(loop, data_dir, wal_dir, member)
+            else:
+                loop.run()
         except EtcdpilotError as error:
             if not report.causes:
                 raise

@@ -115,6 +115,8 @@ def name_own_etcd(missing: SpecError, command_path: str) -> None:
                 "If etcdpilot manages the cluster, name its file with -f. For any other cluster, also a broken one:",
                 Command("adopt HOST… > cluster.yaml"),
                 again,
+                "For a single stopped member, also one in a container:",
+                Command("repair --data-dir DIR --backup FILE", selects=False),
             )
         return
     manager = found[0].manager

@@ -38,7 +38,11 @@ def salvaged_file_text(saved: SalvagedFile) -> str:
 
 
 def next_step(saved: SalvagedFile) -> Remedy:
-    restore = Command("restore {}", str(saved.out))
+    restore = Remedy(
+        Command("restore {}", str(saved.out)),
+        "Without a cluster file, stop the member, and put it into its data directory:",
+        Command("repair --data-dir DIR --backup {}", str(saved.out), selects=False),
+    )
     if saved.result.is_complete:
         return Remedy(f"Wrote {saved.out}. Restore it with:", restore)
     return Remedy(

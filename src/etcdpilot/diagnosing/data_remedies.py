@@ -9,7 +9,6 @@ WAL has everything. No step deletes a file.
 from __future__ import annotations
 
 import posixpath
-import re
 
 from etcdpilot.diagnosing.cluster_state import members_of, quorum_of, standing
 from etcdpilot.diagnosing.option_edits import change_options, installed_as, target_of
@@ -350,14 +349,9 @@ def by_repair(
 
 def saving(member: FailedMember, evidence: ClusterEvidence) -> Command:
     asked = member.asked
-    command = Command(
-        "recover data {} --out {}", asked.data, salvaged(member, evidence), selects=False
-    )
+    file = f"{asked.data}-{suffix(evidence)}.db"
+    command = Command("recover data {} --out {}", asked.data, file, selects=False)
     return command.option("--wal-dir", asked.options.get("wal-dir"))
-
-
-def salvaged(member: FailedMember, evidence: ClusterEvidence) -> str:
-    return f"{member.asked.data}-{suffix(evidence)}.db"
 
 
 def with_survivors(spoiled: tuple[FailedMember, ...], evidence: ClusterEvidence) -> Remedy:
@@ -370,31 +364,13 @@ def salvaging_by_hand(
     member: FailedMember, spoiled: tuple[FailedMember, ...], evidence: ClusterEvidence
 ) -> Remedy:
     asked, manager = member.asked, evidence.manager_of(member.asked.name)
-    new = f"{asked.data}/member.restored-{suffix(evidence)}"
-    program = "etcdctl" if member.log.version.startswith(("3.3.", "3.4.")) else "etcdutl"
-    restore = Command.shell(
-        "{} snapshot restore {} --data-dir {} --name {} --initial-cluster {} "
-        "--initial-advertise-peer-urls {}",
-        *(program, salvaged(member, evidence), new, asked.name),
-        *(f"{asked.name}={asked.peer_urls[0]}", asked.peer_urls[0]),
-    ).option("--wal-dir", asked.options.get("wal-dir"))
-    if not manager.can_be_adopted and re.match(r"3\.(5\.\d\d|[6-9]\.)", member.log.version):
-        restore = restore.plus(
-            "--bump-revision 1000000000 --mark-compacted"
-        )  # for the caches of Kubernetes
-    places = [f"{asked.data}/member", *([asked.wal] if "wal-dir" in asked.options else [])]
     others = tuple(each.name for each in spoiled if each is not member)
+    repair = Command("repair --data-dir {}", asked.data, selects=False)
     return Remedy(
-        "Salvage its data, and restore that as a cluster of one member.",
         f"First stop {listed(others)}." if others else "",
-        f"{on_host(member)}, save what its database and its WAL hold. This says what is lost:",
+        f"{on_host(member)}, salvage its data in place. This says what is lost, and asks:",
         stopping(member, evidence),
-        saving(member, evidence),
-        f"Restore that, or a backup if it has more, with the {program} of etcd's release archive:",
-        renaming(member, evidence),
-        restore,
-        Command.shell("mv -T {} {}", f"{new}/member", places[0]),
-        Command.shell("chown -R {} {}", f"{asked.user}:", places) if asked.user else None,
-        manager.resume,
+        repair.plus("--rebuild") if others else repair,
+        manager.after_repair,
         "Then this says how the others join: " + LOOK_AT_ALL if others else "",
     )

@@ -25,6 +25,7 @@ from etcdpilot.console.invocation import Invocation
 from etcdpilot.console.recoveries import recover_cluster
 from etcdpilot.console.repair.dialog import RepairDialog
 from etcdpilot.console.repair.questions import ACCEPT_LOSS, Option, answer_to
+from etcdpilot.console.repair.rebuild import RebuildDialog
 from etcdpilot.console.repair.report import RepairReport
 from etcdpilot.console.restores import after_text
 from etcdpilot.console.text import indented, wrapped
@@ -46,6 +47,7 @@ from etcdpilot.workflows.repair import external
 from etcdpilot.workflows.repair.adoption import adopt, earlier_adoption
 from etcdpilot.workflows.repair.external import REPAIR, next_external_step, question_about_guess
 from etcdpilot.workflows.repair.next_step import next_step
+from etcdpilot.workflows.repair.rebuild import Rebuild
 from etcdpilot.workflows.repair.trials import after_edits
 
 MOST_ROUNDS = 40
@@ -151,6 +153,12 @@ class RepairLoop:
             asyncio.run(self.preview(repair))
             raise LeftUnhealthy("A repair is needed. This dry run has changed nothing.")
         self.attempt(repair, diagnosis)
+
+    def rebuild(self, rebuild: Rebuild, *, is_directory: bool = False) -> RebuildDialog:
+        options = (self.call, self.answers, self.backup, self.dry_run)
+        dialog = RebuildDialog(*options, self.report, rebuild, is_directory)
+        asyncio.run(dialog.run())
+        return dialog
 
     def show_causes(self, step: Repair | Question, diagnosis: Diagnosis) -> None:
         """Show each cause once. One step may make the edits of several findings."""

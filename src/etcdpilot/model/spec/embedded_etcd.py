@@ -97,6 +97,11 @@ class K3s(Manager):
             self.start,
         )
 
+    @property
+    def after_repair(self) -> Remedy:
+        """With the file that a removed member gets, it would set the repaired data aside."""
+        return Remedy(Command.shell("rm -f {}/etcd/tombstone", self.database), self.start)
+
     def pointing_at(self, server: str) -> str:
         """Flags count before the files, and the files before the variables."""
         return (

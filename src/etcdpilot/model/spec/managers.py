@@ -132,6 +132,11 @@ class Manager:
         return self.start
 
     @property
+    def after_repair(self) -> Remedy:
+        """Start it with data that was replaced in place."""
+        return Remedy(self.resume)
+
+    @property
     @copy_first
     def restart(self) -> Remedy:
         return Remedy(Command.shell("systemctl restart {}", self.unit))

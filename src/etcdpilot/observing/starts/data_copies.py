@@ -9,12 +9,13 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from etcdpilot.drivers.interface import Driver
+from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.hosts.wal_extent import log_end
 from etcdpilot.model.state.old_logs import LogEnd
 
 
 @asynccontextmanager
-async def copy_of_data(driver: Driver, folder: Path) -> AsyncIterator[Path]:
+async def copy_of_data(driver: Driver | MemberData, folder: Path) -> AsyncIterator[Path]:
     """`folder` is deleted afterwards."""
     shutil.rmtree(folder, ignore_errors=True)
     try:
@@ -24,6 +25,6 @@ async def copy_of_data(driver: Driver, folder: Path) -> AsyncIterator[Path]:
         await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
 
 
-async def end_of_log(driver: Driver, folder: Path) -> LogEnd:
+async def end_of_log(driver: Driver | MemberData, folder: Path) -> LogEnd:
     async with copy_of_data(driver, folder) as data:
         return await asyncio.to_thread(log_end, data / "member" / "wal")

@@ -30,6 +30,7 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.files.permissions import make_directory
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
+from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.hosts.wal_extent import log_end
 from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.libs.identifiers import as_hex
@@ -85,7 +86,7 @@ class SurvivorCollector:
     stopped: tuple[str, ...]
     wanted: ClusterSpec
     hosts: ClusterHosts
-    connection: ClusterConnection
+    connection: ClusterConnection | None  # needed for those that run
     state: StateFolder
     clock: Clock
     floor: RevisionFloor
@@ -265,13 +266,14 @@ class SurvivorCollector:
             recovery_folder(self.state), ignore_errors=True
         )  # also copies that could not be used
 
-    def driver(self, name: str) -> Driver:
+    def driver(self, name: str) -> Driver | MemberData:
         return driver_of(self.wanted, name, self.hosts)
 
     def place_of(self, name: str) -> Path:
         return (recovery_folder(self.state) / f"{name}.db").absolute()
 
     async def from_snapshot(self, name: str) -> Survivor:
+        assert self.connection is not None
         store = DirectoryStore(self.state.backups)
         saved = await save_to_store(self.connection, name, self.wanted.name, store, self.clock)
         path = self.state.backups / saved.manifest.snapshot_name

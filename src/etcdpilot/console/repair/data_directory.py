@@ -1,0 +1,54 @@
+"""`repair --data-dir`: repairs the data of a stopped member on this machine."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from dataclasses import replace
+from pathlib import Path
+
+from etcdpilot.console.advice import say
+from etcdpilot.console.repair.loop import RepairLoop
+from etcdpilot.console.text import wrapped
+from etcdpilot.etcd.cluster_connection import ClientConfig
+from etcdpilot.hosts.member_data import MemberData
+from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.state.installed import LogSource, manager_of
+from etcdpilot.observing.installed.own_machine import find_own_etcds
+from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.repair.external import OWN_FILE, is_ours
+from etcdpilot.workflows.repair.rebuild import Rebuild
+from etcdpilot.workflows.repair.stopped_data import StoppedByUser
+
+
+def repair_directory(loop: RepairLoop, path: str, wal: str | None, name: str | None) -> None:
+    external = loop.call.external
+    if external.endpoints or external.hosts.hosts or external.pods.pods:
+        raise SpecError("--data-dir cannot be used with --endpoints, --host or --pods.")
+    folder = Path(path.removesuffix("/member"))
+    if not all(os.access(x, os.W_OK) for x in (folder, *folder.glob("member"))):
+        raise Refused(f"You may not change {folder}.", remedy="Run this as root.", code="REF-048")
+    found = tuple(x for x in find_own_etcds() if os.path.realpath(x.data) == str(folder))
+    if is_ours(ClientConfig((), installed=found)):
+        raise SpecError("--data-dir is for members that something else manages.", remedy=OWN_FILE)
+    place = StartQuestion(name or folder.name, {}, str(folder), LogSource())
+    place = question_about(found[0]) if found else place
+    if wal:
+        place = replace(place, options={**place.options, "wal-dir": wal})
+    elif not found and Path(place.snap).exists() and not Path(place.wal).exists():
+        remedy = "Pass the member's --wal-dir. If its WAL is lost, create that directory."
+        raise SpecError(f"There is no {place.wal}.", remedy=remedy)
+    data = MemberData(LocalMachine().run, place)
+    user = StoppedByUser(data, next(iter(found), None))
+    say("… checking that nothing starts etcd with this data")
+    asyncio.run(user.stop(place.name))
+    dialog = loop.rebuild(Rebuild({place.name: data}, user), is_directory=True)
+    manager = manager_of(found, place.name)
+    start = Remedy("Now start the member.", manager.after_repair if found else None)
+    if not loop.report.changes:
+        start += "\nIf its cluster has lost the quorum for good, pass --rebuild instead."
+    others = manager.rejoining(dialog.left_out) if dialog.left_out else None
+    say(wrapped("", Remedy(manager.page and manager.notice, start, others)))

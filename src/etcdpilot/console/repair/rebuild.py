@@ -1,0 +1,164 @@
+"""Leads through a rebuild in place: chooses the data, says what is lost, asks, and reports."""
+
+from __future__ import annotations
+
+import sys
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+
+from etcdpilot.console.advice import say
+from etcdpilot.console.backup_stores import Finder
+from etcdpilot.console.dialog import confirm
+from etcdpilot.console.invocation import Invocation
+from etcdpilot.console.recoveries import survivors_text
+from etcdpilot.console.repair.questions import ACCEPT_LOSS, Option
+from etcdpilot.console.repair.report import RepairReport
+from etcdpilot.console.text import clean, wrapped
+from etcdpilot.files.scratch import scratch_folder
+from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.tables import read_tables
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import LeftUnhealthy, Refused
+from etcdpilot.model.etcd.revisions import BUMP, revision_by_clock
+from etcdpilot.model.reports.survivors import loses_least, losses
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.restore_record import RestoreSource
+from etcdpilot.observing.restore_source import Terms, judged_source
+from etcdpilot.state.directory import StateFolder, state_home
+from etcdpilot.state.lock import locked
+from etcdpilot.workflows.repair.rebuild import NewCluster, Rebuild
+from etcdpilot.workflows.repair.remains import Remains
+
+AGAIN = Command("repair", again=True)
+REBUILD = ("--rebuild",)
+
+
+@dataclass
+class RebuildDialog:
+    call: Invocation
+    answers: list[Option]
+    backup: str | None
+    dry_run: bool
+    report: RepairReport
+    rebuild: Rebuild
+    is_directory: bool = False  # the user has named the data, and stops and starts its member
+    left_out: tuple[str, ...] = ()
+    shown: list[str] = field(default_factory=list)
+
+    async def run(self) -> None:
+        places = [each.place for each in self.rebuild.members.values()]
+        state = StateFolder(state_home() / "hosts" / min(x.host or "this machine" for x in places))
+        async with AsyncExitStack() as self.stack:
+            self.stack.enter_context(locked(state, "repair", datetime.now(UTC)))
+            work = self.stack.enter_context(scratch_folder())
+            if stamp := await self.rebuild.unfinished():
+                self.ask("A repair was interrupted. Its new data will be put in place.", {})
+            elif not (stamp := await self.rebuild.prepare(partial(self.choose, work), work)):
+                return
+            await self.rebuild.finish(stamp)
+        self.report.changes += [f"replace the data in {each.data}" for each in places]
+        self.report.kept += [(each.host, f"{each.data}/member.{stamp}") for each in places]
+
+    async def choose(self, work: Path) -> NewCluster | None:
+        members, states = self.rebuild.members, await self.rebuild.look()
+        remains = Remains({name: x for name, x in members.items() if states[name].files}, work)
+        async for doing in remains.gather():
+            say(clean(f"… {doing}"))
+        for error in remains.uncopied.values():
+            raise error
+        remains.drop_empty()
+        best, source, lost = await self.source_from(remains)
+        is_wanted = self.backup or REBUILD in self.answers or not self.is_directory
+        if not (is_wanted or remains.damage or source.alarms):
+            return None
+        peer_urls = self.peer_urls(remains, best, source)
+        needs: dict[Option, str] = {(ACCEPT_LOSS,): " ".join(lost)} if lost else {}
+        for name in self.left_out:
+            option = REBUILD if self.is_directory else ("--lost", name)
+            needs[option] = (
+                f"The new cluster leaves out {listed(self.left_out)}. Writes that only they have are "
+                "lost, and they must be stopped and join anew. Do not do this if they have a quorum."
+            )
+        if len(members) > 1:
+            needs[REBUILD] = "This makes a new cluster. Writes that only lost disks had are gone."
+        plan = (
+            f"{listed(tuple(members))} will be rebuilt from {source.name} at revision {source.revision}. "
+            "Earlier revisions, alarms and v2 keys are dropped. The revision is raised, so clients must "
+            "watch anew. The old data is set aside."
+        )
+        self.ask(plan if self.is_directory else f"{plan} The members are stopped meanwhile.", needs)
+        seen = [source.revision, *(each.source.revision for each in remains.found)]
+        seen.append(revision_by_clock(datetime.now(UTC)) if lost else 0)
+        return NewCluster(Path(source.path), max(seen) + BUMP, peer_urls)
+
+    async def source_from(self, remains: Remains) -> tuple[str, RestoreSource, list[str]]:
+        """Return the best member, the snapshot to use, and what that loses."""
+        best = loses_least(remains.found) if remains.found else None
+        named = [each for each in remains.found if ("--member", each.name) in self.answers]
+        if best and remains.has_rivals(best):
+            if not named:
+                say(survivors_text(remains, None))
+                ways = (AGAIN.option("--member", each.name) for each in remains.found)
+                remedy = Remedy("Choose whose data is kept:", *ways)
+                raise Refused("The members have separate histories.", remedy=remedy, code="CLU-002")
+            remains.logs = {named[0].name: remains.logs[named[0].name]}
+        best = next(iter(named), best)
+        stored = remains.results[best.name].members if best else ()
+        voters = [each.name for each in stored if not each.is_learner]
+        lost = list(losses(best, remains.logs, voters)) if best else []
+        takes_backup = self.backup and (self.is_directory or lost or not best)
+        if not self.shown:
+            say(survivors_text(remains, None if takes_backup else best))
+        if self.backup and takes_backup:
+            finder = Finder(self.call.file, self.call.state, None)
+            file = await self.stack.enter_async_context(finder.snapshot(self.backup))
+            terms = Terms(manifest=file.manifest, without_checksum=True)
+            source = await judged_source(file.path, file.name, terms, remains.floor)
+            return best.name if best else "", source, [f"Writes after {file.name} are lost."]
+        if best is None:
+            remedy = Remedy("If its disk is mounted, name a snapshot:", AGAIN.plus("--backup FILE"))
+            raise Refused("No data of etcd can be salvaged.", remedy=remedy, code="REF-042")
+        return best.name, best.source, lost
+
+    def peer_urls(
+        self, remains: Remains, best: str, source: RestoreSource
+    ) -> dict[str, tuple[str, ...]]:
+        """Also note who is left out. A backup counts last: it may be of another cluster."""
+        members = self.rebuild.members
+        stored = remains.results[best].members if best else ()
+        if not stored and not any(each.place.where for each in members.values()):
+            with BoltFile.open(Path(source.path)) as database:
+                stored = read_tables(database).members
+        peer_urls = {}
+        for name in sorted(members, key=lambda each: each != best):
+            entry = remains.entry_of(members[name], stored, is_alone=len(members) == 1)
+            if entry is None and not members[name].place.where:
+                ways = (AGAIN.option("--member", each.name) for each in stored)
+                remedy = Remedy("Name the member, or pass a snapshot of it with --backup.", *ways)
+                raise Refused("The data does not show its peer URL.", remedy=remedy, code="REF-001")
+            peer_urls[name] = entry.peer_urls if entry else members[name].place.peer_urls
+            stored = tuple(each for each in stored if each != entry)
+        self.left_out = tuple(each.name or f"{each.id:x}" for each in stored)
+        return peer_urls
+
+    def ask(self, plan: str, needs: dict[Option, str]) -> None:
+        """Ask once, and again only if the data of the stopped members gives another plan."""
+        lines = [clean(each) for each in dict.fromkeys((plan, *needs.values()))]
+        if lines == self.shown:
+            return
+        self.shown = lines
+        say("\n".join(wrapped("! ", each) for each in lines))
+        missing = [word for each in needs if each not in self.answers for word in each]
+        if self.dry_run:
+            raise LeftUnhealthy("A repair is needed. This dry run has changed nothing.")
+        if missing and not sys.stdin.isatty():
+            again = AGAIN.plus("{}", [*missing, "--yes"] if self.call.yes else missing)
+            code = "REF-043" if ACCEPT_LOSS in missing else "REF-001"
+            raise Refused(
+                "This needs your consent.", remedy=Remedy("To give it:", again), code=code
+            )
+        if missing or not self.call.yes:
+            confirm("Go on with this repair?")

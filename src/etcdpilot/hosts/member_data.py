@@ -1,0 +1,121 @@
+"""Reads and replaces the data of a member that somebody else runs. Every script can be repeated.
+
+Only etcd's own files move, so the directories keep their owners, modes and mounts. Meanwhile, a
+directory with the name of a WAL file blocks the member: etcd neither starts empty beside it, nor
+can it open it.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from pathlib import Path
+from typing import BinaryIO
+
+from etcdpilot.files.atomic_writes import writing
+from etcdpilot.hosts.data_download import KEPT, created
+from etcdpilot.hosts.failed_start_scripts import BLOCK, READ_BLOCKS, RunScript, answers
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.reports.starts import StartQuestion
+
+PIECE = 128 * BLOCK
+PATIENCE = 600.0
+
+# $1 the data directory, $2 that of the WAL, $3 the user.
+PLACES = r"""
+set -eu
+umask 077
+data=$1 wal=$2 user=$3 snap=$1/member/snap new=$1/member.repair
+blocker=$wal/ffffffffffffffff-0000000000000000.wal
+shift 3
+enter() { [ ! -L "$new" ] && cd -- "$new" && [ -O . ] || { echo "$new is not ours" >&2; exit 1; }; }
+"""
+LOOK = r"""
+printf 'stamp\0%s\0' "$(cat -- "$new/stamp" 2>/dev/null)"
+[ ! -e "$blocker" ] || printf 'blocked\0\0'
+[ ! -e "$new/moved" ] || printf 'moved\0\0'
+for each in "$snap"/* "$wal"/*.wal; do
+    [ ! -f "$each" ] || stat -L --printf 'file\0%s %.9Y %n\0' -- "$each"
+done
+"""
+CLEAR = 'rm -f -- "$new/stamp" && rm -rf -- "$new"'
+# $1 the name of a file, $2 the size of its next piece.
+APPEND = r"""
+(umask 022 && mkdir -p -- "$data") && mkdir -p -- "$new" && enter
+size=$(stat -c %s -- "$1" 2>/dev/null || echo 0)
+head -c "$2" >>"$1"
+[ "$(stat -c %s -- "$1")" = $((size + $2)) ]
+"""
+BLOCK_STARTS = r"""
+enter
+for each in "$data/member" "$snap" "$wal"; do
+    [ -d "$each" ] || { mkdir -- "$each" && chown -h -- "${user:-$(stat -L -c %u:%g -- "$data")}" "$each"; }
+done
+mkdir -p -- "$blocker" && sync -f -- "$wal"
+"""
+SWAP = r"""
+enter
+old=$data/member.$(cat stamp)
+if [ ! -e moved ]; then
+    if [ ! -e "$old" ]; then
+        truncate -s 64000000 -- *.wal # as etcd allocates it
+        chown --reference "$snap" -- db *.snap *.wal
+        [ ! -f "$snap/db" ] || chmod --reference "$snap/db" -- db *.snap *.wal
+    fi
+    mkdir -p -- "$old/snap" "$old/wal"
+    # A start in the meantime may have created an empty database.
+    for each in "$snap/db" "$snap"/*.snap "$snap"/*.snap.db; do
+        [ ! -f "$each" ] || [ -e "$old/snap/${each##*/}" ] || mv -- "$each" "$old/snap"
+    done
+    for each in "$wal"/*.wal; do [ ! -f "$each" ] || mv -- "$each" "$old/wal"; done
+    chown -h --reference "$snap" -- "$old/snap" "$old/wal" "$old"
+    sync -f -- . "$wal" && touch moved && sync -f .
+fi
+for each in db *.snap; do [ ! -e "$each" ] || mv -fT -- "$each" "$snap/$each"; done
+for each in *.wal; do [ ! -e "$each" ] || mv -fT -- "$each" "$wal/$each"; done
+touch -- "$data/member" && sync -f -- . "$wal"
+rmdir -- "$blocker" && sync -f -- "$wal"
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class SwapState:
+    files: tuple[str, ...]  # size, time and path of each
+    stamp: str  # of the repair whose new files are complete
+    has_begun: bool
+    is_done: bool
+
+
+@dataclass(frozen=True, slots=True)
+class MemberData:
+    """Needs only a shell beside the data. The methods raise HostFailed."""
+
+    run_script: RunScript
+    place: StartQuestion
+
+    def start_question(self) -> StartQuestion:
+        return self.place
+
+    async def run(self, doing: str, script: str, *arguments: str, stdin: bytes = b"") -> bytes:
+        words = (PLACES + script, self.place.data, self.place.wal, self.place.user, *arguments)
+        doing = f"{doing} {self.place.data}"
+        return await self.run_script(doing, *words, stdin=stdin, seconds=PATIENCE)
+
+    async def look(self) -> SwapState:
+        said = answers(await self.run("reading", LOOK))
+        has_begun = bool(said["stamp"][0] and (said["blocked"] or said["moved"]))
+        is_done = has_begun and not said["blocked"]
+        return SwapState(tuple(said["file"]), said["stamp"][0], has_begun, is_done)
+
+    async def copy_data(self, into: Path) -> None:
+        for size, _, path in (each.split(" ", 2) for each in (await self.look()).files):
+            name = f"member/{'wal' if path.endswith('.wal') else 'snap'}/{posixpath.basename(path)}"
+            if KEPT.fullmatch(name):
+                with writing(into), created(into / name) as copy:
+                    for offset in range(0, int(size), PIECE):
+                        piece = (path, str(offset // BLOCK), str(PIECE // BLOCK))
+                        copy.write(await self.run_script(f"reading {path}", READ_BLOCKS, *piece))
+
+    async def send(self, name: str, content: BinaryIO) -> None:
+        while piece := content.read(PIECE):
+            await self.run("writing to", APPEND, name, str(len(piece)), stdin=piece)
+        await self.run("writing to", 'sync -f -- "$new"')

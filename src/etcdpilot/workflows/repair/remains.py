@@ -1,0 +1,64 @@
+"""Finds out what the data of members that somebody else runs can still give."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+
+from etcdpilot.backups.plain_snapshot import BackupInput
+from etcdpilot.hosts.cluster_hosts import hosts_of
+from etcdpilot.hosts.member_data import MemberData
+from etcdpilot.libs.salvage.results import Salvage
+from etcdpilot.libs.snapshot.table_values import StoredMember
+from etcdpilot.model.etcd.revisions import RevisionFloor
+from etcdpilot.model.reports.survivors import Survivor
+from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
+from etcdpilot.model.spec.external import external_cluster
+from etcdpilot.observing.clock import SystemClock
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.workflows.backup.survivors import SurvivorCollector
+
+
+class Remains(SurvivorCollector):
+    """Reads only files, so it has no cluster file and no connection."""
+
+    def __init__(self, members: Mapping[str, MemberData], work: Path) -> None:
+        spec = external_cluster("etcd", ClientAccess(()), (RosterEntry("etcd", (), ()),))
+        access = (spec, hosts_of(spec), None, StateFolder(work))
+        super().__init__((), tuple(members), *access, SystemClock(), RevisionFloor())
+        self.members = members
+        self.results: dict[str, Salvage] = {}
+
+    def driver(self, name: str) -> MemberData:
+        return self.members[name]
+
+    async def salvaged(
+        self, name: str, out: Path, base: BackupInput | None
+    ) -> tuple[Salvage, Survivor]:
+        self.results[name], survivor = await super().salvaged(name, out, base)
+        return self.results[name], survivor
+
+    def drop_empty(self) -> None:
+        """Leave out members without a write: they may have begun again, in a later term."""
+        empty = {x.name for x in self.found if x.source.revision <= 1 and not x.lost}
+        if len(empty) < len(self.found):
+            self.found = [each for each in self.found if each.name not in empty]
+            self.logs = {name: log for name, log in self.logs.items() if name not in empty}
+
+    def has_rivals(self, chosen: Survivor) -> bool:
+        clusters = {self.results[each.name].cluster_id for each in self.found} - {0}
+        return len(clusters) > 1 or bool(self.apart_from(chosen))
+
+    def entry_of(
+        self, member: MemberData, stored: tuple[StoredMember, ...], *, is_alone: bool
+    ) -> StoredMember | None:
+        """Find a member in a member list. Its WAL counts last, because it may be a copy."""
+        place = member.place
+        result = self.results.get(place.name)
+        matches = [x for x in stored if set(x.peer_urls) & set(place.peer_urls)]
+        matches += [x for x in stored if x.name == place.name]
+        if is_alone:
+            matches += [
+                x for x in stored if len(stored) == 1 or (result and x.id == result.member_id)
+            ]
+        return next(iter(matches), None)

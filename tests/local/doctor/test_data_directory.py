@@ -1,0 +1,152 @@
+"""`repair --data-dir` on the data of a real etcd, which then has to start with it."""
+
+import os
+import subprocess
+import time
+
+import pytest
+from click.testing import CliRunner
+
+from etcdpilot.cli.main import main
+from etcdpilot.model.etcd.revisions import BUMP
+from tests.extent import long_case, only_long
+from tests.local.raw_etcd import RawMember, free_ports, usual_binaries
+from tests.salvage.server import EVERY_KEY, Session, running
+
+
+@pytest.fixture(params=usual_binaries(), ids=lambda each: str(each.version))
+def etcd(request):
+    return request.param
+
+
+@pytest.fixture
+def data(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    return tmp_path / "a.etcd"
+
+
+def filled(etcd, data):
+    """Return the stopped member, and its content. `early.db` has only the first key."""
+    with running(etcd, data.parent) as (member, session):
+        session.call("Put", key=b"early", lease=session.call("LeaseGrant", ttl=3600).id)
+        session.save(data.parent / "early.db")
+        session.call("RoleAdd", name="reader")
+        for number in range(60):
+            session.call("Put", key=b"/%d" % (number % 40), value=b"%d" % number * 200)
+        session.call("DeleteRange", key=b"/3")
+        session.save(data.parent / "late.db")
+        return member, session.content()
+
+
+def damage(data):
+    os.truncate(data / "member/snap/db", 12288)
+
+
+def repair(data, *options, age=3600):
+    os.utime(data, (time.time() - age,) * 2)
+    return CliRunner().invoke(main, ["repair", "--data-dir", str(data), "--yes", *options])
+
+
+def served(etcd, data):
+    with running(etcd, data.parent) as (_, session):
+        return session.content()
+
+
+def test_damaged_data_keeps_its_content_its_place_and_its_neighbours(etcd, data):
+    member, before = filled(etcd, data)
+    damage(data)
+    database = data / "member/snap/db"
+    damaged = database.read_bytes()
+    (data / "name").write_text("of the manager")
+    database.chmod(0o660)
+    assert "dry run" in repair(data, "--dry-run").exception.what
+    assert database.read_bytes() == damaged
+
+    done = repair(data)
+
+    assert done.exit_code == 0, done.exception
+    assert [x.read_bytes() for x in data.glob("member.*/snap/db")] == [damaged]
+    assert (data / "name").read_text() == "of the manager"
+    assert database.stat().st_mode & 0o777 == 0o660
+    assert "Nothing needs a repair" in repair(data).output
+    with running(etcd, data.parent) as (_, session):
+        after = session.content()
+        assert [x.peer_urls for x in session.call("MemberList").members] == [[member.peer_url]]
+        assert session.attempt("Range", key=b"/1", revision=before.revision) is None
+        session.call("Put", key=b"new")
+        assert repair(data).exception.code == "REF-044"
+    assert (after.keys, after.leases, after.roles) == (before.keys, before.leases, before.roles)
+    assert after.revision == before.revision + BUMP
+    assert b"new" in served(etcd, data).keys
+
+
+@only_long
+def test_a_snapshot_is_taken_only_with_consent(etcd, data):
+    filled(etcd, data)
+    backup = ("--backup", str(data.parent / "early.db"))
+    assert repair(data, *backup).exception.code == "REF-043"
+    assert repair(data, *backup, "--accept-data-loss").exit_code == 0
+    assert list(served(etcd, data).keys) == [b"early"]
+
+
+@only_long
+def test_data_of_a_larger_cluster_needs_a_choice_and_others_can_join_anew(etcd, data):
+    _, before = filled(etcd, data)
+    other = RawMember("b", etcd, data.parent, *free_ports(2), None)
+    with running(etcd, data.parent) as (_, session):
+        session.call("MemberAdd", peer_urls=[other.peer_url])
+    damage(data)
+    refused = repair(data)
+    assert "--rebuild" in str(refused.exception.advice)
+    assert repair(data, "--rebuild").exit_code == 0
+    with running(etcd, data.parent) as (member, session):
+        (entry,) = session.call("MemberList").members
+        session.call("MemberUpdate", id=entry.id, peer_urls=[member.peer_url])
+        session.call("MemberAdd", peer_urls=[other.peer_url])
+        other.start(f"a={member.peer_url},b={other.peer_url}", "existing")
+        try:
+            joined = Session(other.client_url)
+            with joined.channel:
+                assert joined.call("Range", **EVERY_KEY).count == len(before.keys)
+        finally:
+            other.kill()
+
+
+@only_long
+def test_a_crash_loop_is_refused_between_its_starts(etcd, data, monkeypatch):
+    member, _ = filled(etcd, data)
+    damage(data)
+
+    async def crash_once(_):
+        assert_it_ends(member)
+
+    monkeypatch.setattr("asyncio.sleep", crash_once)
+    assert repair(data, age=2).exception.code == "REF-044"
+
+
+def assert_it_ends(member):
+    member.start(f"a={member.peer_url}")
+    try:
+        assert member.process.wait(60) != 0
+    finally:
+        member.kill()
+
+
+@pytest.mark.parametrize("moves", [2, *map(long_case, (0, 1, 3, 4))])
+def test_after_a_killed_swap_etcd_does_not_start_until_it_is_finished(
+    etcd, data, monkeypatch, moves
+):
+    member, before = filled(etcd, data)
+    damage(data)
+    damaged = (data / "member/snap/db").read_bytes()
+    run = subprocess.run
+    dying = f'left={moves}; mv() {{ [ $left != 0 ] || kill -9 $$; left=$((left - 1)); command mv "$@"; }}\n'
+    with monkeypatch.context() as patch:
+        patch.setattr(subprocess, "run", lambda x, **k: run((*x[:2], dying + x[2], *x[3:]), **k))
+        assert repair(data).exit_code != 0
+
+    assert_it_ends(member)
+
+    assert repair(data).exit_code == 0
+    assert served(etcd, data).keys == before.keys
+    assert [x.read_bytes() for x in data.glob("member.*/snap/db")] == [damaged]
