@@ -73,6 +73,21 @@ def test_keys_in_the_wal_that_the_others_have_deleted_make_no_other_history(fork
 
 
 @only_long
+@pytest.mark.parametrize(
+    ("values", "warns"), [(["chosen"], False), (["another"], True), (["chosen", "chosen"], True)]
+)
+def test_the_last_put_in_the_wal_stands_in_for_a_damaged_database(forked, values, warns):
+    cluster, folders = forked
+    (folders[2] / "snap/db").write_bytes(b"damaged")
+    for number in range(5):
+        cluster.run("kv", "put", f"/later/{number}", "1")
+    for value in values:
+        cluster.run("kv", "put", "/kept", value)
+    replaced = cluster.run("member", "replace", "etcd-2", "--yes")
+    assert ("could not be compared" in replaced.out + replaced.err) == warns
+
+
+@only_long
 def test_a_recovery_lets_the_user_choose(forked):
     cluster, folders = forked
     cluster.run("down", "--yes")

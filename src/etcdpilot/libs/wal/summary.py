@@ -15,6 +15,7 @@ from etcdpilot.libs.wal.frames import (
 )
 
 OF_MEMBERS = b"\x08\x01"  # how an entry begins that changes the members
+LAST_ENTRIES = 64
 
 
 @dataclass(slots=True)
@@ -35,7 +36,7 @@ class WalSummary:
     end: int = 0
     snapshots: list[tuple[int, int]] = field(default_factory=list)  # term, index
     changes: list[tuple[int, bytes]] = field(default_factory=list)  # index, raft's ConfChange
-    requests: dict[int, bytes] = field(default_factory=dict)  # the entries asked for, by index
+    requests: dict[int, bytes] = field(default_factory=dict)  # the wanted and the last entries
 
 
 def read_log(content: bytes, wanted: Container[int] = ()) -> WalSummary:
@@ -51,8 +52,10 @@ def read_log(content: bytes, wanted: Container[int] = ()) -> WalSummary:
             if data.startswith(OF_MEMBERS):
                 change = numbers_and_texts(data).get(4)
                 log.changes += [(index, change)] if isinstance(change, bytes) else []
-            elif index in wanted:
+            else:
                 log.requests[index] = data
+            if index - LAST_ENTRIES not in wanted:
+                log.requests.pop(index - LAST_ENTRIES, None)
         elif kind == SNAPSHOT:
             log.snapshots.append((number(data, 2), number(data, 1)))
             log.position = max(log.position, log.snapshots[-1])

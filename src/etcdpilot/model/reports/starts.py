@@ -196,6 +196,7 @@ class DataReport:
     keys: int | None = None
     writes: tuple[KeyValue, ...] = ()  # its newest ones, with digests as values
     unapplied_keys: tuple[bytes, ...] = ()  # of the next committed puts, which only its WAL has
+    last_put: tuple[bytes, bytes, int] | None = None  # of its WAL: key, digest of the value, lease
 
 
 @dataclass(frozen=True, slots=True)

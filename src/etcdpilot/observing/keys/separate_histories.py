@@ -72,7 +72,7 @@ async def has_writes(member: CoreClient, data: DataReport) -> bool | None:
         await read_a_key(member, DECIDING_SECONDS)
         status = await member.maintenance.status(timeout=DECIDING_SECONDS)
         if data.revision is None:
-            return False if data.committed > status.raft_index else None
+            return data.committed <= status.raft_index and await has_last_put(member, data)
         if data.revision > status.revision:
             return False
         next_revisions = range(data.revision + 1, status.revision + 1)[:UNAPPLIED_ENTRIES]
@@ -84,6 +84,18 @@ async def has_writes(member: CoreClient, data: DataReport) -> bool | None:
     if have_diverged(pairs):
         return False
     return True if pairs and pairs[0][1] == data.writes[0] else None
+
+
+async def has_last_put(member: CoreClient, data: DataReport) -> bool | None:
+    """Return None unless it has that write now: a WAL has no revisions by which to ask.
+
+    A value that clients write again and again, such as the name of their leader, proves nothing
+    without its lease: they would write it into any cluster.
+    """
+    present = data.last_put and await member.kv.get(data.last_put[0], timeout=DECIDING_SECONDS)
+    if not present or (present.version > 1 and not present.lease):
+        return None
+    return (present.key, digested(present).value, present.lease) == data.last_put or None
 
 
 async def never_had(member: CoreClient, keys: Sequence[bytes], revisions: range) -> bool:

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
+from hashlib import sha256
 from itertools import pairwise
 
 from google_crc32c import value as crc32c
@@ -20,6 +21,7 @@ from etcdpilot.hosts.data import INDEXED, indexes
 from etcdpilot.hosts.failed_start_scripts import BLOCK
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.libs.messages import Parsed
 from etcdpilot.libs.replay.machine import UnknownRequest, parts_of, request_in
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt, NoMetaPage
 from etcdpilot.libs.snapshot.mvcc import KEYS, live_count, read_revisions
@@ -30,7 +32,7 @@ from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.wal.entries import RaftEntry
 from etcdpilot.libs.wal.frames import is_torn, last_entry_after, number, numbers_and_texts
 from etcdpilot.libs.wal.head import HEAD, owner
-from etcdpilot.libs.wal.summary import WalSummary, read_log
+from etcdpilot.libs.wal.summary import LAST_ENTRIES, WalSummary, read_log
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.reports.starts import Damage, DataReport, ListedFile, StartFault, StartQuestion
 from etcdpilot.model.units import size
@@ -143,6 +145,8 @@ def data_report(
         damage[:0] = database_damage(asked, database, wal, start)
     if is_changing:
         damage = [] if wal.damage or database.damage or is_behind else damage
+    puts = [each for log in wal.files for each in committed_puts(log)]
+    last = next((put for index, put in reversed(puts) if index > wal.last - LAST_ENTRIES), None)
     return DataReport(
         has_wal=bool(logs),
         damage=tuple(damage),
@@ -158,7 +162,8 @@ def data_report(
         revision=database.revision,
         keys=database.keys,
         writes=database.writes,
-        unapplied_keys=tuple({key for log in wal.files for key in committed_keys(log)}),
+        unapplied_keys=tuple({put.key for index, put in puts if index in unapplied}),
+        last_put=(last.key, sha256(last.value).digest(), last.lease) if last else None,
         version=".".join(version.split(".")[:2]),
         in_the_way=in_the_way(asked, logs, snaps, wal, database, needs_snap_files)
         if is_wal_sound
@@ -236,13 +241,13 @@ def read_wal(files: list[ListedFile], read: ReadPiece, most: int, wanted: range)
     return found
 
 
-def committed_keys(log: WalSummary) -> Iterator[bytes]:
-    """Yield the keys that the requests of the summary put, or may put."""
-    for index, entry in log.requests.items():
+def committed_puts(log: WalSummary) -> Iterator[tuple[int, Parsed]]:
+    """Yield the puts of its requests with their index, from both branches of transactions."""
+    for index, entry in sorted(log.requests.items()):
         if index <= log.committed:
             with suppress(UnknownRequest):
                 kind, request, _ = request_in(RaftEntry(index, 0, False, part(entry, 4)))
-                yield from (put.key for _, verb, put in parts_of(kind, request) if verb == "put")
+                yield from ((index, x) for _, verb, x in parts_of(kind, request) if verb == "put")
 
 
 def written_part(file: ListedFile, read: ReadPiece) -> bytes:
