@@ -27,7 +27,7 @@ def prepare() -> int:
         print(f"lab/prepare: {reason}", file=sys.stderr)
         return 1
     try:
-        _install(sorted({TOOLS[tool] for tool in missing_tools()}))
+        install(sorted({TOOLS[tool] for tool in missing_tools()}))
         _install_unless(browser(), "browser", "chromium")
         _install_unless(
             patroni(), "Patroni", "patroni", "python3-etcd", "python3-idna", "postgresql"
@@ -41,7 +41,7 @@ def prepare() -> int:
     return 0
 
 
-def _install(packages: list[str]) -> None:
+def install(packages: list[str]) -> None:
     if not packages:
         return
     if shutil.which("apt-get") is None:
@@ -76,7 +76,7 @@ def _install_unless(there: str | None, what: str, *packages: str) -> None:
     """Install a program that few tests need. If this fails, only print a warning."""
     if there is None:
         try:
-            _install(list(packages))
+            install(list(packages))
         except (LabError, subprocess.CalledProcessError) as problem:
             print(f"lab/prepare: could not install {what}: {problem}", file=sys.stderr)
 
