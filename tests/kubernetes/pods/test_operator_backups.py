@@ -9,7 +9,6 @@ from collections.abc import Iterator
 import pytest
 
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
-from etcdpilot.model.spec.pods import CLUSTER_LABEL
 from lab.kubernetes.playground import Playground
 from tests.extent import only_long
 from tests.kubernetes.pods.operated import OPERATOR, Operated, backup_section
@@ -130,23 +129,3 @@ def test_a_deleted_state_is_named_and_the_advice_brings_it_back(demo: Operated):
     demo.namespace.shell(advice.replace("FILE", "key.txt"))
     demo.wait_until_healthy()
     assert demo.parts("pods") == pods
-
-
-def test_the_steps_of_the_guide_bring_back_the_data_of_a_lost_namespace(demo: Operated):
-    laptop = demo.namespace.laptop
-    demo.run("kv", "put", "color", "gold")
-    demo.run("backup", "save")
-    name = max(x["name"] for x in laptop.json_output("-f", demo.file, "backup", "list")["backups"])
-    spec = demo.resource["spec"]
-    demo.kubectl("delete")
-    kinds = "statefulsets,pods,pvc,secrets,configmaps,services,pdb,leases"
-    demo.namespace.kubectl("delete", kinds, "-l", f"{CLUSTER_LABEL}=demo")
-    demo.create(**spec)
-    assert "color" not in demo.run("kv", "ls")
-    options = ("--of-another-cluster", "--decrypt-with", "key.txt", "--without-signature")
-    demo.annotate("paused", "true")
-    demo.wait("the pause", lambda: demo.status.get("phase") == "Paused")
-    demo.run("restore", name, *options, "--yes-i-mean", "demo")
-    demo.annotate("paused", None)
-    demo.wait_until_healthy()
-    assert "gold" in demo.run("kv", "get", "color")

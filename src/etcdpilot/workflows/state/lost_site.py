@@ -13,28 +13,31 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.knowledge import Known
 from etcdpilot.observing.certificates.member_hosts import look_at_hosts
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.places import LAST_COPY_FILE
 from etcdpilot.state.records import IMPORTING
 from etcdpilot.state.restores import unfinished
 from etcdpilot.workflows.change.returned_members import HOST_SECONDS
 from etcdpilot.workflows.change.state_in_backups import STORE_SECONDS
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.store_survey import survey_stores
-from etcdpilot.workflows.state.take_over import (
-    NoStateCopy,
-    StateRequest,
-    fetch_state,
-    has_lost_shared_state,
-    share_again,
-)
+from etcdpilot.workflows.state import take_over
+from etcdpilot.workflows.state.take_over import NoStateCopy, StateRequest, has_lost_shared_state
+
+
+def knows_cluster(state: StateFolder) -> bool:
+    if has_lost_shared_state(state) and not (state.root / LAST_COPY_FILE).exists():
+        return False
+    if state.read(IMPORTING):
+        return False
+    identity = state.identity()
+    return bool(unfinished(state) or (identity and identity.formed))
 
 
 async def is_site_lost(cluster: SelectedCluster) -> bool:
-    """Tell whether the state knows no cluster, and no host shows a member."""
+    """Tell whether the state is lost, and no host shows a member."""
     wanted, state = cluster.wanted, StateFolder(cluster.state)
-    if not has_lost_shared_state(state) and not state.read(IMPORTING):
-        identity = state.identity()
-        if unfinished(state) or (identity is not None and identity.formed):
-            return False
+    if not has_lost_shared_state(state) and knows_cluster(state):
+        return False
     hosts = hosts_of(wanted)
     try:
         seen = await look_at_hosts(wanted, dict.fromkeys(wanted.names, ()), hosts, HOST_SECONDS)
@@ -50,11 +53,11 @@ async def recover_state(cluster: SelectedCluster, request: StateRequest, url: st
         raise SpecError("No backup can be read.", why="\n".join(survey.unknown))
     if not survey.stores:
         return
-    if request.private:
+    if request.private and not knows_cluster(StateFolder(cluster.state)):
         with suppress(NoStateCopy):  # the plan warns of new CAs
-            name = await fetch_state(cluster, survey.stores, request, is_site_lost=True)
+            name = await take_over.fetch_state(cluster, survey.stores, request, is_site_lost=True)
             request.tell(f"The state from {name} is in {cluster.places.whole} now.")
-    share_again(cluster, request.tell)
+    take_over.share_again(cluster, request.tell)
     if survey.has_changes and request.backup == "latest":
         request.tell("! To restore the recorded changes too: " + Command("restore --at latest"))
 

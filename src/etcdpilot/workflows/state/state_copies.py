@@ -80,13 +80,8 @@ def recovery_key(public: str, key: str | None, passphrase: Callable[[], str]) ->
                 Command("state take-over --this-copy"),
             ),
         )
-    return sealed_copy.private_key_for(public, recovery_secret(public, key, passphrase))
-
-
-def recovery_secret(public: str, key: str | None, passphrase: Callable[[], str]) -> str:
-    """The passphrase or the private key that belongs to a public recovery key."""
     if sealed_copy.needs_passphrase(public):
-        return passphrase()
+        return sealed_copy.private_key_for(public, passphrase())
     if key is None:
         raise SpecError(
             "The private recovery key is missing.",
@@ -95,7 +90,7 @@ def recovery_secret(public: str, key: str | None, passphrase: Callable[[], str])
             ),
         )
     if not sealed_copy.is_for_age(public):
-        return read_password(Path(key)).strip()
+        return sealed_copy.private_key_for(public, read_password(Path(key)).strip())
     from etcdpilot.libs.envelope.keys import identities_in
 
     text = read_text(Path(key), DECRYPTION_KEY)
@@ -103,4 +98,4 @@ def recovery_secret(public: str, key: str | None, passphrase: Callable[[], str])
         identities_in(text)
     except ValueError as error:
         raise SpecError(f"{key} is not a recovery key.", why=str(error)) from None
-    return text
+    return sealed_copy.private_key_for(public, text)

@@ -22,7 +22,7 @@ from etcdpilot.state.controller import begin_generation
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import import_state
 from etcdpilot.state.lock import locked
-from etcdpilot.state.places import RecordPlaces
+from etcdpilot.state.places import LAST_COPY_FILE, RecordPlaces
 from etcdpilot.state.record_types import file_record
 from etcdpilot.state.records import (
     ABOUT_HOSTS,
@@ -33,7 +33,9 @@ from etcdpilot.state.records import (
     OPERATIONS,
 )
 from etcdpilot.state.sealed_copy import generation_of, is_signed_copy, open_copy
-from etcdpilot.state.shared_problems import StateFault, StateProblem
+from etcdpilot.state.shared_problems import StateFault
+from etcdpilot.state.shared_store import RecordVault
+from etcdpilot.state.shelf import DirectoryShelf
 from etcdpilot.state.vault import BEGUN
 from etcdpilot.workflows.change.cluster_lock import hosts_locked, keep_findings
 from etcdpilot.workflows.change.state_in_backups import LARGEST, may_be_a_copy, renew_state_copy
@@ -126,9 +128,13 @@ def without_hosts(found: dict[str, bytes]) -> dict[str, bytes]:
     return kept
 
 
-def has_lost_shared_state(state: StateFolder) -> bool:
-    problem = state.store.problem()
-    return isinstance(problem, StateProblem) and problem.fault is StateFault.EMPTY
+def has_lost_shared_state(state: StateFolder, *, or_directory: bool = True) -> bool:
+    """Tell whether its store is empty, or is a directory that is gone."""
+    if not isinstance(state.store, RecordVault) or not (problem := state.store.sight().problem):
+        return False
+    shelf = state.store.vault.shelf
+    is_gone = or_directory and isinstance(shelf, DirectoryShelf) and not shelf.store.exists()
+    return is_gone or problem.fault is StateFault.EMPTY
 
 
 def share_again(cluster: SelectedCluster, tell: Callable[[Advice], None]) -> None:
@@ -157,9 +163,16 @@ async def of_one_lineage(
 
 
 def require_no_shared_state(cluster: SelectedCluster) -> None:
+    """Refuse if there is one, or a last copy of it. A missing directory may be only unmounted."""
     state = StateFolder(cluster.state)
-    is_shared = state.places.is_shared and not has_lost_shared_state(state)
-    if is_shared and state.read(file_record(IDENTITY.name)) and not state.read(IMPORTING):
+    has_copy = (state.root / LAST_COPY_FILE).exists()
+    if has_lost_shared_state(state, or_directory=False) and not has_copy:
+        return
+    if (
+        state.places.is_shared
+        and state.read(file_record(IDENTITY.name))
+        and not state.read(IMPORTING)
+    ):
         raise nothing_to_take_over(state.places)
 
 
