@@ -121,6 +121,33 @@ async def test_keys_get_their_lease_back_or_are_left_out_if_it_has_ended(
     assert [each.lease async for each in client.kv.scan("/u/")] == [leases["alive"].id, 0, 0]
 
 
+async def test_locks_stay_with_their_present_holders(
+    etcd_cluster: LocalCluster, client: CoreClient
+) -> None:
+    former, holder = [await client.leases.grant(600) for _ in range(2)]
+    for lease in (former, holder):
+        before = await write(client, config="good")
+        await client.kv.delete("/u/l", prefix=True)
+        for key in ("leader", f"lock/{lease.id:x}"):
+            await client.kv.put(f"/u/{key}", str(lease.id), lease=lease)
+    held = await present(client)
+    await write(client, config="bad")
+    words = ("undo", "/u/", "--revision", str(before), "--yes")
+    assert b"/u/leader" in kv(etcd_cluster, *words) and await present(client) == held
+    kv(etcd_cluster, *words, "--include-leased")
+    assert set((await present(client)).values()) == {"good", str(former.id)}
+
+
+async def test_a_value_that_fits_no_transaction_is_named_and_holds_up_no_other(
+    client: CoreClient,
+) -> None:
+    await client.kv.put("/u/large", "x" * 1_572_820)
+    before = await write(client, small="1")
+    await client.kv.delete("/u/", prefix=True)
+    work = await undo(client, before, lambda: asyncio.sleep(0))
+    assert list(work.left_out.values()) == [[b"/u/large"]] and work.undone == {b"/u/small"}
+
+
 async def test_large_values_and_a_lost_answer_do_not_stop_it(
     client: CoreClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:

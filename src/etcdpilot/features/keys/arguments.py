@@ -39,6 +39,7 @@ class KeyCluster:
     state: str | None
     external: ExternalCluster
     yes: bool = False
+    store: str | None = None  # of its backups, if the user names one
 
     @property
     def has_endpoints(self) -> bool:
@@ -70,9 +71,9 @@ def of_cluster(command: Callback) -> Callback:
     """-f, --state, -o, --endpoints and certificates; the command gets `where` and `output`."""
 
     @functools.wraps(command)
-    def wrapped(call: Invocation, **arguments: Any) -> Any:
+    def wrapped(call: Invocation, url: str | None = None, **arguments: Any) -> Any:
         try:
-            where = KeyCluster(call.file, call.state, call.external, call.yes)
+            where = KeyCluster(call.file, call.state, call.external, call.yes, url)
             return command(where=where, output="json" if call.wants_json else "human", **arguments)
         except Denied as error:
             words = arguments.get("names") or arguments.get("words", ())

@@ -15,7 +15,7 @@ import click
 
 from etcdpilot.console import documents as document
 from etcdpilot.console.advice import say
-from etcdpilot.console.backup_stores import with_keys
+from etcdpilot.console.backup_stores import with_keys, with_store
 from etcdpilot.console.groups import RenamedOption, Verbs
 from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
 from etcdpilot.features.keys.arguments import (
@@ -56,6 +56,7 @@ kv.add_command(undo)
 @click.option("--revision", default=0, type=click.IntRange(0), help="Read at this older revision.")
 @at_option("Read at")
 @IGNORE_HASH
+@with_store
 @with_keys
 @click.option("--limit", default=0, type=click.IntRange(0), help="Show at most this many keys.")
 @click.option("--raw", is_flag=True, help="Print only the values, unchanged.")
@@ -307,6 +308,7 @@ async def follow(
 @kv.command()
 @of_cluster
 @click.argument("names", metavar="KEY", nargs=-1, type=click.UNPROCESSED)
+@with_store
 @with_keys
 @click.option("--only-etcd", is_flag=True, help="Read no recorded changes. It is faster.")
 @SECRETS

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console import documents as document
-from etcdpilot.console.backup_stores import with_keys
+from etcdpilot.console.backup_stores import with_keys, with_store
 from etcdpilot.console.cluster_selection import Callback
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
@@ -45,6 +45,7 @@ def api_option(text: str) -> Callable[[Callback], Callback]:
     help="Read the keys from this backup, not from the cluster.",
     shell_complete=complete_backups,
 )
+@with_store
 @with_keys
 def export(
     where: KeyCluster,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
@@ -74,7 +73,7 @@ class PastState:
 
 
 def finder_of(where: KeyCluster) -> Finder:
-    return Finder(where.file, where.state, os.environ.get("ETCDPILOT_BACKUPS") or None)
+    return Finder(where.file, where.state, where.store)
 
 
 def has_cluster_file(where: KeyCluster) -> bool:

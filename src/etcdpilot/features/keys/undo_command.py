@@ -12,7 +12,7 @@ import click
 
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say
-from etcdpilot.console.backup_stores import key_options, with_keys
+from etcdpilot.console.backup_stores import key_options, with_keys, with_store
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.conventions import TIMED_OUT
 from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
@@ -46,7 +46,9 @@ EFFECTS = {"added": "to bring back", "changed": "to change back", "removed": "to
 @click.option(
     "--drop-leases", is_flag=True, help="Also write keys whose lease has ended. They never expire."
 )
+@click.option("--include-leased", is_flag=True, help="Also change leased keys, such as held locks.")
 @IGNORE_HASH
+@with_store
 @with_keys
 @click.option("--dry-run", is_flag=True, help="Show all differences, and change nothing.")
 @click.option("--yes", is_flag=True, help="Do not ask.")
@@ -57,10 +59,9 @@ def undo(
     at: PastMoment | None,
     revision: int | None,
     backup: str | None,
-    only_missing: bool,
-    drop_leases: bool,
     ignore_hash: bool,
     dry_run: bool,
+    **options: bool,
 ) -> None:
     """Give the keys below PREFIX their earlier values, and delete those that were created later.
 
@@ -82,7 +83,6 @@ def undo(
     if at is not None:
         one_moment(at, revision, backup)
     past = PastState(where, at, backup, ignore_hash)
-    options = {"only_missing": only_missing, "drop_leases": drop_leases}
     as_json = output == "json"
     work = asyncio.run(
         carry_out(past, only(names, "undo"), revision or 0, options, dry_run, as_json)
@@ -91,7 +91,7 @@ def undo(
         click.echo(documents.dump(undo_document(work, dry_run)))
     elif work.plan.reversals and not dry_run:
         show_result(work)
-    sys.exit(1 if work.kept or work.expired else 0)
+    sys.exit(1 if work.left_out else 0)
 
 
 async def carry_out(
@@ -118,7 +118,7 @@ async def carry_out(
 
     def how_to_continue() -> Remedy:
         """With the revision, because `10m` and `latest` move on."""
-        again = Command("kv undo {}", prefix)
+        again = Command("kv undo {}", prefix).option("--store", past.where.store)
         if past.backup is not None:
             again = again.plus("--backup {}", past.backup)
         if past.backup is None or revision:
@@ -158,6 +158,7 @@ async def carry_out(
 
 def plan_lines(plan: UndoPlan, most: int | None) -> list[str]:
     from etcdpilot.features.keys.views import difference_text
+    from etcdpilot.workflows.keys.undo import LEASED
 
     differences = [each.difference for each in plan.reversals]
     counts = Counter(each.change.value for each in differences)
@@ -174,15 +175,15 @@ def plan_lines(plan: UndoPlan, most: int | None) -> list[str]:
         lines.append(
             f"! Left out, because their lease has ended: {names}. --drop-leases writes them."
         )
+    if plan.leased:
+        lines.append(f"! {LEASED}: {some_of(plan.leased)}. --include-leased changes them.")
     return lines
 
 
 def show_result(work: KeyUndo) -> None:
     click.echo(f"{plural(len(work.undone), 'key')} changed")
-    if work.kept:
-        click.echo(f"! Kept, because others have changed them meanwhile: {some_of(work.kept)}")
-    if work.expired:
-        click.echo(f"! Left out, because their lease has just ended: {some_of(work.expired)}")
+    for why, keys in work.left_out.items():
+        click.echo(f"! {why}: {some_of(keys)}")
     if work.undone:
         back = Command("kv undo {} --revision {}", work.plan.prefix, work.plan.revision)
         say(Remedy("To take this back:", back), err=True)
@@ -203,5 +204,7 @@ def undo_document(work: KeyUndo, dry_run: bool) -> dict[str, object]:
         "done": not dry_run,
         "changed": len(work.undone),
         "kept": [shown(each) for each in work.kept],
+        "leased": [shown(each) for each in plan.leased],
+        "too_large": [shown(each) for each in work.too_large],
         "lease_ended": [shown(key) for key in (*(x.key for x in plan.expired), *work.expired)],
     }

@@ -22,6 +22,7 @@ from etcdpilot.workflows.keys.writes import CALL_SECONDS, MOST_BYTES, PAUSE_SECO
 # etcd allows 128 operations, and a nested transaction gets what the outer one leaves.
 MOST_KEYS = 100
 WATCH_SECONDS = 30.0
+LEASED = "Left alone, because running clients may use them as locks, with a lease"
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,15 +44,22 @@ class Reversal:
     def lease(self) -> int:
         return self.earlier.lease if self.earlier else 0
 
+    @property
+    def is_lock(self) -> bool:
+        """etcd names the key of a lock or an election after its lease."""
+        return bool(self.lease) and self.key.endswith(b"/%x" % self.lease)
+
 
 @dataclass(frozen=True, slots=True)
 class UndoPlan:
-    """`revision`: at which the present keys were read. `expired`: keys whose lease has ended."""
+    """`revision`: at which the present keys were read. `expired`: keys whose lease has ended.
+    `leased`: keys that a running client holds, or locks that it has given up."""
 
     prefix: bytes
     revision: int
     reversals: tuple[Reversal, ...]
     expired: tuple[Reversal, ...]
+    leased: tuple[bytes, ...]
 
 
 async def plan_undo(
@@ -61,17 +69,21 @@ async def plan_undo(
     *,
     only_missing: bool,
     drop_leases: bool,
+    include_leased: bool = False,
 ) -> UndoPlan:
     """`earlier`: in the order of bytes. Only the keys that differ stay in memory."""
     revision = (await client.kv.range(prefix, prefix=True, count_only=True)).header.revision
     is_alive = {0: True}
-    reversals, expired = [], []
+    reversals, expired, leased = [], [], []
     async for each in side_by_side(client.kv.scan(prefix, revision=revision), earlier):
         if (only_missing and each.now) or is_same(each.now, each.earlier):
             continue
         if each.lease not in is_alive:
             is_alive[each.lease] = (await client.leases.time_to_live(each.lease)).ttl >= 0
-        if is_alive[each.lease] or each.earlier is None:
+        is_leased = each.now.lease if each.now else each.is_lock and is_alive[each.lease]
+        if is_leased and not include_leased:
+            leased.append(each.key)
+        elif is_alive[each.lease] or each.earlier is None:
             reversals.append(each)
         elif each.now is not None and each.now.value == each.earlier.value:
             continue  # its owner has written it again, with a new lease
@@ -79,7 +91,7 @@ async def plan_undo(
             reversals.append(replace(each, earlier=replace(each.earlier, lease=0)))
         else:
             expired.append(each)
-    return UndoPlan(prefix, revision, tuple(reversals), tuple(expired))
+    return UndoPlan(prefix, revision, tuple(reversals), tuple(expired), tuple(leased))
 
 
 async def side_by_side(
@@ -111,10 +123,21 @@ class KeyUndo:
     undone: set[bytes] = field(default_factory=set)
     kept: list[bytes] = field(default_factory=list)
     expired: list[bytes] = field(default_factory=list)
+    too_large: list[bytes] = field(default_factory=list)
     _created: dict[bytes, int] = field(default_factory=dict)  # by this, with the revision
     _deleted: dict[bytes, int] = field(default_factory=dict)  # the first deletion since the plan
     _watched: int = 0
     _most: int = MOST_KEYS
+
+    @property
+    def left_out(self) -> dict[str, list[bytes]]:
+        """The keys of the plan that were not written, by the reason."""
+        reasons = {
+            "Kept, because others have changed them meanwhile": self.kept,
+            "Left out, because their lease has just ended": self.expired,
+            "Too large for a transaction. Raise etcd's max-request-bytes for": self.too_large,
+        }
+        return {why: keys for why, keys in reasons.items() if keys}
 
     async def run(self, agree: Callable[[], Awaitable[None]]) -> None:
         """`agree` raises an error unless the plan may be carried out."""
@@ -155,11 +178,11 @@ class KeyUndo:
             answer = await self._transact([operation_of(each) for each in chunk])
         except (Rejected, NotFound) as error:
             is_too_big = any(words in error.text for words in TOO_BIG)
-            if len(chunk) == 1 and isinstance(error, NotFound):
-                self.expired.append(chunk[0].key)
-                return
-            if len(chunk) == 1 or not (is_too_big or isinstance(error, NotFound)):
+            if not (is_too_big or isinstance(error, NotFound)):
                 raise
+            if len(chunk) == 1:
+                (self.too_large if is_too_big else self.expired).append(chunk[0].key)
+                return
             half = len(chunk) // 2
             self._most = half if "operations" in error.text else self._most
             await self._write(chunk[:half])

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
 
 from etcdpilot.console.text import printable
 from etcdpilot.features.dashboard.earlier_keys import UndoOffer, UndoWish, offer_for
@@ -31,9 +31,7 @@ from etcdpilot.features.dashboard.pieces import (
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
 from etcdpilot.model.units import size, time_text
-
-if TYPE_CHECKING:
-    from etcdpilot.workflows.keys.undo import KeyUndo, Reversal, UndoPlan
+from etcdpilot.workflows.keys.undo import LEASED, KeyUndo, Reversal, UndoPlan
 
 TITLE = "Bring back keys"
 SHOWN, LONGEST_SHOWN = 100, 20_000  # keys, and bytes of a value
@@ -143,15 +141,21 @@ def offer_view(visit: Visit, offer: UndoOffer) -> Html:
         for effect, (kind, words) in EFFECTS.items()
         if counts[effect]
     ]
-    nothing = "No key is missing." if wish_of(visit).only_missing else "No key differs."
+    nothing = "No key is missing." if wish_of(visit).only_missing else "Nothing to undo."
     summary = card(
         "What would change",
         tag("p", totals or label("note", nothing), class_="totals", role="status"),
         tag("p", " ".join(offer.notes), class_="why"),
         expired_view(visit, plan),
+        keys_notice(LEASED, plan.leased) if plan.leased else None,
         approval(visit, offer, counts) if plan.reversals else None,
     )
     return joined([summary, keys_view(visit, plan) if plan.reversals else None])
+
+
+def keys_notice(why: str, keys: Sequence[bytes]) -> Html:
+    more = f" and {len(keys) - 20:,} more" if len(keys) > 20 else ""
+    return notice("warn", f"{why}: {', '.join(map(printable, keys[:20]))}{more}")
 
 
 def expired_view(visit: Visit, plan: UndoPlan) -> Html | None:
@@ -209,7 +213,6 @@ def key_cells(reversal: Reversal, show: str) -> list[Content]:
 
 async def carry_out(visit: Visit, form: Mapping[str, str]) -> Page:
     """Exactly the plan that was shown."""
-    from etcdpilot.workflows.keys.undo import KeyUndo
 
     async def agreed() -> None: ...
 
@@ -243,13 +246,7 @@ def result_view(visit: Visit, work: KeyUndo, failure: ClusterFailed | None) -> I
     verb = "brought back" if wish_of(visit).only_missing else "changed"
     done = f"{len(work.undone):,} of {counted(len(plan.reversals), 'key')} {verb}."
     yield notice("good" if is_whole else "warn", tag("strong", done), role="status")
-    for keys, why in (
-        (work.kept, "Kept, because others have changed them meanwhile"),
-        (work.expired, "Left out, because their lease has just ended"),
-    ):
-        if keys:
-            more = f" and {len(keys) - 20:,} more" if len(keys) > 20 else ""
-            yield notice("warn", f"{why}: {', '.join(map(printable, keys[:20]))}{more}")
+    yield from (keys_notice(why, keys) for why, keys in work.left_out.items())
     if failure is not None:
         yield error_view(failure, cluster)
     folder = plan.prefix[: plan.prefix.rfind(b"/") + 1]
