@@ -35,6 +35,7 @@ class CloudMock:
     failure: Answer | None = None  # the answer to every request for the bucket
     logins: list[str] = field(default_factory=list)
     role_requests: int = 0
+    throttled: int = 0  # so many of the next writes are refused
     one_at_a_time: threading.Lock = field(default_factory=threading.Lock)
 
     @property
@@ -167,6 +168,9 @@ class CloudHandler(BaseHTTPRequestHandler):
 
     def write(self, name: str) -> Answer:
         mock, headers = self.mock, self.headers
+        if mock.throttled:
+            mock.throttled -= 1
+            return error(429, "SlowDown", "The object exceeded the rate limit for mutations")
         if mock.has_object_lock and not any(
             x.lower().startswith("x-amz-checksum-") for x in headers
         ):
@@ -214,10 +218,7 @@ class CloudHandler(BaseHTTPRequestHandler):
     def delete_in_batch(self) -> Answer:
         text = self.body.decode()
         if self.mock.scheme == "s3":
-            (name,) = re.findall("<Key>([^<]+)<", text)
-            self.delete(name)
-            deleted = f"<DeleteResult><Deleted><Key>{name}</Key></Deleted></DeleteResult>"
-            return 200, deleted.encode(), {}
+            return error(501, "NotImplemented")  # as some stores do
         (name,) = re.findall(rf"DELETE \S*?/{BUCKET}/(\S+)", text)
         status = "202 Accepted" if self.delete(unquote(name))[0] < 300 else f"409 {IMMUTABLE}"
         part = f"Content-Type: application/http\r\nContent-ID: 0\r\n\r\nHTTP/1.1 {status}\r\nx-ms-version: 1\r\n\r\n"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
@@ -20,6 +21,7 @@ from etcdpilot.state.shelf import LARGEST, ShelfFile
 # Well below the life of the locks, which are not renewed while a request blocks.
 ANSWER_WITHIN = timedelta(seconds=10)
 HURRIED_WITHIN = timedelta(seconds=3)  # there is a last copy to go on with
+PAUSES = (1.0, 1.5, 2.5)  # seconds, after a write that was throttled
 OUTDATED = (StoreTrouble.CHANGED, StoreTrouble.TAKEN, StoreTrouble.NOT_THERE)
 
 
@@ -41,7 +43,7 @@ class BucketShelf(ObjectStore):
             tag, size = tag_in(answer.meta), answer.meta["size"]
             return ShelfFile(bytes(answer.bytes()) if size <= LARGEST else b"", tag)
 
-    def swap(self, name: str, content: bytes, tag: str | None) -> str:
+    def swap(self, name: str, content: bytes, tag: str | None, attempt: int = 0) -> str:
         mode = "create" if tag is None else json.loads(tag)
         with self._request(f"write {name}") as store:
             try:
@@ -53,6 +55,9 @@ class BucketShelf(ObjectStore):
                 if trouble in OUTDATED:
                     what = f"{name} in {self.url} was changed meanwhile."
                     raise WriteConflict(self.url, what) from None
+                if trouble is StoreTrouble.THROTTLED and attempt < len(PAUSES):
+                    time.sleep(PAUSES[attempt])
+                    return self.swap(name, content, tag, attempt + 1)
                 can_add = self.provider is AMAZON and not self._sends_checksums
                 if trouble is not StoreTrouble.NEEDS_CHECKSUM or not can_add:
                     raise

@@ -114,10 +114,6 @@ class ObjectStore:
         return self._connect(ONE_REQUEST_WITHIN)
 
     @property
-    def _downloads(self) -> Any:
-        return self._connect(DOWNLOAD_WITHIN)
-
-    @property
     def url(self) -> str:
         return f"{self.provider.scheme}://{self.bucket}/{self.prefix}".rstrip("/")
 
@@ -210,7 +206,8 @@ class ObjectStore:
         if download.done:
             options["range"] = {"offset": download.done}
         async with asyncio.timeout(download.seconds_left):
-            answer = await self._obstore.get_async(self._downloads, download.name, options=options)
+            store = self._connect(DOWNLOAD_WITHIN)
+            answer = await self._obstore.get_async(store, download.name, options=options)
         download.size, download.etag = int(answer.meta["size"]), answer.meta["e_tag"]
         pieces = aiter(answer.stream(min_chunk_size=1))
         while True:
@@ -340,9 +337,9 @@ class ObjectStore:
                 **self.access.arguments,
             )
         except (*self._errors, ValueError) as error:
-            raise SpecError(
-                f"The object store {self.url} cannot be used.", why=_first_line(error)
-            ) from None
+            what, why = f"The object store {self.url} cannot be used.", str(error).split("\n")[0]
+            remedy = self.provider.how_to_log_in if "Credential" in str(error) else ""
+            raise SpecError(what, why=why, remedy=remedy) from None
 
     @asynccontextmanager
     async def _failures(self, doing: str) -> AsyncIterator[None]:
@@ -394,7 +391,7 @@ class ObjectStore:
                 reason = f"The store does not answer, or the transfer has stalled: {reason}"
             case StoreTrouble.NEEDS_CHECKSUM | StoreTrouble.NOT_IMPLEMENTED:
                 reason, remedy = f"The store does not accept the request: {reason}", ""
-            case StoreTrouble.OTHER:
+            case StoreTrouble.THROTTLED | StoreTrouble.OTHER:
                 pass
             case _:
                 assert_never(trouble)
@@ -426,7 +423,3 @@ def _obstore() -> Any:
     except ImportError:
         raise MissingExtra("Backups in an object store need additional libraries.", "s3") from None
     return obstore
-
-
-def _first_line(error: Exception) -> str:
-    return str(error).partition("\n")[0].strip()

@@ -88,6 +88,7 @@ def _amazon_access(options: ObjectStoreOptions, environment: Environment) -> Sto
         access_key_id=options.access_key_id,
         secret_access_key=options.secret_access_key,
         session_token=options.session_token,
+        disable_bulk_delete=True,  # some stores lack DeleteObjects
         metadata_endpoint=environment.get("AWS_EC2_METADATA_SERVICE_ENDPOINT", "").rstrip("/"),
     )
     arguments = {}
@@ -255,7 +256,8 @@ GOOGLE = Provider(
     "bucket",
     GOOGLE_KEYS,
     (*GOOGLE_FILES, "GOOGLE_BASE_URL", "GCE_METADATA_HOST", "GCE_METADATA_IP"),
-    f"Write the key of a service account {IN_A_FILE}. Or set {GOOGLE_FILES[0]} to that path.",
+    f"Write the key of a service account {IN_A_FILE}. Or set {GOOGLE_FILES[0]} to that path. "
+    "With workload identity federation, set GOOGLE_BEARER_TOKEN to an access token.",
     _google_access,
     _google_credentials,
 )

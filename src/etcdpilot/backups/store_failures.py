@@ -19,10 +19,11 @@ class StoreTrouble(Enum):
     NEEDS_CHECKSUM = "needs checksum"  # as buckets with Object Lock do
     NOT_IMPLEMENTED = "not implemented"
     TOO_SLOW = "too slow"
+    THROTTLED = "throttled"  # Google allows one write of an object each second
     OTHER = "other"  # mostly: no connection
 
 
-PASSING = (StoreTrouble.TOO_SLOW, StoreTrouble.OTHER)
+PASSING = (StoreTrouble.TOO_SLOW, StoreTrouble.THROTTLED, StoreTrouble.OTHER)
 
 BY_CODE = {
     **dict.fromkeys(("NoSuchBucket", "ContainerNotFound"), StoreTrouble.NO_BUCKET),
@@ -59,6 +60,7 @@ BY_CLASS = {
 BY_TEXT = (
     (re.compile(r"\bTokenRequest\b|token request"), StoreTrouble.NO_TOKEN),
     (re.compile(r"<Message>[^<]*Content-MD5[^<]* required"), StoreTrouble.NEEDS_CHECKSUM),
+    (re.compile(r"status code: 429\b|<Code>(SlowDown|ServerBusy)<"), StoreTrouble.THROTTLED),
     (re.compile(r"status code: 501\b"), StoreTrouble.NOT_IMPLEMENTED),
     (re.compile(r"\bblob is immutable\b"), StoreTrouble.LOCKED),
     (re.compile(r"code: 40[13]\b"), StoreTrouble.REFUSED),

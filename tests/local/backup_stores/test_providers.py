@@ -13,7 +13,7 @@ from click.testing import CliRunner, Result
 from cryptography.hazmat.primitives import serialization as pem
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from etcdpilot.backups import object_store
+from etcdpilot.backups import bucket_shelf, object_store
 from etcdpilot.backups.catalogue import list_backups
 from etcdpilot.backups.interface import AlreadyThere, NoBucket, StoreFailed, read_all
 from etcdpilot.backups.store_urls import open_store
@@ -22,6 +22,7 @@ from etcdpilot.clusterfile.load import load_file
 from etcdpilot.console.backups import pruned_text
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.store_errors import StoreSilent
 from etcdpilot.rendering.schedule import Job
 from etcdpilot.workflows.backup.backups import prune
 from etcdpilot.workflows.timers import systemd_timer
@@ -266,3 +267,32 @@ def test_timers_get_role_endpoint_and_region_and_cron_gets_no_keys(
     assert "There are no credentials" in str(schedule_with_cron(tmp_path).exception)
     export(monkeypatch, KEYS)
     assert "cannot carry credentials" in str(schedule_with_cron(tmp_path).exception)
+
+
+@pytest.mark.parametrize("cloud", ["gs"], indirect=True)
+def test_a_shared_state_waits_for_a_store_that_limits_writes(
+    cloud: CloudMock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(bucket_shelf, "PAUSES", (0, 0))
+    shelf = bucket_shelf.BucketShelf.below(store_on(cloud, tmp_path), "state")
+    cloud.throttled = 3
+    tag = shelf.swap("a", b"1", None)
+    cloud.throttled = 100
+    with pytest.raises(StoreSilent, match="rate limit"):
+        shelf.swap("a", b"2", tag)
+    assert shelf.fetch("a").content == b"1"
+
+
+@pytest.mark.parametrize("cloud", ["gs"], indirect=True)
+async def test_the_advice_for_a_federated_identity_works(
+    cloud: CloudMock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (file := tmp_path / "google.json").write_text('{"type": "external_account"}')
+    monkeypatch.setenv("GOOGLE_APPLICATION_CREDENTIALS", str(file))
+    monkeypatch.setenv("GOOGLE_BASE_URL", cloud.endpoint)
+    with pytest.raises(SpecError) as refused:
+        await open_store(cloud.url).list()
+    assert "GOOGLE_BEARER_TOKEN" in refused.value.remedy
+    monkeypatch.setenv("GOOGLE_BEARER_TOKEN", "federated")
+    await open_store(cloud.url).list()
+    assert cloud.logins[-1].startswith("Bearer federated")
