@@ -4,6 +4,7 @@ gap."""
 from __future__ import annotations
 
 import asyncio
+import json
 import shutil
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -25,6 +26,7 @@ from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.etcd.txn import Put
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
 from etcdpilot.libs.envelope.signatures import new_signing_key
+from etcdpilot.libs.envelope.streams import WrongKey, unsealed
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.table_values import Tables
 from etcdpilot.libs.snapshot.tables import read_tables
@@ -435,6 +437,21 @@ async def test_once_it_signs_it_takes_a_new_base(site: Recorded, is_noted: bool)
     keys, notes = await site.keys_at(PastMoment(revision=3))
     WITHOUT_SIGNATURE.reset(token)
     assert keys == await site.live(3) and "not proven" in notes
+
+
+async def test_a_removed_key_opens_no_later_write(site: Recorded) -> None:
+    keyring = Keyring(BackupKeys((public_key_of(new_identity()),)), StateFolder(site.root))
+    site.store.keyring = keyring
+    async with site.recording():
+        exposed = keyring.identities()
+        (site.root / "backup-key.txt").unlink()
+        await site.write(3)
+        await site.has_said("encrypted for other keys now")
+    parts = [each.read_bytes().split(b"\n", 2) for each in site.segments]
+    body = next(body for head, _, body in parts if json.loads(head)["last"] > 1)
+    with pytest.raises(WrongKey):
+        unsealed(body, exposed, 1 << 20)
+    assert (await site.keys_at(LATEST))[0] == await site.live() and not site.note.gaps
 
 
 async def test_keys_that_are_lost_meanwhile_are_a_gap(site: Recorded) -> None:

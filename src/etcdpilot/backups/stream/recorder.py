@@ -327,10 +327,22 @@ class Recorder:
                 written_at = monotonic()
                 await self._cut()
 
+    def _reload_keys(self) -> None:
+        """Notice at once that an exposed key was removed from the state."""
+        keys, keyring = self._chains.keys, self._chains.store.keyring
+        former = keys.sealing.signer
+        with suppress(HostFailed):  # recording goes on while the state does not answer
+            if former and Lineage.of(keyring.state).timelines:  # none after `destroy`
+                keys.read_again()
+        is_replaced = former != keys.sealing.signer
+        if former and is_replaced and former.public not in keyring.settings.signed_by:
+            raise ChainEnded("the key that has signed the segments is no longer trusted")
+
     async def _cut(self) -> None:
         """Make the next segment of what waits. Nothing is awaited between taking that out and
         handing it to the writer, so a cancellation loses nothing."""
         follower, before = self._follower, self._head
+        self._reload_keys()
         uses = dict(self._open_leases)
         count = len(follower.waiting)
         ttls = await follower.ttls.of(
@@ -437,7 +449,7 @@ class Recorder:
             if self._writer.unsent is not None:
                 continue
             head = self._head
-            chains.keys.read_again()
+            self._reload_keys()
             await chains.look(self._id)
             if absent := chains.first_absent(head):
                 raise ChainEnded(f"segment {absent} of the chain is missing in the store")

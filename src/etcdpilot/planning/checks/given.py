@@ -16,6 +16,8 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import InstalledFile, ProvidedFile
 from etcdpilot.model.spec.given import OPERATOR_PAIR, GivenFiles, GivenPair, secret_of, source_name
 from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.steps.certificate_steps import CreateAuthorities
+from etcdpilot.model.steps.steps import Step
 from etcdpilot.model.units import time_text
 from etcdpilot.planning.checks.signers import signer_refusals, signer_warnings
 
@@ -250,3 +252,11 @@ def clock_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 "REF-018",
                 members=(pair.owner,),
             )
+
+
+def kept_key_warnings(wanted: ClusterSpec, steps: tuple[Step, ...]) -> Iterator[str]:
+    """Say where CA keys remain that leave the state, or get a passphrase there."""
+    if any(isinstance(x, CreateAuthorities) and x.how in ("hand over", "seal") for x in steps):
+        yield "Earlier exports and backups of the state keep the CA keys as they are now."
+        if wanted.state is not None:
+            yield "So do the kept versions of the shared state. To purge them, delete `versions/` beside state.age afterwards."

@@ -21,6 +21,7 @@ from etcdpilot.planning.checks.given import (
     given_refusals,
     given_warnings,
     installed_refusals,
+    kept_key_warnings,
     leaked_key_warnings,
 )
 from etcdpilot.planning.checks.lifetimes import (
@@ -227,6 +228,7 @@ def warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Advice]
         yield from place_warnings(inputs)
     yield from given_warnings(wanted, inputs.recorded)
     yield from leaked_key_warnings(inputs)
+    yield from kept_key_warnings(wanted, steps)
     yield from source_warnings(inputs, formed=formed)
     yield from late_clock_warnings(observed)
     yield from authority_warnings(inputs.recorded, inputs.now)
