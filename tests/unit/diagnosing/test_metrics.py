@@ -123,3 +123,8 @@ def test_a_silent_gateway_is_reported_if_watches_fill_it(version, flags, streams
     arguments = replace(first.arguments, value=("--name", "m1", *flags))
     evidence = cluster_evidence(replace(first, gateway=Unknown("silent"), arguments=arguments))
     assert ("CONS-004" in {each.rule for each in diagnose(evidence)}) == is_full
+
+
+def test_the_time_of_an_election_keeps_the_zone_of_its_log() -> None:
+    elections = parse_elections([log_with([2, 3], time="2026-01-31T14:05:30.123+0100")])
+    assert elections.times[-1] == "2026-01-31 14:05:30 +0100"

@@ -15,9 +15,11 @@ from etcdpilot.workflows.doctor.logs import installed_reader, reader_of
 
 LINES, SECONDS = 5000, 3.0
 ELECTED = re.compile(
-    r"(\d{4}[-/]\d\d[-/]\d\d)[T ]([\d:]{8}).{0,200}?raft\.node: \w+ "
+    r"(\d{4}[-/]\d\d[-/]\d\d)[T ]([\d:]{8})[.\d]{0,10}(Z|[+-]\d\d:?\d\d)?"
+    r".{0,200}?raft\.node: \w+ "
     r"(?:elected leader|changed leader from \w+ to) \w+ at term (\d{1,20})"
 )
+ZONES = {"Z": "UTC", "": "(the host's time)"}
 HANDOVER = re.compile(r"\[term (\d{1,20})\] (?:starts to transfer leader|received MsgTimeoutNow)")
 
 
@@ -40,9 +42,9 @@ def parse_elections(logs: Sequence[str]) -> Elections:
     for log in logs:
         _, start, run = log.rpartition("newRaft ")
         seen = ELECTED.findall(run)
-        for day, clock, term in seen:
-            if not start or term != seen[0][2]:
-                time = f"{day.replace('/', '-')} {clock}"
+        for day, clock, zone, term in seen:
+            if not start or term != seen[0][-1]:
+                time = f"{day.replace('/', '-')} {clock} {ZONES.get(zone, zone)}"
                 times[int(term)] = min(time, times.get(int(term), time))
     planned = {int(term) + 1 for log in logs for term in HANDOVER.findall(log)}
     others = tuple(times[term] for term in sorted(times.keys() - planned))
