@@ -17,7 +17,6 @@ import asyncio
 import json
 import os
 import shutil
-import tempfile
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
@@ -33,6 +32,7 @@ from etcdpilot.backups.interface import (
 )
 from etcdpilot.backups.lineage import Attribution, Lineage
 from etcdpilot.backups.signatures import authenticity_of
+from etcdpilot.backups.staged_backup import draft_in
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.libs.snapshot.values import ENCRYPTED_FORMAT, SEALED, V2_ENDING, Manifest
 from etcdpilot.model.errors import SpecError
@@ -187,14 +187,11 @@ async def finish_deletions(store: SnapshotStore, stored: StoredBackups) -> None:
 @asynccontextmanager
 async def fetched(store: SnapshotStore, name: str, size: int = 0) -> AsyncIterator[Path]:
     """A temporary copy of the file `name`, which has `size` bytes, on this machine."""
-    descriptor, path = _temporary_file(store, size)
-    try:
-        with writing(Path(path)), os.fdopen(descriptor, "wb") as file:
+    with draft_in(_drafts_with_room(store, size)) as draft:
+        with writing(draft.path), os.fdopen(draft.descriptor, "wb", closefd=False) as file:
             async for chunk in store.get(name):
                 await asyncio.to_thread(file.write, chunk)
-        yield Path(path)
-    finally:
-        Path(path).unlink(missing_ok=True)
+        yield draft.path
 
 
 def manifest_path(snapshot: Path) -> Path:
@@ -221,12 +218,12 @@ def manifest_bytes(manifest: Manifest) -> bytes:
     return json.dumps(manifest.to_json(), indent=2).encode() + b"\n"
 
 
-def _temporary_file(store: SnapshotStore, size: int) -> tuple[int, str]:
+def _drafts_with_room(store: SnapshotStore, size: int) -> Path | None:
     """In the store if possible, because /tmp is often too small for a snapshot."""
     with suppress(StoreFailed, OSError):  # this user may only be able to read the store
         if (drafts := store.drafts()) and shutil.disk_usage(drafts).free > size:
-            return tempfile.mkstemp(prefix="etcdpilot-", suffix=".db", dir=drafts)
-    return tempfile.mkstemp(prefix="etcdpilot-", suffix=".db")
+            return drafts if os.access(drafts, os.W_OK) else None
+    return None
 
 
 async def _try_manifest(store: SnapshotStore, name: str, gate: asyncio.Semaphore) -> Manifest | str:

@@ -7,10 +7,12 @@ first needed.
 
 from __future__ import annotations
 
-from contextlib import nullcontext
+import os
+from contextlib import nullcontext, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -28,6 +30,7 @@ if TYPE_CHECKING:
 # From the command line. They hold for every backup that the command reads, wherever it finds one.
 KEY_FILES: ContextVar[tuple[str, ...]] = ContextVar("key_files", default=())
 WITHOUT_SIGNATURE: ContextVar[bool] = ContextVar("without_signature", default=False)
+_read_once = cache(read_text)  # a pipe is empty afterwards
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,18 +66,11 @@ class Keyring:
 
     def identities(self) -> list[AgeIdentity]:
         """Those of --decrypt-with, and that of the state directory. SpecError for a wrong file."""
-        from etcdpilot.libs.envelope.keys import identities_in
-
-        texts = {file: read_text(Path(file), DECRYPTION_KEY) for file in KEY_FILES.get()}
+        found = read_identities(KEY_FILES.get())
         if self.state is not None and (own := self.state.read(BACKUP_KEY)):
-            texts[self.state.places.of(BACKUP_KEY.name)] = own.decode(errors="replace")
-        found: list[AgeIdentity] = []
-        for name, text in texts.items():
-            try:
-                found += identities_in(text)
-            except ValueError as error:
-                if name in KEY_FILES.get() or not found:
-                    raise SpecError(f"{name} cannot be used as a key.", why=str(error)) from None
+            name = self.state.places.of(BACKUP_KEY.name)
+            with suppress(SpecError) if found else nullcontext():
+                found += _parse_identities(name, own.decode(errors="replace"))
         return found
 
     def _local_recipient(self) -> str:
@@ -102,3 +98,20 @@ class Keyring:
                 held.write(BACKUP_KEY, new_identity().encode())
             if not held.read(BACKUP_SIGNING):
                 held.write(BACKUP_SIGNING, SigningKey(*new_signing_key(), now))
+
+
+def read_identities(files: tuple[str, ...]) -> list[AgeIdentity]:
+    found: list[AgeIdentity] = []
+    for path in map(Path, files):
+        read = read_text if os.path.isfile(path) else _read_once  # noqa: PTH113
+        found += _parse_identities(str(path), read(path, DECRYPTION_KEY))
+    return found
+
+
+def _parse_identities(name: str, text: str) -> list[AgeIdentity]:
+    from etcdpilot.libs.envelope.keys import identities_in
+
+    try:
+        return identities_in(text)
+    except ValueError as error:
+        raise SpecError(f"{name} cannot be used as a key.", why=str(error)) from None

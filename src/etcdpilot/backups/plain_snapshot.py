@@ -4,7 +4,9 @@ gets it from here: see `readable`. The input is never changed."""
 from __future__ import annotations
 
 import asyncio
+import os
 import re
+import shutil
 import tempfile
 import threading
 from collections.abc import AsyncIterator, Iterator
@@ -24,8 +26,9 @@ from etcdpilot.libs.archives.formats import (
     is_age,
     is_wrapped,
 )
-from etcdpilot.libs.salvage.places import find_places, unread_wal_notes
+from etcdpilot.libs.salvage.places import data_below, find_places, unread_wal_notes
 from etcdpilot.libs.salvage.results import Salvage, Unsalvageable
+from etcdpilot.libs.snapshot.trailer import size_before_text
 from etcdpilot.libs.snapshot.values import Fault, FaultKind, Manifest
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import HostFailed, NamedRefusal, SpecError
@@ -36,6 +39,7 @@ ACCEPTED = (
     "zip or tar."
 )
 ANOTHER = "If it is a copy, fetch it again. Otherwise use another backup."
+TEXT_AFTER = "Text follows the snapshot, as from redirected output. It is ignored."
 UNCHECKED_VALUES = "A data directory has no checksum. Damage inside a value cannot be seen."
 
 
@@ -68,11 +72,18 @@ async def readable(given: BackupInput) -> AsyncIterator[BackupInput]:
     """As a database file. The same input always gives the same bytes, by which an interrupted
     restore recognises it. What is missing or unreadable is passed on."""
     async with unpacked(given) as found:
-        if not found.path.is_dir():
+        if found.path.is_dir():
+            with private_folder(given.name) as folder:
+                yield await with_wal_applied(found, folder / "snapshot.db")
+        elif not found.manifest and head_of(found.path) and (size := size_before_text(found.path)):
+            with private_folder(given.name) as folder:
+                with reading(given.name):
+                    copy = shutil.copyfile(found.path, folder / "snapshot.db")
+                    copy.chmod(0o600)
+                    os.truncate(copy, size)
+                yield replace(found, path=copy, notes=(*found.notes, TEXT_AFTER), is_temporary=True)
+        else:
             yield replace(found, notes=(*found.notes, *unread_wal_notes(found.path)))
-            return
-        with private_folder(given.name) as folder:
-            yield await with_wal_applied(found, folder / "snapshot.db")
 
 
 @asynccontextmanager
@@ -203,7 +214,8 @@ async def with_wal_applied(directory: BackupInput, out: Path) -> BackupInput:
     try:
         places = find_places(directory.path)
     except Unsalvageable:
-        raise unusable(name, "is a directory without member/snap and member/wal") from None
+        what = f"is a directory without member/snap and member/wal{data_below(directory.path)}"
+        raise unusable(name, what) from None
     try:
         with reading(name):
             if places.database is not None and places.database.is_file():

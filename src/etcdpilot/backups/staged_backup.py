@@ -91,28 +91,23 @@ class Drafts:
 @contextmanager
 def drafts_in(folder: Path | None, sealing: Sealing) -> Iterator[Drafts]:
     with ExitStack() as stack:
-        plain = stored = stack.enter_context(_draft_in(folder))
-        if sealing.recipients:
-            try:
-                private = stack.enter_context(scratch_folder())
-            except OSError as error:
-                raise not_written(Path(tempfile.gettempdir()) / "draft", error) from None
-            plain = stack.enter_context(_draft_in(private))
+        stored = stack.enter_context(draft_in(folder))
+        plain = stack.enter_context(draft_in(None)) if sealing.recipients else stored
         yield Drafts(plain, stored, sealing)
 
 
 @contextmanager
-def _draft_in(folder: Path | None) -> Iterator[Draft]:
-    """A new temporary file that only its owner can read."""
-    try:
-        descriptor, name = tempfile.mkstemp(prefix=".etcdpilot-", suffix=".part", dir=folder)
-    except OSError as error:
-        raise not_written((folder or Path(tempfile.gettempdir())) / "draft", error) from None
-    try:
+def draft_in(folder: Path | None) -> Iterator[Draft]:
+    """Create a temporary file that only its owner can read, by default in a scratch folder."""
+    with ExitStack() as stack:
+        try:
+            folder = folder or stack.enter_context(scratch_folder())
+            descriptor, name = tempfile.mkstemp(prefix=".etcdpilot-", suffix=".part", dir=folder)
+        except OSError as error:
+            raise not_written((folder or Path(tempfile.gettempdir())) / "draft", error) from None
+        stack.callback(Path(name).unlink, missing_ok=True)
+        stack.callback(os.close, descriptor)
         yield Draft(Path(name), descriptor)
-    finally:
-        os.close(descriptor)
-        Path(name).unlink(missing_ok=True)
 
 
 def not_written(draft: Path, error: OSError) -> HostFailed:

@@ -8,6 +8,8 @@ import io
 import lzma
 import random
 import shutil
+import subprocess
+import sys
 import tarfile
 import tempfile
 import zipfile
@@ -17,6 +19,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.backups.plain_snapshot import NoSnapshot
+from etcdpilot.backups.staged_backup import draft_in
 from etcdpilot.backups.verification import snapshot_at
 from etcdpilot.files.scratch import IN_USE, PREFIX, scratch_folder
 from etcdpilot.libs.archives.streams import zstd
@@ -92,7 +95,7 @@ async def content_of(packed: bytes, scratch: Path) -> bytes:
     try:
         async with snapshot_at(path, "backup") as found:
             assert found.path.is_relative_to(scratch) and found.is_temporary
-            assert [each.stat().st_mode & 0o777 for each in scratch.iterdir()] == [0o700]
+            assert {each.stat().st_mode & 0o777 for each in scratch.iterdir()} == {0o700}
             return found.path.read_bytes()
     finally:
         assert path.read_bytes() == packed
@@ -112,6 +115,37 @@ async def test_a_cut_archive_is_called_cut(packing: str, raw: bytes, scratch: Pa
         with pytest.raises(NoSnapshot) as refused:
             await content_of(packed[:length], scratch)
         assert refused.value.fault.kind is FaultKind.TRUNCATED
+
+
+async def test_redirected_output_around_a_backup_is_not_called_damage(
+    raw: bytes, scratch: Path
+) -> None:
+    line = b"Snapshot saved at /dev/stdout\n"
+    for packed in (raw + line, gzip.compress(raw + line * 20), lzma.compress(raw) + line):
+        assert await content_of(packed, scratch) == raw
+    for packed, advice in (
+        (gzip.compress(raw) + line, "gzip -dc"),
+        (line + raw, f"tail -c +{len(line) + 1}`"),
+        (line * 2 + gzip.compress(raw), f"tail -c +{2 * len(line) + 1}`"),
+    ):
+        with pytest.raises(NoSnapshot) as refused:
+            await content_of(packed, scratch)
+        assert refused.value.fault.kind is FaultKind.NOT_A_SNAPSHOT and advice in refused.value.why
+
+
+async def test_a_data_directory_inside_the_given_one_is_named(tmp_path: Path) -> None:
+    (tmp_path / "default.etcd/member/snap").mkdir(parents=True)
+    with pytest.raises(NoSnapshot, match=r"default\.etcd instead"):
+        async with snapshot_at(tmp_path, "etcd"):
+            pass
+
+
+def test_the_draft_of_a_killed_transfer_is_deleted_by_the_next(scratch: Path) -> None:
+    script = f"import os, {draft_in.__module__} as m\nwith m.draft_in(None): os._exit(0)"
+    subprocess.run([sys.executable, "-c", script], env={"TMPDIR": str(scratch)}, check=True)
+    (left,) = scratch.rglob("*.part")
+    with draft_in(None):
+        assert not left.exists()
 
 
 async def test_a_tar_file_that_ends_between_two_files_is_cut(raw: bytes, scratch: Path) -> None:

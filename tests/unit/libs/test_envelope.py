@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import os
 import random
 from dataclasses import replace
 from pathlib import Path
@@ -11,7 +12,7 @@ import pytest
 from cryptography.hazmat.primitives import serialization as pem
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
-from etcdpilot.backups.keyring import KEY_FILES, Keyring
+from etcdpilot.backups.keyring import KEY_FILES, Keyring, read_identities
 from etcdpilot.backups.signatures import authenticity_of
 from etcdpilot.files import write_behind
 from etcdpilot.libs.envelope.keys import identities_in, new_identity, plain_recipient, public_key_of
@@ -162,3 +163,33 @@ def test_a_manifest_that_the_first_signing_release_wrote_stays_valid() -> None:
     manifest = replace(MANIFEST, encryption=sealing, format=ENCRYPTED_FORMAT, signature=signature)
     read = Manifest.from_json(manifest.proved(manifest.taken_at).to_json())
     assert authenticity_of(read, Keyring(BackupKeys(signed_by=(signature.key,)))).is_proven
+
+
+def test_a_key_in_a_pipe_opens_several_backups() -> None:
+    reading, writing = os.pipe()
+    os.write(writing, KEY.encode())
+    os.close(writing)
+    assert [len(read_identities((f"/dev/fd/{reading}",))) for _ in range(2)] == [1, 1]
+    os.close(reading)
+
+
+def test_an_rsa_key_in_pkcs8_is_read_unless_it_is_too_large(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    key = rsa.generate_private_key(65537, 2048)
+    text = key.private_bytes(pem.Encoding.PEM, pem.PrivateFormat.PKCS8, pem.NoEncryption()).decode()
+    public = key.public_key().public_bytes(pem.Encoding.OpenSSH, pem.PublicFormat.OpenSSH)
+    assert unsealed(sealed(b"x", [public.decode()]), identities_in(text), 1) == b"x"
+    monkeypatch.setattr("etcdpilot.libs.envelope.keys.LARGEST_RSA", 1024)
+    with pytest.raises(ValueError, match=r"does not support RSA keys.*age -d"):
+        identities_in(text)
+
+
+def test_post_quantum_keys_are_named_as_unsupported_and_never_repeated() -> None:
+    private = "AGE-SECRET-KEY-PQ-1" + "Q" * 58
+    with pytest.raises(ValueError, match=r"post-quantum.*age -d"):
+        identities_in(f"# created\n{private}\n")
+    with pytest.raises(ValueError, match="post-quantum"):
+        plain_recipient("age1pq1" + "q" * 1950)
+    with pytest.raises(ValueError, match=r"^this is a private key"):
+        plain_recipient(private)

@@ -89,6 +89,10 @@ def has_pages(head: bytes, size: int) -> bool:
 
 def described(head: bytes) -> str:
     """What a file of the format OTHER is, to follow its name."""
+    for line in re.finditer(rb"\n", re.split(rb"[\0-\x08]", head[:4096])[0]):
+        rest = head[line.end() :]
+        if is_age(rest) or format_of(rest[:512]) is not FileFormat.OTHER:
+            return f"has text before the backup: remove that with `tail -c +{line.end() + 1}`"
     known = (text for beginning, text in OTHERS.items() if re.match(beginning, head, re.DOTALL))
     return next(
         known, f"has an unknown format, and may be encrypted (it begins with {head[:8].hex(' ')})"

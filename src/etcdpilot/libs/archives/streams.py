@@ -72,6 +72,8 @@ def errors_of(kind: FileFormat) -> Iterator[None]:
             raise
         if "too much memory" in str(error):
             raise ArchiveUnusable("was made with `zstd --long`: unpack it first") from None
+        if "Not a gzipped file" in str(error):  # after a part whose checksum was right
+            raise ArchiveUnusable("has other data after its end: unpack it with gzip -dc") from None
         if "unexpected end of data" in str(error):
             raise ArchiveCut(f"the end of the {kind.value} file is missing") from None
         raise ArchiveDamaged(f"the {kind.value} file is damaged: {error}") from None

@@ -10,6 +10,9 @@ import pyrage
 AgeIdentity = pyrage.x25519.Identity | pyrage.ssh.Identity
 AgeRecipient = pyrage.x25519.Recipient | pyrage.ssh.Recipient
 SECRET = "AGE-SECRET-KEY-1"
+POST_QUANTUM = "AGE-SECRET-KEY-PQ-1"
+LARGEST_RSA = 4096  # bits; the library reports a file for a larger key as damaged
+UNSUPPORTED = "etcdpilot does not support {}. Decrypt the backup with `age -d` first."
 SSH_KEY = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----.*?-----END [A-Z ]+-----", re.DOTALL)
 KEY_START = re.compile(r"(?<=[\s,;])(?=ssh-\S+\s+AAAA|age1\w{20})")
 KEY_BODY = re.compile(r"AAAA[\w+/]{20,}|(?i:age1)\w{20,}")
@@ -46,7 +49,7 @@ def require_one_key(text: str) -> None:
 
 def plain_recipient(text: str) -> str:
     """Without the comment of an SSH key. ValueError, which never repeats a private key."""
-    if SECRET in text.upper() or "PRIVATE KEY" in text:
+    if "AGE-SECRET-KEY-" in text.upper() or "PRIVATE KEY" in text:
         raise ValueError("this is a private key; write its public key, and keep this one secret")
     require_one_key(text)
     plain = " ".join(text.split()[:2]) if text.lstrip().startswith("ssh-") else text.strip()
@@ -55,6 +58,8 @@ def plain_recipient(text: str) -> str:
 
 
 def recipient_of(text: str) -> AgeRecipient:
+    if text.startswith("age1pq1"):
+        raise ValueError("etcdpilot does not support post-quantum keys of age; use another key")
     try:
         if text.startswith("ssh-"):
             return pyrage.ssh.Recipient.from_str(text)
@@ -86,32 +91,29 @@ def identities_in(text: str) -> list[AgeIdentity]:
 
 
 def _ssh_identity(block: str) -> AgeIdentity:
-    try:
-        return pyrage.ssh.Identity.from_buffer(f"{block}\n".encode())
-    except pyrage.IdentityError:
-        raise ValueError(_why_no_ssh_identity(block)) from None
-
-
-def _why_no_ssh_identity(block: str) -> str:
     from cryptography.exceptions import UnsupportedAlgorithm
-    from cryptography.hazmat.primitives.serialization import load_ssh_private_key
+    from cryptography.hazmat.primitives import serialization as pem
 
-    has_passphrase = "ENCRYPTED" in block
+    load = pem.load_ssh_private_key if "OPENSSH" in block else pem.load_pem_private_key
     try:
-        load_ssh_private_key(block.encode(), None)
+        key = load(block.encode(), None, unsafe_skip_rsa_key_validation=True)  # age checks it
+        if getattr(key, "key_size", 0) <= LARGEST_RSA:
+            usual = (pem.Encoding.PEM, pem.PrivateFormat.OpenSSH, pem.NoEncryption())
+            return pyrage.ssh.Identity.from_buffer(key.private_bytes(*usual))
+        why = UNSUPPORTED.format(f"RSA keys of more than {LARGEST_RSA} bits")
     except TypeError:
-        has_passphrase = True
-    except (ValueError, UnsupportedAlgorithm):
-        pass
-    if has_passphrase:
-        return "The SSH key has a passphrase. Remove that from a copy: `ssh-keygen -p -f COPY`."
-    return "age takes only complete SSH keys of the types ed25519 and rsa."
+        why = "The SSH key has a passphrase. Remove that from a copy: `ssh-keygen -p -f COPY`."
+    except (ValueError, UnsupportedAlgorithm, pyrage.IdentityError):
+        why = "age takes only complete SSH keys of the types ed25519 and rsa."
+    raise ValueError(why)
 
 
 def _why_no_identity(lines: list[str]) -> str:
     first = next((line for line in lines if line and not line.startswith("#")), "")
     if first.startswith(("age1", "ssh-")):
         return "It has a public key. Decrypting needs the private one."
+    if first.startswith(POST_QUANTUM):
+        return UNSUPPORTED.format("post-quantum keys of age")
     if first.startswith("AGE-PLUGIN-"):
         return "Its key needs a plugin of age. Decrypt the backup with `age -d` first."
     if first.startswith(("age-encryption.org/", "-----BEGIN AGE")):

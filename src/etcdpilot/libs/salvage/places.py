@@ -31,8 +31,14 @@ def find_places(path: Path, wal_dir: Path | None = None) -> DataPlaces:
     if wal_dir is not None:
         return DataPlaces(path / "member" / "snap" / "db", wal_dir)
     raise Unsalvageable(
-        f"{path} is not a data directory of etcd: it has no member/snap and no member/wal"
+        f"{path} is not a data directory of etcd: it has no member/snap and no member/wal{data_below(path)}"
     )
+
+
+def data_below(path: Path) -> str:
+    """Name the data directories in this one, such as default.etcd, as the end of a sentence."""
+    inner = sorted(str(each.parent.parent) for each in path.glob("*/member/snap"))
+    return f". Name {' or '.join(inner[:5])} instead" if inner else ""
 
 
 def unread_wal_notes(file: Path) -> tuple[str, ...]:

@@ -39,10 +39,18 @@ def has_room_for_trailer(size: int) -> bool:
     return size > DIGEST and size % 512 == DIGEST
 
 
-def read_trailer(path: Path) -> Trailer:
+def size_before_text(path: Path) -> int:
+    """Find the end of an intact snapshot that a few lines of text follow. 0 for any other file."""
+    whole = path.stat().st_size
+    size = whole - (whole - DIGEST) % 4096  # pages have at least this size
+    is_odd = whole % 4096 and 0 < size < whole
+    return size if is_odd and read_trailer(path, size).fits else 0
+
+
+def read_trailer(path: Path, size: int = 0) -> Trailer:
     """Reads the file once, in memory of one chunk. OSError when it cannot be read."""
     with path.open("rb", buffering=0) as file:
-        size = os.fstat(file.fileno()).st_size
+        size = size or os.fstat(file.fileno()).st_size
         if not has_room_for_trailer(size):
             return Trailer(size, hashlib.file_digest(file, "sha256").digest(), b"", b"")
         digest = hashlib.sha256()

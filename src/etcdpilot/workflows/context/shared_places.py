@@ -8,10 +8,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import unquote, urlsplit
 
-from etcdpilot.files.user_files import read_text
-from etcdpilot.libs.envelope.keys import AgeIdentity, identities_in
-from etcdpilot.model.errors import SpecError
-from etcdpilot.model.inputs import DECRYPTION_KEY
+from etcdpilot.backups.keyring import KEY_FILES, read_identities
+from etcdpilot.libs.envelope.keys import AgeIdentity
 from etcdpilot.model.spec.given import IMPORTED
 from etcdpilot.model.spec.shared_state import KEYS_VARIABLE
 from etcdpilot.state.places import LAST_COPY_FILE
@@ -66,20 +64,12 @@ def shelf_at(place: StoreSpec, folder: str) -> StateShelf:
 
 def key_files() -> tuple[str, ...]:
     """Those of --decrypt-with, which some commands have, and those of the variable."""
-    from etcdpilot.backups.keyring import KEY_FILES
-
     named = os.environ.get(KEYS_VARIABLE, "").split(os.pathsep)
     return tuple(filter(None, dict.fromkeys((*KEY_FILES.get(), *named))))
 
 
 def own_keys() -> list[AgeIdentity]:
-    found: list[AgeIdentity] = []
-    for file in key_files():
-        try:
-            found += identities_in(read_text(Path(file), DECRYPTION_KEY))
-        except ValueError as error:
-            raise SpecError(f"{file} cannot be used as a key.", why=str(error)) from None
-    return found
+    return read_identities(key_files())
 
 
 def tell(text: str) -> None:
