@@ -17,7 +17,7 @@ import yaml
 
 from etcdpilot.clusterfile.defaults import listen_address
 from etcdpilot.clusterfile.load import load
-from etcdpilot.clusterfile.yamltree import Value, read_tree
+from etcdpilot.clusterfile.yamltree import Path, Value, read_tree
 from etcdpilot.libs.yaml_text import (
     Setting,
     cut_flow,
@@ -60,16 +60,22 @@ def with_edit(
     *sections, key = edit.key.split(".")
     if sections == ["etcd", "options"] and edit.value is None:
         return remove_option(text, key, **place)
+    return set_value(text, (*sections, key), edit.value, **place)
+
+
+def set_value(
+    text: str, path: tuple[str, ...], setting: Setting | None, *, file_name: str, folder: str
+) -> str:
+    """Return the file with this value, below sections that are added. None removes the key."""
 
     def wanted(value: Any) -> None:
-        for section in sections:
+        for section in path[:-1]:
             value[section] = value.get(section) or {}
             value = value[section]
-        _assign(value, key, edit.value)
+        _assign(value, path[-1], setting)
 
-    if edit.value is None:
-        return _edited(text, without_value(text, (*sections, key)), wanted, **place)
-    return _edited(text, with_value(text, (*sections, key), edit.value), wanted, **place)
+    new = without_value(text, path) if setting is None else with_value(text, path, setting)
+    return _edited(text, new, wanted, file_name, folder)
 
 
 def add_member(
@@ -237,36 +243,23 @@ def set_source_directory(
     source."""
     etcd = value_of(root_of(text), "etcd")
     source = value_of(etcd, "source") if isinstance(etcd, yaml.MappingNode) else None
-    if isinstance(etcd, yaml.MappingNode) and source is None:
-
-        def added(value: Any) -> None:
-            _assign(value["etcd"], "source", {"directory": directory})
-
-        new = set_key(text, etcd, "source", {"directory": directory})
-        return _edited(text, new, added, file_name, folder)
-    if not isinstance(source, yaml.MappingNode) or value_of(source, "directory") is None:
+    has_no_source = isinstance(etcd, yaml.MappingNode) and source is None
+    has_directory = isinstance(source, yaml.MappingNode) and value_of(source, "directory")
+    if not (has_no_source or has_directory):
         raise SpecError(
             f"{file_name} does not take etcd from a directory.",
             remedy="In its section `etcd`, replace `source` with this line, or add the line if there is no "
             f"`source`:\n    source: {{directory: {directory}}}",
         )
-
-    def wanted(value: Any) -> None:
-        _assign(value["etcd"]["source"], "directory", directory)
-
-    return _edited(text, set_key(text, source, "directory", directory), wanted, file_name, folder)
+    path = ("etcd", "source", "directory")
+    return set_value(text, path, directory, file_name=file_name, folder=folder)
 
 
 def set_option(
     text: str, name: str, setting: Setting, *, file_name: str = "cluster.yaml", folder: str = "."
 ) -> str:
     """The file with this option of etcd under etcd.options, which is added if there is none."""
-
-    def wanted(value: Any) -> None:
-        value["etcd"]["options"] = (value["etcd"].get("options") or {}) | {name: _as_read(setting)}
-
-    new = with_value(text, ("etcd", "options", name), setting)
-    return _edited(text, new, wanted, file_name, folder)
+    return set_value(text, ("etcd", "options", name), setting, file_name=file_name, folder=folder)
 
 
 def remove_option(
@@ -314,46 +307,17 @@ def set_backup(
     return _edited(text, new, wanted, file_name, folder)
 
 
-def set_state_signer(text: str, signer: str, *, file_name: str, folder: str) -> str:
-    """The file with this `signed-by` in the section `state`, which it has."""
-
-    def wanted(value: Any) -> None:
-        value["state"]["signed-by"] = signer
-
-    new = set_key(text, value_of(root_of(text), "state"), "signed-by", signer)
-    return _edited(text, new, wanted, file_name, folder)
-
-
-def set_schedule_on_members(text: str, schedule: str, *, file_name: str, folder: str) -> str:
-    """The file with this schedule in the section `on-members`, which it has."""
-
-    def wanted(value: Any) -> None:
-        value["backup"]["on-members"]["schedule"] = schedule
-
-    new = with_value(text, ("backup", "on-members", "schedule"), schedule)
-    return _edited(text, new, wanted, file_name, folder)
-
-
 def remove_schedule(
     text: str, key: str = "schedule", *, file_name: str = "cluster.yaml", folder: str = "."
 ) -> str:
     """The file without `schedule` or `on-members` in its section `backup`, and without this section
     if it is empty then."""
-    path: tuple[str | int, ...] = ("backup", key)
+    path: tuple[str, ...] = ("backup", key)
     if _at(root_of(text), path) is None:
         return text
     while len(path) > 1 and len(_at(root_of(text), path[:-1]).value) == 1:
         path = path[:-1]
-    *places, last = path
-
-    def wanted(value: Any) -> None:
-        del _at_value(value, tuple(places))[last]
-
-    new = set_key(text, _at(root_of(text), tuple(places)), str(last), None)
-    return _edited(text, new, wanted, file_name, folder)
-
-
-Path = tuple[str | int, ...]
+    return set_value(text, path, None, file_name=file_name, folder=folder)
 
 
 def _option_paths(root: Any) -> tuple[Path, ...]:

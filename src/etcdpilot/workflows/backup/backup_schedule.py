@@ -7,7 +7,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.clusterfile.edit import remove_schedule, set_backup, set_schedule_on_members
+from etcdpilot.clusterfile.edit import remove_schedule, set_backup, set_value
 from etcdpilot.files.user_files import read_text
 from etcdpilot.libs.yaml_text import read_document
 from etcdpilot.model.advice import Command, Remedy
@@ -89,7 +89,8 @@ def end_schedule(*, here: bool, on_members: bool) -> Edit:
         if on_members:
             text = remove_schedule(text, "on-members", **file.place)
         elif here and is_shared:
-            text = set_schedule_on_members(text, backup["schedule"], **file.place)
+            path = ("backup", "on-members", "schedule")
+            text = set_value(text, path, backup["schedule"], **file.place)
         if here and (is_shared or not on_members):
             text = remove_schedule(text, **file.place)
         return text

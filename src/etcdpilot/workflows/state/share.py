@@ -211,11 +211,12 @@ def outdated_versions(
 
 
 def write_signer(path: Path, text: str, vault: Vault, signer: str) -> None:
-    from etcdpilot.clusterfile.edit import set_state_signer
+    from etcdpilot.clusterfile.edit import set_value
     from etcdpilot.workflows.change.edited_file import replace_text
 
     if vault.settings.signed_by != signer:
-        edited = set_state_signer(text, signer, file_name=str(path), folder=str(folder_of(path)))
+        key = ("state", "signed-by")
+        edited = set_value(text, key, signer, file_name=str(path), folder=str(folder_of(path)))
         replace_text(path, text, edited)
         vault.settings = replace(vault.settings, signed_by=signer)
 
