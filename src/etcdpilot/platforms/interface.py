@@ -19,6 +19,7 @@ from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.rendering.options import Options
+from etcdpilot.rendering.process_options import options_in_force
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,9 +47,9 @@ class Platform(ABC):
     def guard_files(self, member: MemberSpec) -> tuple[FileSpec, ...]:
         """Those that keep it from starting without its data."""
 
-    @abstractmethod
     def backup_timer(self, member: MemberSpec) -> BackupTimer | None:
         """None without the ability `has_timers`."""
+        return None
 
     @abstractmethod
     def installed_paths(self, member: MemberSpec, files: Sequence[FileSpec]) -> tuple[str, ...]:
@@ -79,23 +80,23 @@ class Platform(ABC):
 
     # What differs from the cluster file.
 
-    @abstractmethod
     def present_data_place(self, member: MemberSpec, host: HostObservation) -> str:
         """Where its data is now. Empty if that is unknown, or if data never moves."""
+        return ""
 
-    @abstractmethod
     def comparable_options(
         self, member: MemberSpec, host: HostObservation, wanted: Options
     ) -> dict[str, str]:
         """Those of the running member that etcdpilot is responsible for."""
+        return options_in_force(host)
 
-    @abstractmethod
     def has_reached_etcd(self, host: HostObservation) -> bool:
         """False while the process of a member still prepares the start of etcd."""
+        return True
 
-    @abstractmethod
     def outdated_binary(self, host: HostObservation) -> str:
         """Why a running member must restart although it reports the wanted release, or empty."""
+        return ""
 
     @abstractmethod
     def outdated_service(
@@ -127,9 +128,9 @@ class Platform(ABC):
 
     # Whose a service or a place is.
 
-    @abstractmethod
     def has_service(self, host: HostObservation) -> bool:
         """Whether something runs or can start its data, whoever has installed that."""
+        return host.runs or bool(host.service.fragment)
 
     @abstractmethod
     def has_our_service(self, member: MemberSpec, host: HostObservation) -> bool:
@@ -141,9 +142,9 @@ class Platform(ABC):
     ) -> bool:
         """Whether another cluster uses the service with this member's name."""
 
-    @abstractmethod
     def started_by_hand(self, host: HostObservation) -> int:
         """The process of an adopted member that runs without a service; 0 if there is none."""
+        return 0
 
     @abstractmethod
     def is_same_place(self, one: MemberSpec, other: MemberSpec) -> bool:
@@ -155,9 +156,10 @@ class Platform(ABC):
 
     # What stands in the way.
 
-    @abstractmethod
     def occupation(self, inputs: PlanningInput) -> tuple[Refusal, frozenset[str]] | None:
-        """If other etcds use what members need: one refusal, and those members."""
+        """If other etcds use what members need: one refusal, and those members. Pods share no
+        ports and no directories, and beside local members other etcds show only as taken ports."""
+        return None
 
     @abstractmethod
     def start_refusals(
@@ -165,23 +167,24 @@ class Platform(ABC):
     ) -> Iterator[Refusal]:
         """It could not start here as the cluster file describes it."""
 
-    @abstractmethod
     def option_refusals(
         self, member: MemberSpec, host: HostObservation, options: Options
     ) -> Iterator[Refusal]:
-        """Something that etcdpilot does not write contradicts these options."""
+        """Something that etcdpilot does not write contradicts these options. A local member
+        starts without the ETCD_* variables of the user."""
+        return iter(())
 
-    @abstractmethod
     def stop_refusals(
         self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
     ) -> Iterator[Refusal]:
         """It seems to be stopped, but runs in a way that `stop` does not reach."""
+        return iter(())
 
-    @abstractmethod
     def removal_refusals(
         self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
     ) -> Iterator[Refusal]:
         """It has no marker, but is installed in a way that `remove` does not reach."""
+        return iter(())
 
     def is_sandboxed(self, member: MemberSpec) -> bool:
         """Whether its service files have the restrictions of systemd."""

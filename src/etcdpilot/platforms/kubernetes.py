@@ -25,7 +25,6 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.interface import Platform
 from etcdpilot.rendering import pods
 from etcdpilot.rendering.options import Options
-from etcdpilot.rendering.process_options import options_in_force
 
 
 class MemberPods(Platform):
@@ -48,9 +47,6 @@ class MemberPods(Platform):
     def guard_files(self, member: MemberSpec) -> tuple[FileSpec, ...]:
         """etcd itself is the guard: see `rendering.pods.GUARDED`."""
         return ()
-
-    def backup_timer(self, member: MemberSpec) -> None:
-        return None
 
     def installed_paths(self, member: MemberSpec, files: Sequence[FileSpec]) -> tuple[str, ...]:
         return tuple(file.path for file in files)
@@ -76,20 +72,6 @@ class MemberPods(Platform):
         return member
 
     def binaries_in(self, text: str) -> str:
-        return ""
-
-    def present_data_place(self, member: MemberSpec, host: HostObservation) -> str:
-        return ""
-
-    def comparable_options(
-        self, member: MemberSpec, host: HostObservation, wanted: Options
-    ) -> dict[str, str]:
-        return options_in_force(host)
-
-    def has_reached_etcd(self, host: HostObservation) -> bool:
-        return True
-
-    def outdated_binary(self, host: HostObservation) -> str:
         return ""
 
     def outdated_service(
@@ -118,9 +100,6 @@ class MemberPods(Platform):
         """Tell whether its pod was replaced, as by a drain."""
         return not host.service.restarts and (host.runs or not host.service.log_tail)
 
-    def has_service(self, host: HostObservation) -> bool:
-        return host.runs or bool(host.service.fragment)
-
     def has_our_service(self, member: MemberSpec, host: HostObservation) -> bool:
         """Only objects with the labels of this member are observed."""
         return self.has_service(host)
@@ -130,18 +109,11 @@ class MemberPods(Platform):
     ) -> bool:
         return host.pod is not None and bool(host.pod.stranger)
 
-    def started_by_hand(self, host: HostObservation) -> int:
-        return 0
-
     def is_same_place(self, one: MemberSpec, other: MemberSpec) -> bool:
         return one.host == other.host
 
     def needs_freeing(self, former: MemberSpec) -> bool:
         return not any(self.is_same_place(former, member) for member in self.wanted.members)
-
-    def occupation(self, inputs: PlanningInput) -> None:
-        """A pod shares no ports and no directories."""
-        return
 
     def start_refusals(
         self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
@@ -154,21 +126,6 @@ class MemberPods(Platform):
                 "I24",
                 members=(member.name,),
             )
-
-    def option_refusals(
-        self, member: MemberSpec, host: HostObservation, options: Options
-    ) -> Iterator[Refusal]:
-        return iter(())
-
-    def stop_refusals(
-        self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
-    ) -> Iterator[Refusal]:
-        return iter(())
-
-    def removal_refusals(
-        self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
-    ) -> Iterator[Refusal]:
-        return iter(())
 
     def place_warnings(self, member: MemberSpec, host: HostObservation) -> Iterator[Advice]:
         """A volume can only grow, and Kubernetes may take its time for that."""

@@ -15,7 +15,6 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.on_hosts import HostPlatform
 from etcdpilot.rendering.local_script import local_script, programs_in, script_path
 from etcdpilot.rendering.options import Options
-from etcdpilot.rendering.process_options import options_in_force
 
 
 class LocalProcesses(HostPlatform):
@@ -24,37 +23,17 @@ class LocalProcesses(HostPlatform):
         script = Text(local_script(member, options))
         return (FileSpec(script_path(member), 0o700, member.service.user, script),)
 
-    def backup_timer(self, member: MemberSpec) -> None:
-        return None
-
     def as_last_run(self, member: MemberSpec, run: LastRun) -> MemberSpec:
         return replace(member, paths=replace(member.paths, bin=run.programs or member.paths.bin))
 
     def binaries_in(self, text: str) -> str:
         return programs_in(text)
 
-    def present_data_place(self, member: MemberSpec, host: HostObservation) -> str:
-        return ""
-
-    def comparable_options(
-        self, member: MemberSpec, host: HostObservation, wanted: Options
-    ) -> dict[str, str]:
-        return options_in_force(host)
-
-    def has_reached_etcd(self, host: HostObservation) -> bool:
-        return True
-
-    def outdated_binary(self, host: HostObservation) -> str:
-        return ""
-
     def outdated_service(
         self, member: MemberSpec, host: HostObservation, changed: Sequence[FileSpec]
     ) -> str:
         """The script has nothing but the binary and the options."""
         return ""
-
-    def has_service(self, host: HostObservation) -> bool:
-        return host.runs or bool(host.service.fragment)
 
     def has_our_service(self, member: MemberSpec, host: HostObservation) -> bool:
         """The script does not name its cluster."""
@@ -65,16 +44,9 @@ class LocalProcesses(HostPlatform):
     ) -> bool:
         return False
 
-    def started_by_hand(self, host: HostObservation) -> int:
-        return 0
-
     def needs_freeing(self, former: MemberSpec) -> bool:
         """Its folder stays, with its log and its renamed data."""
         return False
-
-    def occupation(self, inputs: PlanningInput) -> None:
-        """Other etcds of this machine show only as taken ports."""
-        return
 
     def start_refusals(
         self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
@@ -90,22 +62,6 @@ class LocalProcesses(HostPlatform):
             f"Call it {entry.name} again in the cluster file.",
             "REF-012",
         )
-
-    def option_refusals(
-        self, member: MemberSpec, host: HostObservation, options: Options
-    ) -> Iterator[Refusal]:
-        """It starts without the ETCD_* variables of the user."""
-        return iter(())
-
-    def stop_refusals(
-        self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
-    ) -> Iterator[Refusal]:
-        return iter(())
-
-    def removal_refusals(
-        self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
-    ) -> Iterator[Refusal]:
-        return iter(())
 
     def log_command(self, member: MemberSpec) -> Command:
         return Command.shell("tail {}", f"{member.paths.config}/etcd.log")
