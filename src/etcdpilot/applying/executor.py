@@ -57,12 +57,14 @@ from etcdpilot.model.steps.release_steps import (
     CheckStoredMembership,
     DropV2Store,
     EnableDowngrade,
+    ReleaseStep,
     SaveRaftSnapshots,
 )
 from etcdpilot.model.steps.restore_steps import (
     ActivateRestoredData,
     PrepareData,
     ProveRestored,
+    RestoreStep,
     SwitchToRestoredCluster,
 )
 from etcdpilot.model.steps.space_steps import (
@@ -70,6 +72,7 @@ from etcdpilot.model.steps.space_steps import (
     DefragmentMember,
     DisarmNoSpace,
     ProveWrite,
+    SpaceStep,
 )
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import (
@@ -90,16 +93,7 @@ from etcdpilot.model.steps.steps import (
     changes_running_member,
 )
 from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
-from etcdpilot.model.steps.user_steps import (
-    DisableAuthentication,
-    EnableAuthentication,
-    RemoveRole,
-    RemoveUser,
-    SaveRole,
-    SaveUser,
-    SetRootPassword,
-    StartWithoutLogin,
-)
+from etcdpilot.model.steps.user_steps import UserStep
 from etcdpilot.state.restores import begun
 
 Work = Awaitable[None] | AsyncIterator[str]
@@ -216,21 +210,11 @@ class StepExecutor(StepContext):
                 return members.remove(step, self)
             case UpdateMember():
                 return members.update(step, self)
-            case (
-                SaveSnapshot()
-                | CheckOldRelease()
-                | CheckStoredMembership()
-                | DropV2Store()
-                | EnableDowngrade()
-                | CancelDowngrade()
-                | SaveRaftSnapshots()
-            ):
+            case _ if isinstance(step, SaveSnapshot | ReleaseStep):
                 return self.upgrade_work(step)
-            case (
-                PrepareData() | SwitchToRestoredCluster() | ActivateRestoredData() | ProveRestored()
-            ):
+            case _ if isinstance(step, RestoreStep):
                 return self.restore_work(step)
-            case CompactHistory() | DefragmentMember() | DisarmNoSpace() | ProveWrite():
+            case _ if isinstance(step, SpaceStep):
                 return self.space_work(step)
             case RecordCorrections() | EmptyMembers() | CorrectMembers():
                 from etcdpilot.applying.corrections import change_in_place
@@ -258,32 +242,14 @@ class StepExecutor(StepContext):
                 return failover.resume(step, self)
             case RenewClients():
                 return clients.renew_clients(step, self)
-            case (
-                SaveRole()
-                | SaveUser()
-                | RemoveUser()
-                | RemoveRole()
-                | EnableAuthentication()
-                | DisableAuthentication()
-                | SetRootPassword()
-                | StartWithoutLogin()
-            ):
+            case _ if isinstance(step, UserStep):
                 return users.change_users(step, self)
             case _:
                 assert_never(step)
 
     # Few changes have these steps, and their modules take long to import.
 
-    def upgrade_work(
-        self,
-        step: SaveSnapshot
-        | CheckOldRelease
-        | CheckStoredMembership
-        | DropV2Store
-        | EnableDowngrade
-        | CancelDowngrade
-        | SaveRaftSnapshots,
-    ) -> Work:
+    def upgrade_work(self, step: SaveSnapshot | ReleaseStep) -> Work:
         from etcdpilot.applying import next_release, upgrades, v2_data
 
         match step:
@@ -304,14 +270,7 @@ class StepExecutor(StepContext):
             case _:
                 assert_never(step)
 
-    def restore_work(
-        self,
-        step: PrepareData
-        | SwitchToRestoredCluster
-        | ActivateRestoredData
-        | StartMembers
-        | ProveRestored,
-    ) -> Work:
+    def restore_work(self, step: StartMembers | RestoreStep) -> Work:
         from etcdpilot.applying import restore_steps
 
         match step:
@@ -328,9 +287,7 @@ class StepExecutor(StepContext):
             case _:
                 assert_never(step)
 
-    def space_work(
-        self, step: CompactHistory | DefragmentMember | DisarmNoSpace | ProveWrite
-    ) -> Work:
+    def space_work(self, step: SpaceStep) -> Work:
         from etcdpilot.applying import space
 
         match step:

@@ -13,8 +13,9 @@ from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.adoption_steps import MoveIntoService
 from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover
+from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import HasReason
-from etcdpilot.model.steps.steps import FreeHosts, RemoveMember, RestartMember, Step
+from etcdpilot.model.steps.steps import FreeHosts, RestartMember, Step
 from etcdpilot.planning.checks.general_checks import CHECKS, PREMISES, CheckName, plan_of
 from etcdpilot.planning.commands.apply import plan
 from etcdpilot.planning.commands.down import stop_plan

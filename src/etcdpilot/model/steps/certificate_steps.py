@@ -84,3 +84,6 @@ class AdvanceCaRotation(KeepsMembership):
                 return f"create a new {listed(self.names)} instead of the old"
             case _:
                 assert_never(self.to)
+
+
+CertificateStep = CreateAuthorities | IssueOperatorCertificate | AdvanceCaRotation

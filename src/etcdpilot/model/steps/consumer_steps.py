@@ -107,3 +107,6 @@ class ResumeFailover(KeepsMembership):
 
     def __str__(self) -> str:
         return f"resume the automatic failover of {listed(self.programs)}"
+
+
+ConsumerStep = UpdateConsumer | UpdateKubeadm | RenewClients | PauseFailover | ResumeFailover

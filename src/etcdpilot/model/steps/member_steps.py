@@ -126,3 +126,14 @@ class UpdateMember(KeepsMembership):
 
     def __str__(self) -> str:
         return f"change the address of {self.member} in the member list to {listed(self.peer_urls)}"
+
+
+MemberStep = (
+    MoveLeader
+    | ProbePeer
+    | AddLearner
+    | StartLearner
+    | PromoteLearner
+    | RemoveMember
+    | UpdateMember
+)

@@ -98,3 +98,13 @@ class CheckStoredMembership(KeepsMembership):
     @property
     def title(self) -> str:
         return f"check the databases of {listed(self.members)} for the upgrade"
+
+
+ReleaseStep = (
+    CancelDowngrade
+    | CheckOldRelease
+    | DropV2Store
+    | SaveRaftSnapshots
+    | EnableDowngrade
+    | CheckStoredMembership
+)

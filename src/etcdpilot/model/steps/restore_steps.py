@@ -90,3 +90,6 @@ class ProveRestored(KeepsMembership):
     @property
     def title(self) -> str:
         return f"check the restored keys of {listed(self.members)}, and a write"
+
+
+RestoreStep = PrepareData | SwitchToRestoredCluster | ActivateRestoredData | ProveRestored

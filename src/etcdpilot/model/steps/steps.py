@@ -16,42 +16,22 @@ from etcdpilot.model.spec.plan_phrases import FOR_HOSTS, Wording
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.adoption_steps import MoveIntoService
 from etcdpilot.model.steps.certificate_steps import (
-    AdvanceCaRotation,
-    CreateAuthorities,
-    IssueOperatorCertificate,
+    CertificateStep,
 )
 from etcdpilot.model.steps.consumer_steps import (
-    PauseFailover,
-    RenewClients,
-    ResumeFailover,
-    UpdateConsumer,
-    UpdateKubeadm,
+    ConsumerStep,
 )
 from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers, RecordCorrections
 from etcdpilot.model.steps.member_steps import (
-    AddLearner,
-    MoveLeader,
-    ProbePeer,
-    PromoteLearner,
-    RemoveMember,
-    StartLearner,
-    UpdateMember,
+    MemberStep,
 )
 from etcdpilot.model.steps.move_in_steps import MoveInStep
 from etcdpilot.model.steps.node_steps import NodeStep
 from etcdpilot.model.steps.release_steps import (
-    CancelDowngrade,
-    CheckOldRelease,
-    CheckStoredMembership,
-    DropV2Store,
-    EnableDowngrade,
-    SaveRaftSnapshots,
+    ReleaseStep,
 )
 from etcdpilot.model.steps.restore_steps import (
-    ActivateRestoredData,
-    PrepareData,
-    ProveRestored,
-    SwitchToRestoredCluster,
+    RestoreStep,
 )
 from etcdpilot.model.steps.space_steps import SpaceStep
 from etcdpilot.model.steps.step_facts import (
@@ -337,9 +317,7 @@ class SaveSnapshot(KeepsMembership, HasReason):
 
 
 Step = (
-    CreateAuthorities
-    | IssueOperatorCertificate
-    | AdvanceCaRotation
+    CertificateStep
     | InstallBinaries
     | WriteFiles
     | EnableServices
@@ -356,29 +334,11 @@ Step = (
     | FreeHosts
     | MoveDataAside
     | MoveData
-    | MoveLeader
-    | ProbePeer
-    | AddLearner
-    | StartLearner
-    | PromoteLearner
-    | RemoveMember
-    | UpdateMember
+    | MemberStep
     | SaveSnapshot
-    | CheckOldRelease
-    | CheckStoredMembership
-    | DropV2Store
-    | EnableDowngrade
-    | CancelDowngrade
-    | SaveRaftSnapshots
-    | PrepareData
-    | SwitchToRestoredCluster
-    | ActivateRestoredData
-    | ProveRestored
-    | UpdateConsumer
-    | UpdateKubeadm
-    | PauseFailover
-    | ResumeFailover
-    | RenewClients
+    | ReleaseStep
+    | RestoreStep
+    | ConsumerStep
     | NodeStep
     | MoveInStep
     | SpaceStep
