@@ -27,7 +27,6 @@ class ChannelSocket:
     """It reads only when asked, so a slow reader slows down the sender."""
 
     def __init__(self, response: httpx2.Response) -> None:
-        self.protocol = response.headers.get("Sec-WebSocket-Protocol", "")
         self._response, self._stream = response, response.extensions["network_stream"]
         self._frames = Connection(ConnectionType.CLIENT)
         self._received: deque[tuple[int, bytes]] = deque()

@@ -6,7 +6,6 @@ import asyncio
 import json
 from collections.abc import (
     AsyncGenerator,
-    AsyncIterable,
     AsyncIterator,
     Awaitable,
     Callable,
@@ -20,14 +19,13 @@ from urllib.parse import quote
 
 from etcdpilot.kube.background import begin, each_from_there, there
 from etcdpilot.kube.channels import V4, V5, ChannelSocket, ForwardedPort
-from etcdpilot.kube.errors import KubeExpired, KubeNotFound, KubeRejected, KubeTooBusy
+from etcdpilot.kube.errors import KubeExpired, KubeNotFound, KubeTooBusy
 from etcdpilot.kube.interface import (
     POD,
     ExecOutcome,
     KubeChange,
     KubeKind,
     KubeObject,
-    PatchStyle,
     PodStream,
 )
 from etcdpilot.kube.kubeconfig import KubeAccess
@@ -37,8 +35,7 @@ T = TypeVar("T")
 PAGE = 500
 WATCH_SECONDS = 240  # then the server ends it, so a longer silence is a broken connection
 LONGEST_LOG, LONGEST_STDERR = 16 << 20, 1 << 16
-PATCH_TYPES = {"merge": "merge-patch", "strategic": "strategic-merge-patch", "json": "json-patch"}
-STDIN, STDOUT, STDERR, STATUS, CLOSE = 0, 1, 2, 3, 255
+STDOUT, STDERR, STATUS = 1, 2, 3
 
 
 def path_of(kind: KubeKind, namespace: str, name: str = "", part: str = "") -> str:
@@ -133,33 +130,24 @@ class KubeClient:
         doing, query = described("create", kind, namespace, name), {"fieldManager": "etcdpilot"}
         return await self._call(doing, "POST", path_of(kind, namespace), query, body=document)
 
-    async def replace(self, document: KubeObject, *, part: str = "") -> KubeObject:
-        address = (*address_of(document), part)
+    async def replace(self, document: KubeObject) -> KubeObject:
+        address = address_of(document)
         doing, query = described("update", *address), {"fieldManager": "etcdpilot"}
         return await self._call(doing, "PUT", path_of(*address), query, body=document)
 
-    async def apply(
-        self, document: KubeObject, *, part: str = "", manager: str = "etcdpilot"
-    ) -> KubeObject:
-        address = (*address_of(document), part)
+    async def apply(self, document: KubeObject) -> KubeObject:
+        address = address_of(document)
         return await self._call(
             described("patch", *address),
             "PATCH",
             path_of(*address),
-            {"fieldManager": manager, "force": "true"},
+            {"fieldManager": "etcdpilot", "force": "true"},
             body=document,
             headers={"Content-Type": "application/apply-patch+yaml"},
         )
 
     async def patch(
-        self,
-        kind: KubeKind,
-        namespace: str,
-        name: str,
-        change: Any,
-        *,
-        style: PatchStyle = "merge",
-        part: str = "",
+        self, kind: KubeKind, namespace: str, name: str, change: Any, *, part: str = ""
     ) -> KubeObject:
         return await self._call(
             described("patch", kind, namespace, name, part),
@@ -167,7 +155,7 @@ class KubeClient:
             path_of(kind, namespace, name, part),
             {"fieldManager": "etcdpilot"},
             body=change,
-            headers={"Content-Type": f"application/{PATCH_TYPES[style]}+json"},
+            headers={"Content-Type": "application/merge-patch+json"},
         )
 
     async def delete(
@@ -178,7 +166,6 @@ class KubeClient:
         *,
         uid: str = "",
         version: str = "",
-        orphan: bool = False,
         force: bool = False,
     ) -> bool:
         if not name:
@@ -186,7 +173,7 @@ class KubeClient:
         conditions = {"uid": uid, "resourceVersion": version}
         options = {
             "preconditions": {key: value for key, value in conditions.items() if value},
-            "propagationPolicy": "Orphan" if orphan else "Background",
+            "propagationPolicy": "Background",
             "gracePeriodSeconds": 0 if force else None,
         }
         doing = described("delete", kind, namespace, name)
@@ -307,30 +294,17 @@ class KubeClient:
         command: Sequence[str],
         *,
         container: str = "",
-        stdin: bytes | AsyncIterable[bytes] | None = None,
         stdout: Callable[[bytes], Awaitable[None]] | None = None,
     ) -> ExecOutcome:
         address = (POD, namespace, pod, "exec")
         doing = described("get", *address)
-        query = {"container": container, "command": tuple(command), "stdin": stdin is not None}
-        query |= {"stdout": True, "stderr": True}
+        query = {"container": container, "command": tuple(command), "stdout": True, "stderr": True}
         channels = await there(
             ChannelSocket.open(self._transport, doing, path_of(*address), query, f"{V5}, {V4}")
         )
-        tasks: list[asyncio.Future[Any]] = []
         try:
-            if stdin is not None and channels.protocol != V5:
-                why = "Kubernetes before 1.30 cannot pass on the end of the input."
-                raise KubeRejected(self.server, f"Cannot send data to the pod {pod}.", why=why)
-            reading = asyncio.ensure_future(self._outcome(doing, channels, stdout))
-            tasks = [reading, asyncio.ensure_future(feed(channels, stdin))]
-            await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-            if tasks[1].done():
-                tasks[1].result()
-            return await reading
+            return await self._outcome(doing, channels, stdout)
         finally:
-            for task in tasks:
-                task.cancel()
             begin(channels.close())
 
     async def _outcome(
@@ -362,28 +336,6 @@ class KubeClient:
         doing, path = described("get", *address), path_of(*address)
         opening = ChannelSocket.open(self._transport, doing, path, {"ports": port}, V4)
         return PortFromThere(ForwardedPort(await there(opening)))
-
-
-async def feed(channels: ChannelSocket, source: bytes | AsyncIterable[bytes] | None) -> None:
-    """If the command ends early, its outcome says why. An error of `source` is raised, and the
-    command sees no regular end of its input."""
-
-    async def sent(channel: int, data: bytes) -> bool:
-        try:
-            await there(channels.send(channel, data))
-        except ConnectionResetError:
-            return False
-        return True
-
-    if source is None:
-        return
-    if isinstance(source, bytes):
-        await sent(STDIN, source)
-    else:
-        async for piece in source:
-            if not await sent(STDIN, piece):
-                return
-    await sent(CLOSE, bytes((STDIN,)))
 
 
 class PortFromThere:

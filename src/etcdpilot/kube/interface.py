@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from typing import Any, Literal, Protocol, TypeVar
 
 from etcdpilot.libs.values import dataclass
 
 KubeObject = dict[str, Any]
-PatchStyle = Literal["merge", "strategic", "json"]
 T = TypeVar("T")
 
 
@@ -111,23 +110,14 @@ class KubeApi(Protocol):
     async def create(self, document: KubeObject) -> KubeObject:
         """KubeConflict if it exists."""
 
-    async def replace(self, document: KubeObject, *, part: str = "") -> KubeObject:
+    async def replace(self, document: KubeObject) -> KubeObject:
         """KubeConflict if it has a `resourceVersion` or `uid` that is not the current one."""
 
-    async def apply(
-        self, document: KubeObject, *, part: str = "", manager: str = "etcdpilot"
-    ) -> KubeObject:
+    async def apply(self, document: KubeObject) -> KubeObject:
         """Server-side apply, which takes fields from other managers. Conditional like `replace`."""
 
     async def patch(
-        self,
-        kind: KubeKind,
-        namespace: str,
-        name: str,
-        change: Any,
-        *,
-        style: PatchStyle = "merge",
-        part: str = "",
+        self, kind: KubeKind, namespace: str, name: str, change: Any, *, part: str = ""
     ) -> KubeObject:
         """A `metadata.resourceVersion` in a merge patch is a precondition."""
 
@@ -139,7 +129,6 @@ class KubeApi(Protocol):
         *,
         uid: str = "",
         version: str = "",
-        orphan: bool = False,
         force: bool = False,
     ) -> bool:
         """False if it was gone. KubeConflict for another `uid` or `version`. It does not wait.
@@ -177,11 +166,9 @@ class KubeApi(Protocol):
         command: Sequence[str],
         *,
         container: str = "",
-        stdin: bytes | AsyncIterable[bytes] | None = None,
         stdout: Callable[[bytes], Awaitable[None]] | None = None,
     ) -> ExecOutcome:
-        """Both streams run in the caller's loop, in constant memory. There is no time limit.
-        `stdin` needs Kubernetes 1.30."""
+        """`stdout` runs in the caller's loop, in constant memory. There is no time limit."""
 
     async def forward(self, namespace: str, pod: str, port: int) -> PodStream:
         """Most callers want `kube.port_forward`."""
