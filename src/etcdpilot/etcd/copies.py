@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Iterator, Mapping
-from types import TracebackType
 
 from etcdpilot.etcd.calls import cancel_and_wait
 from etcdpilot.etcd.client import CoreClient
@@ -144,12 +143,7 @@ class Mirror(Mapping[str, bytes]):
         self._following.add_done_callback(self._wake)
         return self
 
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         await cancel_and_wait(self._following)
 
 

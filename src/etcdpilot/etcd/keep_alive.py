@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import time
 from contextlib import suppress
-from types import TracebackType
 from typing import TYPE_CHECKING, Any, Protocol
 
 import grpc.aio
@@ -75,12 +74,7 @@ class KeptLease:
         self._renewing = self._calls.spawn(self._renew())
         return self
 
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         """Revoke the lease, also if the caller is cancelled meanwhile. If that fails, it
         expires."""
         await finish(self._calls.spawn(self._revoke()))

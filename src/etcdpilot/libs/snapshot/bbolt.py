@@ -22,7 +22,6 @@ from dataclasses import dataclass
 from itertools import accumulate, chain, takewhile
 from operator import add
 from pathlib import Path
-from types import TracebackType
 
 from etcdpilot.libs.snapshot.arrival import Arrival
 
@@ -167,12 +166,7 @@ class BoltFile:
     def __enter__(self) -> BoltFile:
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.close()
 
     def require_whole(self) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from types import TracebackType
 from typing import Any
 
 from etcdpilot.etcd import dialer
@@ -33,12 +32,7 @@ class TcpConnection:
         self._reader, self._writer = await dialer.connect(host, port, local_addr=self._source)
         return self
 
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         self._writer.transport.abort()
 
     async def send(self, data: bytes) -> None:
