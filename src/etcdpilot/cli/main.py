@@ -30,116 +30,71 @@ if TYPE_CHECKING:
 
 COMPATIBILITY = "In place of other tools"
 
-# In the order of `--help`. Command: (module, name of the command in it, one line of help).
-SECTIONS: dict[str, dict[str, tuple[str, str, str]]] = {
+# In the order of `--help`. Command: (the module that defines this name, one line of help).
+SECTIONS: dict[str, dict[str, tuple[str, str]]] = {
     "In an outage": {
-        "doctor": ("cli.doctor", "doctor", "Find out what is wrong, why, and what to do."),
-        "repair": ("cli.repair", "repair", "Repair it, least loss first."),
+        "doctor": ("cli.doctor", "Find out what is wrong, why, and what to do."),
+        "repair": ("cli.repair", "Repair it, least loss first."),
     },
     "Build and change a cluster": {
-        "up": ("cli.up", "up", "Start a TLS cluster on this machine, or start it again."),
-        "init": ("cli.init", "init", "Print a cluster file for your hosts."),
-        "adopt": ("cli.adopt", "adopt", "Print the cluster file of a cluster that you have."),
-        "plan": ("cli.plan", "plan", "Show what `apply` would do."),
-        "apply": ("cli.apply", "apply", "Make the cluster match its file."),
-        "member": ("cli.member", "member", "Add, remove, replace, move and list members."),
-        "migrate": ("cli.migrate", "migrate", "Move a running cluster to other hosts."),
-        "restart": (
-            "cli.restart",
-            "restart",
-            "Restart the members one at a time, the leader last.",
-        ),
-        "upgrade": ("cli.upgrade", "upgrade", "Move all members to another release of etcd."),
-        "operator": (
-            "features.operator.command",
-            "operator",
-            "Install and run the operator for Kubernetes.",
-        ),
-        "down": ("cli.down", "down", "Stop all members. The data is kept."),
-        "destroy": (
-            "cli.destroy",
-            "destroy",
-            "End a cluster and free its hosts. The data is kept.",
-        ),
+        "up": ("cli.up", "Start a TLS cluster on this machine, or start it again."),
+        "init": ("cli.init", "Print a cluster file for your hosts."),
+        "adopt": ("cli.adopt", "Print the cluster file of a cluster that you have."),
+        "plan": ("cli.plan", "Show what `apply` would do."),
+        "apply": ("cli.apply", "Make the cluster match its file."),
+        "member": ("cli.member", "Add, remove, replace, move and list members."),
+        "migrate": ("cli.migrate", "Move a running cluster to other hosts."),
+        "restart": ("cli.restart", "Restart the members one at a time, the leader last."),
+        "upgrade": ("cli.upgrade", "Move all members to another release of etcd."),
+        "operator": ("features.operator.command", "Install and run the operator for Kubernetes."),
+        "down": ("cli.down", "Stop all members. The data is kept."),
+        "destroy": ("cli.destroy", "End a cluster and free its hosts. The data is kept."),
     },
     "Check": {
-        "status": ("cli.status", "status", "Show the state of every member."),
-        "top": ("features.top.command", "top", "Watch members, requests and writes live."),
+        "status": ("cli.status", "Show the state of every member."),
+        "top": ("features.top.command", "Watch members, requests and writes live."),
         "dashboard": (
             "features.dashboard.command",
-            "dashboard",
             "Show clusters in a browser, and approve plans there.",
         ),
-        "upkeep": (
-            "cli.upkeep",
-            "upkeep",
-            "Do the regular maintenance, or show what is due.",
-        ),
-        "check": ("cli.check", "check", "Measure hosts and the speed of a cluster."),
-        "monitor": (
-            "features.monitor.command",
-            "monitor",
-            "Watch a cluster with Prometheus and Grafana.",
-        ),
-        "lint": (
-            "features.lint.command",
-            "lint",
-            "Find errors in units, files and scripts for etcd.",
-        ),
-        "logs": ("cli.logs", "logs", "Show the log of a member."),
-        "journal": ("cli.journal", "journal", "Show what was changed, when and by whom."),
+        "upkeep": ("cli.upkeep", "Do the regular maintenance, or show what is due."),
+        "check": ("cli.check", "Measure hosts and the speed of a cluster."),
+        "monitor": ("features.monitor.command", "Watch a cluster with Prometheus and Grafana."),
+        "lint": ("features.lint.command", "Find errors in units, files and scripts for etcd."),
+        "logs": ("cli.logs", "Show the log of a member."),
+        "journal": ("cli.journal", "Show what was changed, when and by whom."),
     },
     "Use": {
-        "kv": ("features.keys.command", "kv", "Read, write, watch, export and compare keys."),
-        "ctl": ("cli.ctl", "ctl", "Run etcdctl with endpoints and certificates set."),
-        "env": ("cli.env", "env", "Print the environment variables for etcdctl."),
+        "kv": ("features.keys.command", "Read, write, watch, export and compare keys."),
+        "ctl": ("cli.ctl", "Run etcdctl with endpoints and certificates set."),
+        "env": ("cli.env", "Print the environment variables for etcdctl."),
     },
     "Back up and recover": {
-        "backup": ("cli.backup", "backup", "Save, check, inspect and delete backups."),
-        "restore": ("cli.restore", "restore", "Restore the whole cluster from a snapshot."),
-        "recover": ("cli.recover", "recover", "Recover from a lost quorum or a full database."),
-        "defrag": ("cli.defrag", "defrag", "Return free space in the databases to the disks."),
-        "state": (
-            "cli.state",
-            "state",
-            "Copy the CA keys and records, or take over from a lost machine.",
-        ),
+        "backup": ("cli.backup", "Save, check, inspect and delete backups."),
+        "restore": ("cli.restore", "Restore the whole cluster from a snapshot."),
+        "recover": ("cli.recover", "Recover from a lost quorum or a full database."),
+        "defrag": ("cli.defrag", "Return free space in the databases to the disks."),
+        "state": ("cli.state", "Copy the CA keys and records, or take over from a lost machine."),
     },
     "Certificates and DNS": {
-        "pki": ("cli.pki", "pki", "Show, renew, issue and replace certificates."),
-        "dns": ("cli.dns", "dns", "Print and check the SRV records for a bootstrap through DNS."),
+        "pki": ("cli.pki", "Show, renew, issue and replace certificates."),
+        "dns": ("cli.dns", "Print and check the SRV records for a bootstrap through DNS."),
     },
     COMPATIBILITY: {
-        "confd": (
-            "features.confd.command",
-            "confd",
-            "Write files from templates and keys, like confd.",
-        ),
-        "discovery": (
-            "features.discovery.command",
-            "discovery",
-            "Run a discovery service, or create tokens.",
-        ),
+        "confd": ("features.confd.command", "Write files from templates and keys, like confd."),
+        "discovery": ("features.discovery.command", "Run a discovery service, or create tokens."),
     },
     "etcdpilot itself": {
-        "explain": (
-            "cli.explain",
-            "explain",
-            "Explain a code, a message of etcd, or a log.",
-        ),
-        "schema": ("cli.schema", "schema", "Print the JSON schema of the cluster file."),
-        "completion": ("cli.completion", "completion", "Set up the TAB key for bash, zsh or fish."),
-        "version": ("cli.version", "version", "Print the version."),
+        "explain": ("cli.explain", "Explain a code, a message of etcd, or a log."),
+        "schema": ("cli.schema", "Print the JSON schema of the cluster file."),
+        "completion": ("cli.completion", "Set up the TAB key for bash, zsh or fish."),
+        "version": ("cli.version", "Print the version."),
     },
 }
 SHOWN = {name: command for commands in SECTIONS.values() for name, command in commands.items()}
 # Those of earlier releases keep working, but help and completion show only the present way.
 VERBS = SHOWN | {
-    "health": (
-        "cli.health",
-        "health",
-        "Test reading and writing, and compare the data of all members.",
-    ),
+    "health": ("cli.health", "Test reading and writing, and compare the data of all members."),
 }
 
 
@@ -174,8 +129,8 @@ class LazyGroup(SuggestingGroup):
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         if cmd_name not in VERBS:
             return None
-        module, name, _ = VERBS[cmd_name]
-        command: click.Command = getattr(import_module(f"etcdpilot.{module}"), name)
+        module, _ = VERBS[cmd_name]
+        command: click.Command = getattr(import_module(f"etcdpilot.{module}"), cmd_name)
         for each in ADDED_TO.get(cmd_name, ()):
             import_module(f"etcdpilot.{each}").add_to(command)
         if not sys.warnoptions:
@@ -190,7 +145,7 @@ class LazyGroup(SuggestingGroup):
         """Complete commands without importing them. click would import all, to get their help."""
         from click.shell_completion import CompletionItem
 
-        found = [CompletionItem(name, help=text) for name, (_, _, text) in SHOWN.items()]
+        found = [CompletionItem(name, help=text) for name, (_, text) in SHOWN.items()]
         options = click.Command.shell_complete(self, ctx, incomplete)
         return [each for each in found if each.value.startswith(incomplete)] + options
 
@@ -202,7 +157,7 @@ class LazyGroup(SuggestingGroup):
         width = max(map(len, (*SHOWN, LIKE_CFSSL[0])))
         for title, commands in SECTIONS.items():
             with formatter.section(title):
-                rows = [(name, text) for name, (_, _, text) in commands.items()]
+                rows = [(name, text) for name, (_, text) in commands.items()]
                 rows += [LIKE_CFSSL] if title == COMPATIBILITY else []
                 formatter.write_dl([(name.ljust(width), text) for name, text in rows])
         with formatter.section("Options"):

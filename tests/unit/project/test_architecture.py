@@ -94,8 +94,8 @@ def test_etcdpilot_works_without_any_single_feature(feature: str, tmp_path: Path
 
 
 def test_every_command_has_help():
-    for verb, (module, name, line) in VERBS.items():
-        command = getattr(importlib.import_module(f"etcdpilot.{module}"), name)
+    for verb, (module, line) in VERBS.items():
+        command = getattr(importlib.import_module(f"etcdpilot.{module}"), verb)
         assert command.help, verb
         assert line.endswith("."), verb
 
@@ -103,12 +103,12 @@ def test_every_command_has_help():
 def test_every_file_in_cli_is_named_after_its_command():
     """A subcommand is in the file of its group, or in its own file in the folder of the group."""
     files = {"cli", "cli.main"}
-    for verb, (module, name, _) in VERBS.items():
+    for verb, (module, _) in VERBS.items():
         if module.startswith("features."):
             continue
         assert module == f"cli.{verb}"
         files.add(module)
-        command = getattr(importlib.import_module(f"etcdpilot.{module}"), name)
+        command = getattr(importlib.import_module(f"etcdpilot.{module}"), verb)
         for word, each in getattr(command, "commands", {}).items():
             home = each.callback.__module__.removeprefix("etcdpilot.")
             if home.startswith("cli."):
@@ -128,8 +128,8 @@ def test_every_file_in_applying_is_reached_from_the_steps():
 
 
 def test_no_line_of_help_is_truncated():
-    for verb, (module, name, _) in VERBS.items():
-        command = getattr(importlib.import_module(f"etcdpilot.{module}"), name)
+    for verb, (module, _) in VERBS.items():
+        command = getattr(importlib.import_module(f"etcdpilot.{module}"), verb)
         if isinstance(command, click.Group):
             shown = CliRunner().invoke(command, ["--help"]).output
             assert set(command.commands) and "..." not in shown.replace("[ARGS]...", ""), verb
