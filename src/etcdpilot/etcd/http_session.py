@@ -11,12 +11,16 @@ import re
 import ssl
 from collections.abc import Mapping
 from datetime import UTC, datetime
-from typing import Self
+from typing import TYPE_CHECKING, Self
 
 from etcdpilot.etcd import dialer
 from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.etcd.tls_context import client_context
 from etcdpilot.libs.request_log import traced
 from etcdpilot.libs.values import dataclass
+
+if TYPE_CHECKING:
+    from etcdpilot.etcd.cluster_connection import TlsCredentials
 
 LARGEST = 8 * 2**20
 FIXED_PATH = re.compile(r"/v3/[a-z/]+|/(v2/)?(keys|members|stats|metrics|version|health|readyz)")
@@ -102,6 +106,12 @@ class HttpSession:
             limit=LARGEST,
             for_http=True,
         )
+
+
+def context_for(own: TlsCredentials | None) -> ssl.SSLContext:
+    if own is None:
+        return client_context(None, None, None)
+    return client_context(own.ca, own.certificate, own.key)
 
 
 def without_keys(path: str) -> str:

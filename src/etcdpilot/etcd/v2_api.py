@@ -12,8 +12,7 @@ from urllib.parse import quote, urlencode
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Failure, Rejected, Unavailable
-from etcdpilot.etcd.http_session import HttpResponse, HttpSession
-from etcdpilot.etcd.tls_context import client_context
+from etcdpilot.etcd.http_session import HttpResponse, HttpSession, context_for
 from etcdpilot.model.etcd.v2_api import V2Store
 
 SECONDS = 5.0
@@ -75,9 +74,7 @@ async def v2_store_at(session: HttpSession) -> V2Store:
 
 
 def session_with(endpoint: Endpoint, connection: ClusterConnection) -> HttpSession:
-    own = connection.credentials
-    pems = (own.ca, own.certificate, own.key) if own else (None, None, None)
-    return HttpSession(endpoint, client_context(*pems) if endpoint.secure else None)
+    return HttpSession(endpoint, context_for(connection.credentials) if endpoint.secure else None)
 
 
 async def _put(session: HttpSession, key: str, value: str) -> bool:

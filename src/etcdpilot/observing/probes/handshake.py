@@ -21,7 +21,7 @@ from etcdpilot.libs import pem
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
-from etcdpilot.model.spec.certificates import CLIENT_AUTH, CertificateFacts
+from etcdpilot.model.spec.certificates import CLIENT_AUTH
 from etcdpilot.observing.probes.tls_session import Closed, TcpConnection, TlsSession
 
 ANSWER_BYTES = 4096
@@ -72,16 +72,14 @@ class HandshakeTarget:
         return f"GET /version HTTP/1.1\r\nHost: {self.host}\r\nConnection: close\r\n\r\n".encode()
 
 
-async def shake_hands(
-    target: HandshakeTarget, *, within: float = 3.0, now: datetime | None = None
-) -> Handshake:
+async def shake_hands(target: HandshakeTarget, *, within: float = 3.0) -> Handshake:
     """Try once, for at most `within` seconds. SpecError if our own certificates cannot be used."""
     context = verifying_context(target) if target.encrypted else None
     try:
         async with asyncio.timeout(within + opening_seconds()):
             if context is None:
                 return await _speak_http(target)
-            return await _speak_tls(target, context, now or datetime.now(UTC))
+            return await _speak_tls(target, context)
     except TimeoutError:
         return Handshake(target.url, HandshakeOutcome.TIMEOUT, f"no answer within {within:g} s")
     except ConnectionRefusedError as error:
@@ -117,7 +115,7 @@ def _load_identity(context: ssl.SSLContext, identity: ClientPair | None) -> None
         raise SpecError(what, why=str(error)) from error
 
 
-async def _speak_tls(target: HandshakeTarget, context: ssl.SSLContext, now: datetime) -> Handshake:
+async def _speak_tls(target: HandshakeTarget, context: ssl.SSLContext) -> Handshake:
     async with TcpConnection(target.host, target.port, target.source) as connection:
         session = TlsSession(connection, context, target.expected_name)
         try:
@@ -130,7 +128,7 @@ async def _speak_tls(target: HandshakeTarget, context: ssl.SSLContext, now: date
                 outcome = HandshakeOutcome.SAME_SUBJECT
             return Handshake(target.url, outcome, error.verify_message, chain)
         except (ssl.SSLError, Closed, ConnectionResetError, BrokenPipeError) as error:
-            return await _turned_away(target, session, error, now)
+            return await _turned_away(target, session, error)
     outcome = HandshakeOutcome.ACCEPTED if answer else HandshakeOutcome.CLOSED
     return Handshake(target.url, outcome, "", session.chain, session.protocol)
 
@@ -161,13 +159,11 @@ def _judged(error: ssl.SSLCertVerificationError) -> HandshakeOutcome:
             return HandshakeOutcome.FAILED
 
 
-async def _turned_away(
-    target: HandshakeTarget, session: TlsSession, error: Exception, now: datetime
-) -> Handshake:
+async def _turned_away(target: HandshakeTarget, session: TlsSession, error: Exception) -> Handshake:
     """The listener closed the connection: because of our certificate, because it does not use TLS,
     or for another reason."""
     why = getattr(error, "reason", None) or str(error)
-    if not session.served and await _answers_http(target):
+    if not session.chain and await _answers_http(target):
         return Handshake(target.url, HandshakeOutcome.SPEAKS_HTTP, why)
     if isinstance(error, ssl.SSLError) and why not in ALERTS_ABOUT_CLIENTS:
         return Handshake(target.url, HandshakeOutcome.FAILED, why, session.chain)
@@ -177,7 +173,7 @@ async def _turned_away(
         return Handshake(target.url, HandshakeOutcome.CLOSED, why)
     # A peer listener closes without an alert if our certificate does not contain our address.
     silent = not isinstance(error, ssl.SSLError) and target.identity is not None
-    outcome = _about_client(target.identity, why, now)
+    outcome = _about_client(target.identity, why)
     if silent and outcome is HandshakeOutcome.CLIENT_OF_ANOTHER_AUTHORITY:
         outcome = HandshakeOutcome.CLOSED
     return Handshake(target.url, outcome, why, chain, session.protocol)
@@ -196,10 +192,13 @@ ALERTS_ABOUT_CLIENTS = {
 }
 
 
-def _about_client(identity: ClientPair | None, why: str, now: datetime) -> HandshakeOutcome:
+def _about_client(identity: ClientPair | None, why: str) -> HandshakeOutcome:
     if identity is None or why == "TLSV13_ALERT_CERTIFICATE_REQUIRED":
         return HandshakeOutcome.CLIENT_MISSING
-    ours = _facts(identity)
+    from etcdpilot.pki.certificate_parser import read_certificate  # cryptography is slow to import
+
+    ours = read_certificate(read_pem(identity.certificate))
+    now = datetime.now(UTC)
     if now > ours.not_after:
         return HandshakeOutcome.CLIENT_EXPIRED
     if now < ours.not_before:
@@ -207,14 +206,6 @@ def _about_client(identity: ClientPair | None, why: str, now: datetime) -> Hands
     if ours.extended_usages and not {CLIENT_AUTH, "any"} & set(ours.extended_usages):
         return HandshakeOutcome.CLIENT_WITHOUT_USAGE
     return HandshakeOutcome.CLIENT_OF_ANOTHER_AUTHORITY
-
-
-def _facts(identity: ClientPair) -> CertificateFacts:
-    from etcdpilot.pki.certificate_parser import (
-        read_certificate,  # imports cryptography, which is slow
-    )
-
-    return read_certificate(read_pem(identity.certificate))
 
 
 async def served_chain(

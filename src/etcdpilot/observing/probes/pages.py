@@ -9,8 +9,7 @@ from typing import TypeVar
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.http_session import HttpResponse, HttpSession
-from etcdpilot.etcd.tls_context import client_context
+from etcdpilot.etcd.http_session import HttpResponse, HttpSession, context_for
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import MemberMetrics
 from etcdpilot.observing.probes.metrics import read_metrics
@@ -38,13 +37,8 @@ async def metrics_at(
 def context_of(connection: ClusterConnection) -> ssl.SSLContext | None:
     if not any(endpoint.secure for endpoint in connection.endpoints.values()):
         return None
-    own = connection.credentials
     try:
-        return (
-            client_context(own.ca, own.certificate, own.key)
-            if own
-            else client_context(None, None, None)
-        )
+        return context_for(connection.credentials)
     except (OSError, ValueError):
         return None
 

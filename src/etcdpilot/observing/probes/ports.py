@@ -11,8 +11,7 @@ from dataclasses import replace
 
 from etcdpilot.etcd.cluster_connection import TlsCredentials, connect_once
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.http_session import HttpResponse, get
-from etcdpilot.etcd.tls_context import client_context
+from etcdpilot.etcd.http_session import HttpResponse, context_for, get
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.answers import MemberEntry
@@ -83,7 +82,7 @@ def unverifying_context(own: TlsCredentials | None) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if own is not None:
         with suppress(OSError, ValueError):
-            context = client_context(own.ca, own.certificate, own.key)
+            context = context_for(own)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     return context
 

@@ -14,8 +14,7 @@ from datetime import UTC, datetime
 from etcdpilot.etcd import dialer
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.http_session import HttpSession
-from etcdpilot.etcd.tls_context import client_context
+from etcdpilot.etcd.http_session import HttpSession, context_for
 from etcdpilot.model.errors import SpecError
 
 SECONDS = 5.0
@@ -37,10 +36,6 @@ class MemberSession(HttpSession):
                 raise
         self._context = context_for(pinned)
         return await super()._connect()
-
-
-def context_for(own: TlsCredentials | None) -> ssl.SSLContext:
-    return client_context(*((own.ca, own.certificate, own.key) if own else (None, None, None)))
 
 
 async def trusting_its_leaf(

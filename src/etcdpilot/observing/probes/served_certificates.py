@@ -10,7 +10,6 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.dialer import certified_name, opening_seconds
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.probe_deadlines import scaled
-from etcdpilot.etcd.tls_context import client_context
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.knowledge import Known, Unknown
@@ -18,6 +17,7 @@ from etcdpilot.model.reports.evidence import MemberEvidence
 from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.observing.probes.handshake import HandshakeTarget, served_chain
+from etcdpilot.observing.probes.ports import unverifying_context
 
 CHAIN_SECONDS = 0.7
 PORTS = {Purpose.SERVER: "client port", Purpose.PEER: "peer port"}
@@ -80,10 +80,7 @@ async def chains_at(
 ) -> dict[MemberPort, Chain]:
     """Peers log each connection that shows no certificate, so ours is shown: where one authority
     signs everything, as with kubeadm, it is accepted."""
-    try:
-        context = client_context(own.ca, own.certificate, own.key) if own and ports else None
-    except (OSError, ValueError):
-        context = None
+    context = unverifying_context(own) if ports else None
     chains = await asyncio.gather(*(chain_at(port.endpoint, context, within) for port in ports))
     return dict(zip(ports, chains, strict=True))
 

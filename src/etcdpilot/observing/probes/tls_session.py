@@ -60,10 +60,6 @@ class TlsSession:
         return self._tls.version() or ""
 
     @property
-    def served(self) -> bool:
-        return bool(self.chain)
-
-    @property
     def chain(self) -> tuple[bytes, ...]:
         """The certificates that the listener has shown, in DER, the leaf first."""
         # `get_unverified_chain` is public from Python 3.13 on. The inner object has it before, and
