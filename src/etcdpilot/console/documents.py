@@ -130,8 +130,7 @@ def health_document(health: Health) -> dict[str, Any]:
     }
 
 
-def plan_document(plan: Plan, cluster: Selection | None = None) -> dict[str, Any]:
-    cluster = cluster or selection()
+def plan_document(plan: Plan) -> dict[str, Any]:
     return {
         "cluster": plan.cluster,
         "changes": not plan.changes_nothing,
@@ -140,8 +139,8 @@ def plan_document(plan: Plan, cluster: Selection | None = None) -> dict[str, Any
             {**step_document(each.step), "leaves": membership_document(each.leaves)}
             for each in plan.steps
         ],
-        "refusals": [refusal_document(each, cluster) for each in plan.refusals],
-        "warnings": [rendered(each, cluster) for each in plan.warnings],
+        "refusals": [refusal_document(each) for each in plan.refusals],
+        "warnings": [shown(each) for each in plan.warnings],
         "files": [asdict(change) for change in plan.changes],
     }
 

@@ -139,16 +139,10 @@ def document(error: EtcdpilotError, cluster: Selection) -> dict[str, object]:
     if isinstance(error, Refused):
         found["code"] = error.code
     if isinstance(error, SpecError):
-        found["problems"] = [
-            {
-                "file": each.file,
-                "line": each.line,
-                "column": each.column,
-                "path": each.path,
-                "what": each.what,
-            }
-            for each in error.problems
-        ]
+        from etcdpilot.console.documents import fields_of
+
+        names = ("file", "line", "column", "path", "what")
+        found["problems"] = [fields_of(each, *names) for each in error.problems]
     return found
 
 

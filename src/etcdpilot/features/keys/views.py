@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from etcdpilot.console.documents import fields_of
 from etcdpilot.console.text import printable
 from etcdpilot.console.values import HIDDEN, read, value_lines
 from etcdpilot.libs.key_value import KeyValue
@@ -70,23 +71,13 @@ def key_document(kv: KeyValue, *, secrets: bool, keys_only: bool = False) -> dic
 def _object_document(found: KubernetesObject) -> dict[str, Any]:
     return {
         "apiVersion": found.api_version,
-        "kind": found.kind,
-        "name": found.name,
-        "namespace": found.namespace,
-        "stored_as": found.stored_as,
-        "whole": found.whole,
-        "note": found.note,
+        **fields_of(found, "kind", "name", "namespace", "stored_as", "whole", "note"),
         "object": found.body,
     }
 
 
 def header_document(header: Header) -> dict[str, int]:
-    return {
-        "cluster_id": header.cluster_id,
-        "member_id": header.member_id,
-        "revision": header.revision,
-        "raft_term": header.raft_term,
-    }
+    return fields_of(header, "cluster_id", "member_id", "revision", "raft_term")
 
 
 def event_text(event: WatchEvent | CompactedGap, *, secrets: bool, stamp: str) -> Iterator[str]:
