@@ -92,7 +92,7 @@ def visible(text: str) -> str:
     return text
 
 
-def _matched(pattern: re.Pattern[str], text: str, what: str, rule: str) -> str:
+def matched(pattern: re.Pattern[str], text: str, what: str, rule: str) -> str:
     if not pattern.fullmatch(printable(text)):
         raise ValueError(f"{shown(text)} is not {what}; {rule}")
     return text
@@ -102,7 +102,7 @@ def name(text: str) -> str:
     """A member's or the cluster's name. etcd itself accepts `$(id)` and newlines, and fails later
     if a name contains `=` or `,`."""
     rule = "use 1 to 63 small letters, digits, dots, hyphens or underscores, a letter or digit at both ends"
-    if ".." in _matched(NAME, text, "a name", rule):
+    if ".." in matched(NAME, text, "a name", rule):
         raise ValueError(f"{shown(text)} is not a name; remove the double dot")
     return text
 
@@ -207,7 +207,7 @@ def archive(text: str) -> str:
     if "://" not in text:
         local_path(placeholders)
         return text
-    _matched(
+    matched(
         WEB_ADDRESS, text, "an address", "write https://host/path, without quotes, spaces, $ or %"
     )
     if "{" in placeholders or "}" in placeholders:
@@ -220,19 +220,19 @@ def archive(text: str) -> str:
 def web_address(text: str) -> str:
     if "{" in text or not text.startswith(("http://", "https://")):
         raise ValueError(f"{shown(text)} is not an address; write https://host/path")
-    return _matched(
+    return matched(
         WEB_ADDRESS, text, "an address", "write https://host/path, without quotes, spaces, $ or %"
     )
 
 
 def ssh_user(text: str) -> str:
-    return _matched(
+    return matched(
         SSH_USER, text, "a user name", "use letters, digits, dots, hyphens and underscores"
     )
 
 
 def system_user(text: str) -> str:
-    return _matched(
+    return matched(
         SYSTEM_USER,
         text,
         "a system user",
@@ -285,19 +285,19 @@ def unit(text: str) -> str:
     """Or the manifest of a static pod, for a member that will leave."""
     if text.startswith("/etc/kubernetes/manifests/"):
         return remote_path(text)
-    return _matched(
+    return matched(
         UNIT, text.removesuffix(".service"), "a unit name", "use letters, digits and : _ . - only"
     )
 
 
 def interface(text: str) -> str:
-    return _matched(
+    return matched(
         INTERFACE, text, "a network interface", "write it as `ip link` shows it, such as eth0"
     )
 
 
 def file_name(text: str) -> str:
-    if ".." in _matched(
+    if ".." in matched(
         FILE_NAME,
         no_secret(text),
         "a file name",
@@ -312,20 +312,20 @@ def file_name_or_path(text: str) -> str:
 
 
 def word(text: str) -> str:
-    if ".." in _matched(WORD, text, "a plain word", "use letters, digits and . _ - only"):
+    if ".." in matched(WORD, text, "a plain word", "use letters, digits and . _ - only"):
         raise ValueError(f"{shown(text)} is not a plain word; remove the double dot")
     return text
 
 
 def package(text: str) -> str:
-    return _matched(
+    return matched(
         PACKAGE, text, "a package name", "write it as the distribution does, such as etcd-server"
     )
 
 
 def member_id(text: str) -> str:
     """A member's ID as etcdctl prints it: hex without leading zeros."""
-    _matched(
+    matched(
         MEMBER_ID,
         text,
         "a member ID",
@@ -343,7 +343,7 @@ def version(text: str) -> str:
         from etcdpilot.model.etcd.typed_releases import completed
 
         example = completed(text) if RELEASE.fullmatch(completed(text)) else example
-    _matched(RELEASE, text, "a release of etcd", f"write all three numbers, such as {example}")
+    matched(RELEASE, text, "a release of etcd", f"write all three numbers, such as {example}")
     return str(Version.parse(text))
 
 
@@ -356,7 +356,7 @@ def store(text: str) -> str:
     """Where snapshots go: `/srv/backup`, `file:///srv/backup`, `s3://bucket/prefix`."""
     text = f"file://{text}" if text.startswith("/") else text
     rule = "write /path, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix; credentials are not allowed here"
-    return _matched(STORE, no_secret(text), "a store", rule)
+    return matched(STORE, no_secret(text), "a store", rule)
 
 
 def schedule(text: str) -> str:
@@ -384,7 +384,7 @@ def recovery_key(text: str) -> str:
     a passphrase."""
     if not RECOVERY_KEY.fullmatch(text) and text.lower().startswith(("age", "ssh-")):
         return recipient(text)
-    _matched(
+    matched(
         RECOVERY_KEY,
         text,
         "a recovery key",
@@ -394,7 +394,7 @@ def recovery_key(text: str) -> str:
 
 
 def digest(text: str) -> str:
-    return _matched(
+    return matched(
         DIGEST,
         printable(text).lower(),
         "a SHA-256",
@@ -438,7 +438,7 @@ def duration(text: str) -> timedelta:
 
 
 def setting_value(text: str) -> str:
-    return _matched(
+    return matched(
         SETTING_VALUE,
         text,
         "a plain value",
@@ -449,11 +449,11 @@ def setting_value(text: str) -> str:
 def command_line(text: str) -> str:
     """A program on a host with its arguments. What needs more belongs in a script there."""
     rule = "write a program and plain arguments; put anything else into a script on the host"
-    return _matched(COMMAND_LINE, text, "a command", rule)
+    return matched(COMMAND_LINE, text, "a command", rule)
 
 
 def option_value(text: str) -> str:
-    return _matched(
+    return matched(
         OPTION_VALUE,
         text,
         "a plain value",

@@ -34,12 +34,7 @@ OUR_LABELS = (f"{GROUP}/", "app.kubernetes.io/component")
 
 
 def matching(pattern: re.Pattern[str], what: str, rule: str) -> Callable[[str], str]:
-    def check(text: str) -> str:
-        if not pattern.fullmatch(fields.printable(text)):
-            raise ValueError(f"{fields.shown(text)} is not {what}; {rule}")
-        return text
-
-    return check
+    return lambda text: fields.matched(pattern, text, what, rule)
 
 
 namespace_name = matching(

@@ -312,10 +312,6 @@ def on_this_machine(missing: NoClusterFile) -> ExternalCluster:
 
 def from_anywhere(chosen: SelectedCluster | ExternalCluster) -> Selection:
     """Selects this cluster in every directory and shell, for readers of alerts and mails."""
-
-    def absolute(path: str | Path | None) -> str:
-        return str(Path(path).absolute()) if path else ""
-
     if isinstance(chosen, SelectedCluster):
         if resource := resource_of(chosen.wanted):
             return Selection(resource, names_hosts=False)
@@ -398,5 +394,5 @@ def external_environment(chosen: ExternalCluster) -> dict[str, str]:
     return {name: value for name, value in variables.items() if value}
 
 
-def absolute(path: str | None) -> str:
+def absolute(path: str | Path | None) -> str:
     return str(Path(path).absolute()) if path else ""

@@ -20,6 +20,7 @@ from etcdpilot.etcd import dialer
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.tls_context import client_context
+from etcdpilot.libs.varint import varint
 
 CONNECT_SECONDS = 5.0
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
@@ -271,8 +272,4 @@ def _text(content: bytes) -> bytes:
     length = len(content)
     if length < 127:
         return bytes((length,)) + content
-    rest, groups = length - 127, bytearray((127,))
-    while rest >= 128:
-        groups.append(rest % 128 + 128)
-        rest //= 128
-    return bytes((*groups, rest)) + content
+    return b"\x7f" + varint(length - 127) + content

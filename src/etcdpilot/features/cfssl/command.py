@@ -20,6 +20,7 @@ import click
 
 from etcdpilot.console.advice import shown
 from etcdpilot.console.groups import Verbs
+from etcdpilot.console.invocation import together
 from etcdpilot.console.text import clean
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import CFSSL_JSON, PEM_FILE, InputKind
@@ -35,13 +36,6 @@ class CommandFailed(SpecError):
     """cfssl ends with 1 where the other commands end with 2."""
 
     exit_code = 1
-
-
-def with_options(*options: Callable[[Command], Command]) -> Callable[[Command], Command]:
-    def wrap(command: Command) -> Command:
-        return functools.reduce(lambda wrapped, option: option(wrapped), reversed(options), command)
-
-    return wrap
 
 
 def in_cfssls_words(command: Command) -> Command:
@@ -68,7 +62,7 @@ def text_option(name: str, words: str) -> Callable[[Command], Command]:
     return click.option(f"-{name}", f"--{name}", name.replace("-", "_"), default="", help=words)
 
 
-CA = with_options(
+CA = together(
     text_option("ca", "CA certificate."),
     text_option("ca-key", "Key of the CA."),
     click.option(
@@ -78,7 +72,7 @@ CA = with_options(
         help="File with the passphrase of the CA's key.",
     ),
 )
-POLICY = with_options(
+POLICY = together(
     text_option("config", "Signing configuration."),
     text_option("profile", "Profile in the signing configuration."),
 )
@@ -111,7 +105,7 @@ LOGLEVEL = click.option(
     is_flag=True,
     help="Renew the CA certificate with the same lifetime.",
 )
-@with_options(CA, POLICY, HOSTNAME, BARE, LOGLEVEL)
+@together(CA, POLICY, HOSTNAME, BARE, LOGLEVEL)
 @click.argument("request", default="")
 @in_cfssls_words
 def gencert(
@@ -152,7 +146,7 @@ def gencert(
 
 
 @click.command()
-@with_options(CA, POLICY, HOSTNAME, BARE, LOGLEVEL)
+@together(CA, POLICY, HOSTNAME, BARE, LOGLEVEL)
 @text_option("csr", "File with the request.")
 @click.argument("request", default="")
 @click.argument("subject", default="")
@@ -182,7 +176,7 @@ def sign(
 
 
 @click.command()
-@with_options(
+@together(
     text_option("cert", "A certificate."), text_option("ca", "Certificate of the signer."), POLICY
 )
 @click.argument("file", default="")
@@ -199,7 +193,7 @@ def info(cert: str, ca: str, config: str, profile: str, file: str) -> None:
 
 
 @click.command()
-@with_options(
+@together(
     text_option("cert", "Certificate."),
     text_option("key", "Key of the certificate."),
     text_option("ca-bundle", "Trusted root certificates."),

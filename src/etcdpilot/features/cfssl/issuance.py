@@ -10,10 +10,10 @@ from datetime import datetime
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 
+from etcdpilot.features.cfssl.certinfo import certificates_in
 from etcdpilot.features.cfssl.documents import JsonObject
 from etcdpilot.features.cfssl.errors import (
     CA_MISMATCH,
-    PARSE_CERTIFICATE,
     PRIVATE_KEY_ENCRYPTED,
     PRIVATE_KEY_UNREADABLE,
     REQUEST,
@@ -32,7 +32,6 @@ from etcdpilot.features.cfssl.x509_layout import CfsslSigner, request_pem, self_
 from etcdpilot.libs.pem import certificate_request
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import name_text
-from etcdpilot.pki.certificate_parser import load_certificates
 from etcdpilot.pki.keys import PrivateKey, load_key, public_key_digest, traditional_key_pem
 from etcdpilot.pki.names import distinguished_name
 
@@ -47,7 +46,7 @@ def load_signer(
     """The CA and the profile to sign with; CfsslError with cfssl's code for each thing that can be
     wrong."""
     chosen = read_policy(configuration).choose(profile)
-    certificate = _load_certificate(certificate_pem)
+    certificate = certificates_in(certificate_pem)[0]
     key = load_private_key(key_pem, passphrase, "the CA key")
     if public_key_digest(key.public_key()) != public_key_digest(certificate.public_key()):
         words = "x509: provided PrivateKey doesn't match parent's PublicKey"
@@ -153,13 +152,6 @@ def _path_length(authority: x509.Certificate) -> int | None:
     if not constraints.ca:
         raise CfsslError(CA_MISMATCH, "the certificate to renew is not a CA's")
     return constraints.path_length
-
-
-def _load_certificate(pem: bytes) -> x509.Certificate:
-    try:
-        return load_certificates(pem)[0]
-    except SpecError as error:
-        raise CfsslError(PARSE_CERTIFICATE, "Failed to decode certificate", why=error.why) from None
 
 
 def load_request(pem: bytes) -> x509.CertificateSigningRequest:

@@ -63,7 +63,7 @@ def shown(field: Field, depth: int = 0) -> object:
     base64."""
     if isinstance(field.value, int):
         return signed(field.value)
-    return _text(field.value) if _is_text(field.value) else _message(field.value, depth)
+    return field.value.decode() if _is_text(field.value) else _message(field.value, depth)
 
 
 def by_number(message: bytes, depth: int = 0) -> dict[str, object]:
@@ -88,7 +88,3 @@ def _is_text(raw: bytes) -> bool:
         return all(each.isprintable() or each in "\n\t\r" for each in raw.decode())
     except UnicodeDecodeError:
         return False
-
-
-def _text(raw: bytes) -> str:
-    return raw.decode("utf-8", errors="replace")

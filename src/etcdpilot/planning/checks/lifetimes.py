@@ -22,7 +22,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step, WriteFiles
-from etcdpilot.model.units import time_text
+from etcdpilot.model.units import roughly, time_text
 from etcdpilot.planning.checks.adopted import expired_peer_refusals, is_untouched
 from etcdpilot.planning.checks.certificates import authority_names, ends, is_running_out
 from etcdpilot.planning.checks.files import with_files, without
@@ -231,7 +231,7 @@ def late_clock_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterato
     for name, clock in clocks(inputs.observed):
         if name in getting and clock < inputs.now - TOLERANCE:
             yield Refusal(
-                f"The clock of {name}'s host is {in_words(inputs.now - clock)} behind this machine's.",
+                f"The clock of {name}'s host is {roughly(inputs.now - clock)} behind this machine's.",
                 f"It shows {time_text(clock)}. A certificate that is issued now would not be valid there yet, so every "
                 "connection would be rejected. Nothing was changed.",
                 f"Correct the wrong clock (timedatectl on {inputs.wanted.machine(name).host}), and run this again.",
@@ -273,10 +273,3 @@ def clocks(observed: Observation) -> Iterator[tuple[str, datetime]]:
     for name, host in observed.reachable.items():
         if host.machine.clock:
             yield name, datetime.fromtimestamp(host.machine.clock, UTC)
-
-
-def in_words(behind: timedelta) -> str:
-    minutes = int(behind.total_seconds() // 60)
-    if minutes < 120:
-        return f"{minutes} minutes"
-    return f"{minutes // 60} hours" if minutes < 48 * 60 else f"{minutes // 1440} days"

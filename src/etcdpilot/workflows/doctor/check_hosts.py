@@ -15,6 +15,7 @@ from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.reports.host_checks import HERE, HostCheck, HostReport, Link
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
+from etcdpilot.observing.names import host_of
 from etcdpilot.planning.checks.systems import unfit_system_refusals
 from etcdpilot.workflows.change.bootstrap import settle_bootstrap
 from etcdpilot.workflows.change.operations import plan_from_inputs
@@ -89,10 +90,6 @@ async def all_links(
         return tuple(await gather_all(*between, *(link_from_here(x, accepting) for x in direct)))
 
 
-def address_of(member: MemberSpec) -> str:
-    return MemberUrl.parse(member.advertise_peer_urls[0]).host
-
-
 def names_in(wanted: ClusterSpec) -> list[str]:
     """Host names that members connect to."""
     urls = [url for member in wanted.members for url in member.advertise_peer_urls]
@@ -101,9 +98,9 @@ def names_in(wanted: ClusterSpec) -> list[str]:
 
 
 async def measure(member: MemberSpec, context: ClusterContext) -> measurements.Measured:
-    others = [address_of(each) for each in context.wanted.members if each is not member]
+    others = [host_of(each) for each in context.wanted.members if each is not member]
     arguments = measurements.arguments(
-        member.paths.data, others, names_in(context.wanted), address_of(member)
+        member.paths.data, others, names_in(context.wanted), host_of(member)
     )
     if context.wanted.abilities.lives_in_its_folder:
         process = await asyncio.create_subprocess_exec(
@@ -143,7 +140,7 @@ async def link(
     context: ClusterContext,
 ) -> Link:
     """From one host to the ports of a member on another."""
-    address = address_of(target)
+    address = host_of(target)
     round_trip, loss = next((way[1:] for way in found.ways if way[0] == address), (None, None))
     ssh = await context.hosts.ssh(source.name)
     ports = await open_ports.probed(ssh.why_it_does_not_reach, target, accepting)
@@ -157,7 +154,7 @@ async def link(
 
 async def link_from_here(target: MemberSpec, accepting: frozenset[open_ports.Place]) -> Link:
     ports = await open_ports.probed(open_ports.from_here, target, accepting)
-    return Link(HERE, target.name, address_of(target), blocked=ports.blocked)
+    return Link(HERE, target.name, host_of(target), blocked=ports.blocked)
 
 
 async def estimated_round_trip(ssh: SshHost, address: str, port: int) -> float:
