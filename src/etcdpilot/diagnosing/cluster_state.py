@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -13,6 +13,7 @@ from etcdpilot.model.etcd.learners import without_learners
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence, MemberMetrics
+from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.upgrade_first import UpgradeFirst, workable
 from etcdpilot.model.state.member_state import Port, Signs, Standing, standings
 from etcdpilot.model.state.membership import Quorum
@@ -150,3 +151,24 @@ def replacing(evidence: ClusterEvidence, name: str) -> Remedy:
     # In an external cluster, a member that answers is not replaced.
     begin = "Replace it" if evidence.managed else "Stop its etcd, then replace it"
     return f"{begin} with an empty member: " + Command("member replace {}", name)
+
+
+def shared_places(
+    evidence: ClusterEvidence, places: Iterable[tuple[str, str]], kind: str, sentence: str
+) -> Iterator[Finding]:
+    """Report each machine or zone whose failure costs the quorum. `places` pairs members with
+    theirs, which may be empty. `sentence` may name `{members}` and `{place}`."""
+    by_place: dict[str, list[str]] = {}
+    for name, place in places:
+        by_place.setdefault(place, []).append(name)
+    quorum = quorum_of(evidence)
+    for place, names in by_place.items():
+        if place and len(names) > 1 and quorum.voters - len(names) < quorum.needed:
+            yield Finding(
+                "CLU-010",
+                Severity.WARNING,
+                CLUSTER,
+                sentence.format(members=listed(tuple(names)), place=place),
+                "If it fails, the cluster loses its quorum.",
+                f"Move members to other {kind}s, so that no {kind} holds half of the voters or more.",
+            )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterator
 from datetime import timedelta
 
@@ -13,6 +12,7 @@ from etcdpilot.diagnosing.cluster_state import (
     lost_data_finding,
     quorum_of,
     refusal_finding,
+    shared_places,
     standing,
 )
 from etcdpilot.diagnosing.data import raised
@@ -21,7 +21,6 @@ from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.steps import StartMembers
 from etcdpilot.model.units import time_text
 
@@ -135,21 +134,8 @@ def differs(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def shared_zone(evidence: ClusterEvidence) -> Iterator[Finding]:
-    zones: dict[str, list[str]] = defaultdict(list)
-    for name, zone in evidence.desired.zones if evidence.desired else ():
-        if zone:
-            zones[zone].append(name)
-    quorum = quorum_of(evidence)
-    for zone, names in zones.items():
-        if len(names) > 1 and quorum.voters - len(names) < quorum.needed:
-            yield Finding(
-                "CLU-010",
-                Severity.WARNING,
-                CLUSTER,
-                f"{listed(tuple(names))} are in one zone ({zone}).",
-                "If it fails, the cluster loses its quorum.",
-                "Move members to other zones, so that no zone holds half of the voters or more.",
-            )
+    zones = evidence.desired.zones if evidence.desired else ()
+    return shared_places(evidence, zones, "zone", "{members} are in one zone ({place}).")
 
 
 def weak_hardware(evidence: ClusterEvidence) -> Iterator[Finding]:

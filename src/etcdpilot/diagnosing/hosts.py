@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterator
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, quorum_of, statuses_of
+from etcdpilot.diagnosing.cluster_state import shared_places, statuses_of
 from etcdpilot.diagnosing.thresholds import DISK_RESERVE, MANY_RESTARTS, STABLE
 from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.etcd_options import FORMER_NAMES, env_name, nearest, option
@@ -13,7 +12,6 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.units import size
 from etcdpilot.rendering.process_options import NOT_OPTIONS, PREFIX
@@ -78,21 +76,8 @@ def unfit_filesystem(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 def shared_kernel(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Containers of one machine look like machines of their own, but share its kernel."""
-    by_boot: dict[str, list[str]] = defaultdict(list)
-    for name, host in looked_at(evidence).items():
-        if host.machine.boot:
-            by_boot[host.machine.boot].append(name)
-    quorum = quorum_of(evidence)
-    for names in by_boot.values():
-        if len(names) > 1 and quorum.voters - len(names) < quorum.needed:
-            yield Finding(
-                "CLU-010",
-                Severity.WARNING,
-                CLUSTER,
-                f"{listed(tuple(names))} run in containers of one machine.",
-                "If it fails, the cluster loses its quorum.",
-                "Move members to other machines, so that no machine holds half of the voters or more.",
-            )
+    boots = ((name, host.machine.boot) for name, host in looked_at(evidence).items())
+    return shared_places(evidence, boots, "machine", "{members} run in containers of one machine.")
 
 
 def restarts(evidence: ClusterEvidence) -> Iterator[Finding]:

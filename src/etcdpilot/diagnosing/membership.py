@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
@@ -14,6 +13,7 @@ from etcdpilot.diagnosing.cluster_state import (
     members_of,
     metrics_of,
     quorum_of,
+    shared_places,
     standing,
     statuses_of,
 )
@@ -471,23 +471,13 @@ def few_voters(evidence: ClusterEvidence) -> Iterator[Finding]:
 def one_machine(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Several members behind one address fail together. Clusters on the loopback address are for
     trying things out."""
-    by_host: dict[str, list[str]] = defaultdict(list)
-    for member in members_of(evidence):
-        if member.entry is not None and member.is_voter and member.entry.peer_urls:
-            by_host[urlsplit(member.entry.peer_urls[0]).hostname or ""].append(member.name)
-    quorum = quorum_of(evidence)
-    for host, names in by_host.items():
-        if not host or is_own_machine(host) or len(names) < 2:
-            continue
-        if quorum.voters - len(names) < quorum.needed:
-            yield Finding(
-                "CLU-010",
-                Severity.WARNING,
-                CLUSTER,
-                f"{listed(tuple(names))} run on one machine ({host}).",
-                "If it fails, the cluster loses its quorum.",
-                "Move members to other machines, so that no machine holds half of the voters or more.",
-            )
+    hosts = [
+        (member.name, urlsplit(member.entry.peer_urls[0]).hostname)
+        for member in members_of(evidence)
+        if member.entry is not None and member.is_voter and member.entry.peer_urls
+    ]
+    remote = [(name, host) for name, host in hosts if host and not is_own_machine(host)]
+    return shared_places(evidence, remote, "machine", "{members} run on one machine ({place}).")
 
 
 RULES = (
