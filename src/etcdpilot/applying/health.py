@@ -65,8 +65,8 @@ def read_proof(name: str, observed: EtcdObservation) -> Proof:
 
 def one_cluster(observed: EtcdObservation) -> Proof:
     """After a split in two clusters, every member is healthy; only the cluster IDs differ."""
-    ids = {status.value.cluster_id for _, status in observed.statuses if isinstance(status, Known)}
-    leaders = {status.value.leader for _, status in observed.statuses if isinstance(status, Known)}
+    ids = {status.cluster_id for status in observed.answers.values()}
+    leaders = {status.leader for status in observed.answers.values()}
     if len(ids) > 1:
         return Proof(
             SAME_CLUSTER,
@@ -115,9 +115,9 @@ def is_shared(name: str, connection: ClusterConnection) -> bool:
 
 async def data_proof(connection: ClusterConnection, observed: EtcdObservation) -> Proof:
     members = {
-        name: AnsweringMember(connection.client().at(connection.endpoints[name]), status.value)
-        for name, status in observed.statuses
-        if isinstance(status, Known) and not is_shared(name, connection)
+        name: AnsweringMember(connection.client().at(connection.endpoints[name]), status)
+        for name, status in observed.answers.items()
+        if not is_shared(name, connection)
     }
     if len(members) <= 1:
         return Proof(ProofOf.SAME_DATA, "", True)

@@ -112,7 +112,7 @@ async def end_completed_downgrade(connection: ClusterConnection) -> None:
     ends one. So the request is repeated until etcd answers that there is none.
     """
     observed = await ask(connection)
-    running = [status.value for _, status in observed.statuses if isinstance(status, Known)]
+    running = list(observed.answers.values())
     lines = {Version.parse(each.version).line for each in running}
     targets = {
         Version.parse(each.downgrade_target).line for each in running if each.downgrade_target
@@ -186,11 +186,7 @@ def leader_of(observed: EtcdObservation, connection: ClusterConnection) -> Clust
 def progress(name: str, observed: EtcdObservation) -> str:
     """` (12.0 of 20.0 MiB)`, by the sizes of its database and of the largest other one."""
     own = observed.status(name)
-    others = [
-        status.value.db_size
-        for other, status in observed.statuses
-        if other != name and isinstance(status, Known)
-    ]
+    others = [status.db_size for other, status in observed.answers.items() if other != name]
     if not isinstance(own, Known) or not others:
         return ""
     return f" ({own.value.db_size / 2**20:.1f} of {max(others) / 2**20:.1f} MiB)"
@@ -243,10 +239,8 @@ async def move_leader(step: MoveLeader, context: StepContext) -> AsyncIterator[s
         await at.maintenance.move_leader(successor.id)
 
     async def handed_over() -> str:
-        statuses = (await ask(context.connection)).statuses
-        followed = {status.value.leader for _, status in statuses if isinstance(status, Known)} - {
-            0
-        }
+        observed = await ask(context.connection)
+        followed = {status.leader for status in observed.answers.values()} - {0}
         if followed and giver.id not in followed:
             return ""
         return f"waiting until {step.leader} has handed over"
@@ -268,12 +262,9 @@ async def hand_over_first(name: str, context: StepContext) -> AsyncIterator[str]
     if entry is None or not any(leads(status, entry) for _, status in observed.statuses):
         return
     others = [
-        (-status.value.raft_applied_index, other)
-        for other, status in observed.statuses
-        if isinstance(status, Known)
-        and other in context.wanted.names
-        and not status.value.is_learner
-        and status.value.member_id != entry.id
+        (-status.raft_applied_index, other)
+        for other, status in observed.answers.items()
+        if other in context.wanted.names and not status.is_learner and status.member_id != entry.id
     ]
     if others:
         async for on in move_leader(MoveLeader(name, min(others)[1]), context):

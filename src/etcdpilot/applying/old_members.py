@@ -14,7 +14,6 @@ from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused, StalePlanError
-from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.observation import HostObservation
@@ -125,8 +124,8 @@ async def require_silence(restore: Restore, context: StepContext) -> None:
     observed = await ask(context.connection)
     strays = {
         name
-        for name, status in observed.statuses
-        if isinstance(status, Known) and as_hex(status.value.cluster_id) != restore.cluster_id
+        for name, status in observed.answers.items()
+        if as_hex(status.cluster_id) != restore.cluster_id
     }
     refuse_strays(strays | {each.name for each in observed.returned}, restore, context)
 

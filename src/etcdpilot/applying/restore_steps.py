@@ -37,7 +37,6 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed, Refused
 from etcdpilot.model.etcd.comparison import is_quick_to_hash
 from etcdpilot.model.etcd.deadlines import seconds_for
-from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.health import Health
 from etcdpilot.model.state.restore_record import Restore, can_bump, restore_flags
 from etcdpilot.model.steps.restore_steps import (
@@ -207,7 +206,7 @@ async def hashes_on(
     time, and the leader of a large database hands over first."""
     observed = await ask(context.connection)
     leading = frozenset(leaders(observed))
-    statuses = [status.value for _, status in observed.statuses if isinstance(status, Known)]
+    statuses = list(observed.answers.values())
     is_small = all(map(is_quick_to_hash, statuses))
     hashes = {}
     for name in sorted(members, key=lambda each: each in leading):
@@ -263,12 +262,10 @@ async def without_alarms(restore: Restore, context: StepContext) -> AsyncIterato
     if not observed.alarms:
         return
     client = context.connection.client()
-    answering = [name for name, status in observed.statuses if isinstance(status, Known)]
+    answering = list(observed.answers)
     leading = frozenset(leaders(observed))
     yield "compacting, because the snapshot contains alarms"
-    revision = max(
-        status.value.revision for _, status in observed.statuses if isinstance(status, Known)
-    )
+    revision = max(status.revision for status in observed.answers.values())
     seconds = patience_for(restore)
     await compact(revision, seconds, context)
     for name in sorted(answering, key=lambda each: (each in leading, each)):

@@ -16,7 +16,6 @@ from etcdpilot.etcd.cluster_connection import time_to_connect
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.model.errors import ClusterFailed, StalePlanError
-from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.steps.adoption_steps import MoveIntoService
@@ -154,11 +153,7 @@ async def copied_so_far(name: str, context: StepContext) -> str:
     """Such as ` (12.0 of 500.0 MiB copied)`, from the size on its host: the member answers clients
     only when it has all data."""
     here = await size_on_host(name, context)
-    others = [
-        status.value.db_size
-        for _, status in (await ask(context.connection)).statuses
-        if isinstance(status, Known)
-    ]
+    others = [status.db_size for status in (await ask(context.connection)).answers.values()]
     return copied_text(here, max(others, default=0))
 
 
@@ -222,9 +217,7 @@ async def stop_and_disable(step: StopAndDisable, context: StepContext) -> None:
 
 
 def leaders(observed: EtcdObservation) -> Iterator[str]:
-    for name, status in observed.statuses:
-        if isinstance(status, Known) and status.value.is_leader:
-            yield name
+    return (name for name, status in observed.answers.items() if status.is_leader)
 
 
 async def disable(step: DisableService, context: StepContext) -> None:

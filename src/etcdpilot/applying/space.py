@@ -153,10 +153,9 @@ async def disarm(step: DisarmNoSpace, context: StepContext) -> None:
 def fuller_than(share: float, observed: EtcdObservation) -> tuple[str, MemberStatus] | None:
     """The fullest member, if its file takes this share of its quota."""
     full = [
-        (name, status.value)
-        for name, status in observed.statuses
-        if isinstance(status, Known)
-        and 0 < share * (status.value.db_size_quota or 0) <= status.value.db_size
+        (name, status)
+        for name, status in observed.answers.items()
+        if 0 < share * (status.db_size_quota or 0) <= status.db_size
     ]
     return max(full, key=lambda each: each[1].db_size / (each[1].db_size_quota or 1), default=None)
 

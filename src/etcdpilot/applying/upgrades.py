@@ -235,7 +235,7 @@ async def save_raft_snapshots(step: SaveRaftSnapshots, context: StepContext) -> 
     await require_no_alarm(context)
     observed = await ask(context.connection)
     newest = max(
-        (status.value.raft_index for _, status in observed.statuses if isinstance(status, Known)),
+        (status.raft_index for status in observed.answers.values()),
         default=0,
     )
     counts = [
@@ -286,9 +286,9 @@ async def downgrades(context: StepContext) -> dict[str, tuple[int, int]]:
     """The target of the downgrade, by member. Only etcd 3.6 and newer report it."""
     observed = await ask(context.connection)
     return {
-        name: Version.parse(status.value.downgrade_target).line
-        for name, status in observed.statuses
-        if isinstance(status, Known) and status.value.downgrade_target
+        name: Version.parse(status.downgrade_target).line
+        for name, status in observed.answers.items()
+        if status.downgrade_target
     }
 
 

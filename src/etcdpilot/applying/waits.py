@@ -100,7 +100,7 @@ async def time_for_data(context: StepContext, *silent: str) -> float:
     If no member answers, the data on the hosts of the `silent` ones is measured.
     """
     observed = await ask(context.connection)
-    sizes = [status.value.db_size for _, status in observed.statuses if isinstance(status, Known)]
+    sizes = [status.db_size for status in observed.answers.values()]
     if not sizes and context.wanted.has_hosts:
         sizes = list(await gather_all(*(size_on_host(name, context) for name in silent)))
     return seconds_for(max(sizes, default=0))

@@ -10,6 +10,7 @@ import pytest
 from etcdpilot.applying import members
 from etcdpilot.etcd.errors import Rejected, UnknownOutcome
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.state.observation import EtcdObservation
 
 
 @pytest.mark.parametrize(
@@ -41,7 +42,7 @@ async def test_a_completed_downgrade_is_ended_before_a_member_joins(
             for version in versions
             if version != "never started"
         ]
-        return SimpleNamespace(statuses=tuple(enumerate(answers)))
+        return EtcdObservation(Unknown("not asked"), tuple(enumerate(answers)))
 
     async def entries(connection: object) -> list[SimpleNamespace]:
         return [

@@ -252,10 +252,15 @@ class EtcdObservation:
         return before if isinstance(own, Unknown) and isinstance(before, Known) else own
 
     @property
+    def answers(self) -> dict[str, MemberStatus]:
+        """The status of each member that gave one, by name."""
+        return {name: each.value for name, each in self.statuses if isinstance(each, Known)}
+
+    @property
     def refusing(self) -> dict[str, LoginRefused]:
         """The members that refuse the login. Empty if another one accepts it: then they are of
         another cluster."""
-        if any(isinstance(status, Known) for _, status in self.statuses):
+        if self.answers:
             return {}
         return {name: each for name, each in self.statuses if isinstance(each, LoginRefused)}
 

@@ -67,9 +67,7 @@ async def ask(connection: ClusterConnection, patience: float = ANSWER_SECONDS) -
     await redetect_schemes(connection, connection.changed_scheme & listening, within)
     observed = await ask_all(connection, listening, within)
     if patience >= DECIDING_SECONDS or connection.without_quorum:
-        connection.without_quorum = not any(
-            isinstance(status, Known) for _, status in observed.statuses
-        )
+        connection.without_quorum = not observed.answers
     # A member that uses the other scheme answers with an error at once. One that hangs is not
     # asked again.
     other_scheme = {

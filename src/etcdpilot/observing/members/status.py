@@ -67,11 +67,7 @@ def status_of(
     now = membership(roster, observed, recorded, inquiry)
     entries = entries_by_name(roster, observed)
     names = list(dict.fromkeys((*roster.names, *entries)))
-    statuses = {
-        name: status.value
-        for name, status in observed.statuses
-        if isinstance(status, Known) and name in names
-    }
+    statuses = {name: status for name, status in observed.answers.items() if name in names}
     answers = {name: each.answer for name, each in inquiry.signs.items() if each.answer}
     leaders = {as_hex(x.answer.leader) for x in inquiry.signs.values() if x.answer and x.reads}
     ids = dict(recorded.member_ids)

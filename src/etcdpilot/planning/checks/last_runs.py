@@ -59,10 +59,10 @@ def running_releases(observed: Observation) -> dict[str, Version]:
     """The releases of running members, also of those that still answer at an earlier address."""
     return {
         plain_name(name) if role_of(name) is MemberRole.EARLIER else name: Version.parse(
-            status.value.version
+            status.version
         )
-        for name, status in observed.etcd.statuses
-        if isinstance(status, Known) and status.value.version
+        for name, status in observed.etcd.answers.items()
+        if status.version
     }
 
 

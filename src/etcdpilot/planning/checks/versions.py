@@ -112,7 +112,7 @@ def cancelling_steps(
     If no member answers, it is unknown whether different releases come from an upgrade or a
     downgrade.
     """
-    answers = [status.value for _, status in observed.etcd.statuses if isinstance(status, Known)]
+    answers = list(observed.etcd.answers.values())
     targets = [Version.parse(each.downgrade_target) for each in answers if each.downgrade_target]
     perhaps = not answers and len({version.line for version in now.values()}) > 1
     if wanted.version is None or wanted.version.line < FIRST_WITH_DOWNGRADE:

@@ -9,7 +9,6 @@ from dataclasses import replace
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import described
@@ -91,7 +90,7 @@ def file_refusals(inputs: PlanningInput, chart: OldChart) -> Iterator[Refusal]:
             "Write `members: 3` into the cluster file. You can remove members afterwards.",
             "I2",
         )
-    running = (x.value.version for _, x in inputs.observed.etcd.statuses if isinstance(x, Known))
+    running = (x.version for x in inputs.observed.etcd.answers.values())
     oldest = min(map(Version.parse, running), default=None)
     if oldest and wanted.version and wanted.version.line != oldest.line:
         yield Refusal(

@@ -6,7 +6,6 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.reports.survivors import RECOVER_DATA
 from etcdpilot.model.sentences import listed
@@ -60,9 +59,7 @@ def survivors_among(
 
 def raft_group(inputs: PlanningInput, name: str) -> tuple[str, ...]:
     """Name this member, and those that follow the same leader now: they have its history."""
-    statuses = {
-        x: each.value for x, each in inputs.observed.etcd.statuses if isinstance(each, Known)
-    }
+    statuses = inputs.observed.etcd.answers
     own = statuses.get(name)
     if own is None or not own.leader:
         return (name,)

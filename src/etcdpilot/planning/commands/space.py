@@ -68,7 +68,7 @@ def defrag_plan(
     done: frozenset[str] = frozenset(),
 ) -> Plan:
     """All members with enough free space, or those in `only`, except those that are `done`."""
-    statuses = statuses_of(inputs.observed)
+    statuses = inputs.observed.etcd.answers
     asked = (only or frozenset(statuses)) - done
     reasons = {
         name: because(status)
@@ -88,7 +88,7 @@ def nospace_plan(inputs: PlanningInput, keep: int, up_to: int = 0, *, prove: boo
     alarms = [each for each in inputs.observed.etcd.alarms if each.type is AlarmType.NOSPACE]
     if not alarms and not prove:
         return plan_of(inputs, without=NO_HOST_CHANGES)
-    statuses = statuses_of(inputs.observed).values()
+    statuses = inputs.observed.etcd.answers.values()
     if not alarms and not any(
         is_nearly_full(each.db_size, each.db_size_quota) for each in statuses
     ):
@@ -96,7 +96,7 @@ def nospace_plan(inputs: PlanningInput, keep: int, up_to: int = 0, *, prove: boo
     names = {entry.id: name for name, entry in inputs.entries.items()}
     raised = tuple(sorted({names.get(each.member_id, as_hex(each.member_id)) for each in alarms}))
     return judged(
-        inputs, nospace_steps(inputs, raised, keep, up_to), list(statuses_of(inputs.observed))
+        inputs, nospace_steps(inputs, raised, keep, up_to), list(inputs.observed.etcd.answers)
     )
 
 
@@ -105,7 +105,7 @@ def nospace_steps(
 ) -> Iterator[Step]:
     """The backup comes first, because the compaction deletes old revisions. The alarm is disarmed
     last, because a write without free space would raise it again."""
-    statuses = statuses_of(inputs.observed)
+    statuses = inputs.observed.etcd.answers
     revision = safe_revision(statuses, keep)
     if up_to:
         revision = min(revision, up_to)
@@ -141,12 +141,6 @@ def defrag_steps(inputs: PlanningInput, reasons: dict[str, str]) -> Iterator[Ste
     for name in leader_last(members & reasons.keys(), inputs):
         yield from hand_over(name, inputs)
         yield DefragmentMember(name, reasons[name])
-
-
-def statuses_of(observed: Observation) -> dict[str, MemberStatus]:
-    return {
-        name: status.value for name, status in observed.etcd.statuses if isinstance(status, Known)
-    }
 
 
 def is_worth_it(status: MemberStatus, worth: Worth) -> bool:
@@ -250,7 +244,7 @@ def repairing(failed: dict[str, Standing], quorum: Quorum) -> Remedy:
 
 
 def lagging(observed: Observation) -> Iterator[Refusal]:
-    applied = {name: status.raft_applied_index for name, status in statuses_of(observed).items()}
+    applied = {name: status.raft_applied_index for name, status in observed.etcd.answers.items()}
     slow = [name for name, index in applied.items() if max(applied.values()) - index > LAGGING]
     if slow:
         yield Refusal(
@@ -281,7 +275,7 @@ def warnings(observed: Observation, names: list[str]) -> Iterator[str]:
     old = sorted(
         {
             status.version
-            for name, status in statuses_of(observed).items()
+            for name, status in observed.etcd.answers.items()
             if name in names and is_risky(status)
         }
     )
@@ -307,7 +301,7 @@ def disarm_steps(inputs: PlanningInput) -> Iterator[DisarmNoSpace]:
         return
     if wanted.version and set(running_releases(inputs.observed).values()) != {wanted.version}:
         return
-    sizes = [status.value.db_size for _, status in etcd.statuses if isinstance(status, Known)]
+    sizes = [status.db_size for status in etcd.answers.values()]
     quotas = (member.quota or DEFAULT_QUOTA for member in wanted.members)
     if any(0 < FULL * quota <= max(sizes, default=0) for quota in quotas):
         return

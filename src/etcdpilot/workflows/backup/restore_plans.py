@@ -15,7 +15,6 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
 from etcdpilot.model.etcd.revisions import BUMP
-from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.reports.survivors import Survivor, loses_least, losses
 from etcdpilot.model.sentences import listed
@@ -141,11 +140,7 @@ async def assume_started_if_changed(context: ClusterContext) -> None:
     data = (host.data for host in inputs.observed.reachable.values())
     stored = {each.member_id for each in data if each.cluster_id == restore.cluster_id}
     listed = {as_hex(entry.id) for entry in inputs.entries.values()}
-    answering = {
-        as_hex(status.value.cluster_id)
-        for _, status in inputs.observed.etcd.statuses
-        if isinstance(status, Known)
-    }
+    answering = {as_hex(status.cluster_id) for status in inputs.observed.etcd.answers.values()}
     own = set(dict(restore.member_ids).values())
     has_lost_host = bool(inputs.observed.unreachable.keys() & restore.members)
     has_changed = listed and (listed != own or has_lost_host)

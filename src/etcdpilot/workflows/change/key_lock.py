@@ -28,7 +28,6 @@ from etcdpilot.hosts.lock import STALE_SECONDS
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import ClusterFailed, LockLost
-from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.state.locks import LOOK_FIRST, STOPPED, Holder, Progress
 from etcdpilot.model.state.observation import EtcdObservation
@@ -183,11 +182,7 @@ async def locked_cluster(
 
 
 def refuse_several_clusters(observed: EtcdObservation) -> None:
-    ids = {
-        name: status.value.cluster_id
-        for name, status in observed.statuses
-        if isinstance(status, Known)
-    }
+    ids = {name: status.cluster_id for name, status in observed.answers.items()}
     if len(set(ids.values())) > 1:
         raise Refusal(
             "These endpoints belong to different clusters. Nothing was changed.",

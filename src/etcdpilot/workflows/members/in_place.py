@@ -12,7 +12,6 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.hosts.foreign_member import ForeignMember
 from etcdpilot.model.edits import MemberEdit, Rejoin
-from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
 from etcdpilot.model.spec.external import external_cluster
@@ -89,9 +88,9 @@ async def open_installed(
     avoided = {url for edit, url in urls.items() if isinstance(edit, Rejoin)}
     async with open_endpoints(config) as connection:
         clusters = {
-            config.urls[name]: status.value.cluster_id
-            for name, status in (await ask(connection)).statuses
-            if isinstance(status, Known) and config.urls[name] not in avoided
+            config.urls[name]: status.cluster_id
+            for name, status in (await ask(connection)).answers.items()
+            if config.urls[name] not in avoided
         }
         avoided |= strays(clusters, set(urls.values()))
         if endpoints := tuple(url for url in clusters if url not in avoided):
