@@ -14,6 +14,7 @@ from etcdpilot.console.cluster_selection import LOCAL_FOLDER, NoClusterFile, sel
 from etcdpilot.console.dialog import Terminal, confirm_name
 from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.options import yes_i_mean
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
@@ -28,13 +29,7 @@ if TYPE_CHECKING:
 @click.command()
 @click.argument("name", required=False)
 @shared(FILE, OUTPUT, EVENTS, DIFF)
-@click.option(
-    "--yes-i-mean",
-    "meant",
-    default=None,
-    metavar="NAME",
-    help="Confirm with the name of the cluster, or with the address of --only-host.",
-)
+@yes_i_mean("Confirm with the name of the cluster, or with the address of --only-host.")
 @click.option("--yes", is_flag=True, hidden=True)  # the answer names the option that it needs
 @click.option(
     "--lost",
@@ -130,13 +125,9 @@ def free_host(call: Invocation, name: str | None, host: str, meant: str | None) 
 
     def ask(context: ClusterContext, plan: Plan) -> None:
         question = f"This removes etcd of the cluster {cluster} from {host}. Its data is renamed. No other host is changed."
-        refused = Refused(
-            f"{host} was not freed. Nothing was changed.",
-            why="This must be confirmed with the address of the host.",
-            remedy=f"To confirm, add this to your command:\n    --yes-i-mean {host}",
-            code="REF-001",
-        )
-        confirm_name(context, meant, question=question, refused=refused, host=host)
+        refused = f"{host} was not freed. Nothing was changed."
+        why = "This must be confirmed with the address of the host."
+        confirm_name(context, meant, question=question, refused=refused, why=why, host=host)
 
     terminal = Terminal(ask, call.format, f"Nothing of {cluster} is installed on {host}.")
     freed = asyncio.run(workflow.free_host(chosen, cluster, host, terminal))
@@ -146,12 +137,8 @@ def free_host(call: Invocation, name: str | None, host: str, meant: str | None) 
 
 def confirm(context: ClusterContext, meant: str | None) -> None:
     name = context.wanted.name
-    refused = Refused(
-        f"{name} was not destroyed. Nothing was changed.",
-        why="This must be confirmed with the name of the cluster.",
-        remedy=f"To confirm, add this to your command:\n    --yes-i-mean {name}",
-        code="REF-001",
-    )
+    refused = f"{name} was not destroyed. Nothing was changed."
+    why = "This must be confirmed with the name of the cluster."
     members = context.wanted.members
     question = (
         f"This stops the cluster {name}, with all its members ({len(members)}), and frees their hosts. The "
@@ -162,7 +149,7 @@ def confirm(context: ClusterContext, meant: str | None) -> None:
     elif context.state.identity() is None:
         hosts = listed(tuple(member.host for member in members))
         question = f"This removes etcd of the cluster {name} from {hosts}. Members on other hosts keep running."
-    confirm_name(context, meant, question=question, refused=refused)
+    confirm_name(context, meant, question=question, refused=refused, why=why)
 
 
 def kept_in_kubernetes(destroyed: Destroyed) -> Advice:

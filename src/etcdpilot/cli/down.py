@@ -13,8 +13,8 @@ from etcdpilot.console.changes import format_for
 from etcdpilot.console.cluster_selection import LOCAL_FOLDER, select_cluster
 from etcdpilot.console.dialog import Terminal, confirm_name
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.options import yes_i_mean
 from etcdpilot.model.advice import Command
-from etcdpilot.model.errors import Refused
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
@@ -29,12 +29,8 @@ if TYPE_CHECKING:
     is_flag=True,
     hidden=True,  # for scripts that pass it to every command
 )
-@click.option(
-    "--yes-i-mean",
-    "meant",
-    default=None,
-    metavar="NAME",
-    help="Confirm with the name of the cluster. Without this option, you are asked for it, unless the cluster is local.",
+@yes_i_mean(
+    "Confirm with the name of the cluster. Without this option, you are asked for it, unless the cluster is local."
 )
 def down(call: Invocation, name: str | None, meant: str | None) -> None:
     """Stop every member. The data is kept. `up` starts the members again."""
@@ -65,13 +61,9 @@ def down(call: Invocation, name: str | None, meant: str | None) -> None:
 
 def confirm_stop(context: ClusterContext, meant: str | None) -> None:
     name = context.wanted.name
-    refused = Refused(
-        f"{name} was not stopped.",
-        why="Stopping a cluster that others may use must be confirmed with its name.",
-        remedy=f"To confirm, add this to your command:\n    --yes-i-mean {name}",
-        code="REF-001",
-    )
+    refused = f"{name} was not stopped."
+    why = "Stopping a cluster that others may use must be confirmed with its name."
     count = len(context.wanted.members)
     where = f"in {count} pods" if context.wanted.pods else f"on {count} hosts"
     question = f"This stops {name} {where}."
-    confirm_name(context, meant, question=question, refused=refused)
+    confirm_name(context, meant, question=question, refused=refused, why=why)

@@ -169,10 +169,16 @@ def require_named_removals(plan: Plan, named: Collection[str]) -> None:
 
 
 def confirm_name(
-    context: ClusterContext, meant: str | None, *, question: str, refused: Refused, host: str = ""
+    context: ClusterContext,
+    meant: str | None,
+    *,
+    question: str,
+    refused: str,
+    why: str,
+    host: str = "",
 ) -> None:
     """Have the user name the cluster, or the `host` if only that is changed, with --yes-i-mean or
-    by typing it; raises `refused` otherwise."""
+    by typing it; otherwise raise Refused with the texts `refused` and `why`."""
     name, what = context.wanted.name, "the name of the cluster"
     if host:
         name, what = host, "the address of the host"
@@ -189,4 +195,5 @@ def confirm_name(
             typed = f"`{clean(meant)}`" if meant else "nothing"
             raise Refused(f"You typed {typed}, not `{name}`. Nothing was changed.", code="REF-001")
     if meant != name:
-        raise refused
+        remedy = f"To confirm, add this to your command:\n    --yes-i-mean {name}"
+        raise Refused(refused, why=why, remedy=remedy, code="REF-001")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import click
 
 from etcdpilot.console.groups import RenamedOption
+from etcdpilot.console.invocation import Decorator
 
 ALLOW_REDUCED_REDUNDANCY = click.option(
     "--allow-reduced-redundancy",
@@ -22,3 +23,7 @@ ALLOW_REVERT = click.option(
     is_flag=True,
     help="Accept a cluster file that takes back changes which were applied from another clone.",
 )
+
+
+def yes_i_mean(text: str) -> Decorator:
+    return click.option("--yes-i-mean", "meant", metavar="NAME", help=text)

@@ -8,9 +8,9 @@ import click
 
 from etcdpilot.console.advice import shown
 from etcdpilot.console.dialog import Question, confirm, confirm_name
+from etcdpilot.console.options import yes_i_mean
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.errors import Refused
 from etcdpilot.model.steps.restore_steps import PrepareData
 from etcdpilot.model.units import briefly, plural
 
@@ -40,12 +40,8 @@ CONFIRMED = click.option(
     is_flag=True,
     help="Do not ask for confirmation. Clusters that are not local also need --yes-i-mean.",
 )
-MEANT = click.option(
-    "--yes-i-mean",
-    "meant",
-    default=None,
-    metavar="NAME",
-    help="Confirm with the name of the cluster. Without this option, you are asked for it, unless the cluster is local.",
+MEANT = yes_i_mean(
+    "Confirm with the name of the cluster. Without this option, you are asked for it, unless the cluster is local."
 )
 
 
@@ -63,18 +59,14 @@ def confirm_restore(meant: str | None, *, yes: bool) -> Question:
             if not yes and meant != name:
                 confirm(f"Restore {name} from {source}? Writes that are not in it are lost.")
             return
-        refused = Refused(
-            f"{name} was not restored.",
-            why=f"Restoring a cluster on real {context.wanted.abilities.machine}s must be confirmed with its name.",
-            remedy=f"To confirm, add this to your command:\n    --yes-i-mean {name}",
-            code="REF-001",
-        )
+        refused = f"{name} was not restored."
+        why = f"Restoring a cluster on real {context.wanted.abilities.machine}s must be confirmed with its name."
         count = len(context.wanted.members)
         where = (
             f"in {plural(count, 'pod')}" if context.wanted.pods else f"on {plural(count, 'host')}"
         )
         question = f"This stops {name} {where} and restores {source}."
-        confirm_name(context, meant, question=question, refused=refused)
+        confirm_name(context, meant, question=question, refused=refused, why=why)
 
     return ask
 

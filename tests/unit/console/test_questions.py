@@ -14,7 +14,6 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpilot.console.dialog import confirm, confirm_name
-from etcdpilot.model.errors import Refused
 
 
 def test_an_invalid_answer_to_a_question_is_explained(
@@ -37,9 +36,7 @@ def test_a_mistyped_name_of_the_cluster_is_repeated(monkeypatch: pytest.MonkeyPa
     def ask() -> None:
         monkeypatch.setattr(sys.stdin, "isatty", lambda: True)
         shop = SimpleNamespace(wanted=SimpleNamespace(name="shop", pods=None))
-        confirm_name(
-            shop, None, question="It stops.", refused=Refused("No terminal.", code="REF-002")
-        )  # type: ignore[arg-type]
+        confirm_name(shop, None, question="It stops.", refused="No terminal.", why="")  # type: ignore[arg-type]
 
     error = CliRunner().invoke(ask, input="y\n").exception
     assert str(error).startswith("You typed `y`, not `shop`. Nothing was changed.")

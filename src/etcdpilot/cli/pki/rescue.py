@@ -10,8 +10,8 @@ import click
 from etcdpilot.console.advice import say
 from etcdpilot.console.dialog import Terminal, confirm, confirm_name, confirm_steps
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, YES, Invocation, shared
+from etcdpilot.console.options import yes_i_mean
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.errors import Refused
 from etcdpilot.model.steps.consumer_steps import UpdateConsumer
 from etcdpilot.model.steps.steps import StopMembers
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
@@ -29,13 +29,9 @@ if TYPE_CHECKING:
     help="Create a new CA, because the old one has expired or its key is lost.",
 )
 @shared(YES)
-@click.option(
-    "--yes-i-mean",
-    "meant",
-    default=None,
-    metavar="NAME",
-    help="Confirm with the name of the cluster. Needed only if the CA keys are lost and the cluster is not local. "
-    "Without this option, you are then asked for the name.",
+@yes_i_mean(
+    "Confirm with the name of the cluster. Needed only if the CA keys are lost and the cluster is not local. "
+    "Without this option, you are then asked for the name."
 )
 @shared(EVENTS, DIFF)
 def rescue(call: Invocation, new_ca: bool, meant: str | None) -> None:
@@ -77,18 +73,10 @@ def ask_for_rescue(context: ClusterContext, *, lost: bool, yes: bool, meant: str
         if not yes and meant != name:
             confirm(f"Stop every member of {name}, write its certificates, and start it again?")
         return
-    refused = Refused(
-        f"Nothing was changed on {name}.",
-        why="The keys of its CAs are not here, so its state cannot be checked, and a rescue stops every member.",
-        remedy=f"To confirm, add this to your command:\n    --yes-i-mean {name}",
-        code="REF-001",
-    )
-    confirm_name(
-        context,
-        meant,
-        question=f"This stops {name} on {len(context.wanted.members)} hosts.",
-        refused=refused,
-    )
+    refused = f"Nothing was changed on {name}."
+    why = "The keys of its CAs are not here, so its state cannot be checked, and a rescue stops every member."
+    question = f"This stops {name} on {len(context.wanted.members)} hosts."
+    confirm_name(context, meant, question=question, refused=refused, why=why)
 
 
 def rescued_text(chosen: SelectedCluster, *, new_ca: bool) -> Advice:
