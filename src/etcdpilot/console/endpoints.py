@@ -350,9 +350,7 @@ async def opened(
         ) as context:
             yield context
     else:
-        async with cluster_context.open_cluster(
-            chosen.wanted, chosen.state, chosen.warnings
-        ) as context:
+        async with chosen.open() as context:
             external.log_in(context.connection)
             yield context
 

@@ -36,13 +36,12 @@ def hosts(call: Invocation, load: str) -> None:
     Takes a few seconds. Exits with 1 if a member could not work there.
     """
     from etcdpilot.model.reports.hardware import Load
-    from etcdpilot.workflows.context.cluster_context import open_cluster
     from etcdpilot.workflows.doctor.check_hosts import check_hosts
 
     chosen = call.select_cluster()
 
     async def run() -> HostReport:
-        async with open_cluster(chosen.wanted, chosen.state, chosen.warnings) as context:
+        async with chosen.open() as context:
             return await check_hosts(context, Load(load))
 
     report = asyncio.run(run())

@@ -46,11 +46,8 @@ def without_old_members(chosen: SelectedCluster) -> tuple[str, ...]:
 
 async def avoided_members(chosen: SelectedCluster) -> frozenset[str]:
     from etcdpilot.observing.members.member_status import reconsider_avoided
-    from etcdpilot.workflows.context import cluster_context
 
-    async with cluster_context.open_cluster(
-        chosen.wanted, chosen.state, chosen.warnings
-    ) as context:
+    async with chosen.open() as context:
         await reconsider_avoided(context.connection)
         return context.connection.avoided
 
@@ -71,11 +68,8 @@ async def root_login(chosen: SelectedCluster, arguments: Sequence[str]) -> dict[
     password = next(iter(root_passwords(state)), "")
     if password != wanted_root_password(state):  # etcdctl tries only one
         from etcdpilot.observing.members.member_status import ask
-        from etcdpilot.workflows.context import cluster_context
 
-        async with cluster_context.open_cluster(
-            chosen.wanted, chosen.state, chosen.warnings
-        ) as context:
+        async with chosen.open() as context:
             await ask(context.connection)
             password = context.connection.accepted_password or password
     return {"ETCDCTL_USER": ROOT, "ETCDCTL_PASSWORD": password} if password else {}
@@ -97,21 +91,15 @@ def takes_one_endpoint(arguments: Sequence[str]) -> bool:
 
 async def best_endpoint(chosen: SelectedCluster) -> tuple[str, ...]:
     from etcdpilot.backups.source import choose_source
-    from etcdpilot.workflows.context import cluster_context
 
-    async with cluster_context.open_cluster(
-        chosen.wanted, chosen.state, chosen.warnings
-    ) as context:
+    async with chosen.open() as context:
         return first_client_url(context.wanted.member(await choose_source(context.connection)))
 
 
 async def v2_store(chosen: SelectedCluster) -> V2Store | None:
     from etcdpilot.etcd.v2_api import v2_store_of
-    from etcdpilot.workflows.context import cluster_context
 
-    async with cluster_context.open_cluster(
-        chosen.wanted, chosen.state, chosen.warnings
-    ) as context:
+    async with chosen.open() as context:
         return await v2_store_of(context.connection)
 
 
@@ -149,11 +137,8 @@ async def run_through_hosts(
 
     from etcdpilot.backups.source import choose_source
     from etcdpilot.observing.members.member_status import reconsider_avoided
-    from etcdpilot.workflows.context import cluster_context
 
-    async with cluster_context.open_cluster(
-        chosen.wanted, chosen.state, chosen.warnings
-    ) as context:
+    async with chosen.open() as context:
         await reconsider_avoided(context.connection)
         avoided, members = context.connection.avoided, context.wanted.members
         members = tuple(each for each in members if each.name not in avoided) or members

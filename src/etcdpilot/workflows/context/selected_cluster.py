@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from contextlib import AbstractAsyncContextManager
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
@@ -11,6 +13,9 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.records import IMPORTING
+
+if TYPE_CHECKING:
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +30,11 @@ class SelectedCluster:
     @property
     def places(self) -> RecordPlaces:
         return StateFolder(self.state).places
+
+    def open(self) -> AbstractAsyncContextManager[ClusterContext]:
+        from etcdpilot.workflows.context.cluster_context import open_cluster
+
+        return open_cluster(self.wanted, self.state, self.warnings)
 
 
 def require_records(chosen: SelectedCluster, impossible: str) -> None:

@@ -35,9 +35,7 @@ async def check_records(
 async def wait_for(chosen: SelectedCluster, spec: ClusterSpec, name: str, seconds: float) -> None:
 
     alone = replace(spec, members=(spec.member(name),))
-    async with cluster_context.open_cluster(
-        chosen.wanted, chosen.state, chosen.warnings
-    ) as context:
+    async with chosen.open() as context:
         began = context.clock.monotonic()
         # Ask the hosts of the other members: they must find the new one, and the name of its own
         # host may not resolve yet.
