@@ -44,10 +44,6 @@ class UnreadableFile(SpecError):
         why = f"{error.strerror or error}."
         super().__init__(f"{source} cannot be read.", why=why, remedy=remedy or "Check the path.")
 
-    @property
-    def is_missing(self) -> bool:
-        return isinstance(self.error, FileNotFoundError)
-
 
 class InputTooLarge(SpecError):
     def __init__(self, name: str, kind: InputKind) -> None:

@@ -41,7 +41,6 @@ class ScriptCommand:
     """One simple command, with assignments before it."""
 
     words: tuple[Word, ...]
-    reads_input: bool = False
 
     @property
     def assignments(self) -> tuple[Word, ...]:
@@ -65,7 +64,7 @@ class Scanner:
         """All simple commands. `heredocs` is complete after the last one."""
         words: list[Word] = []
         waiting: list[Word] = []  # the words that end the next texts
-        output, reads_input = "", False
+        output = ""
         while self.at < self.end:
             letter = self.text[self.at]
             if self._skips_space():
@@ -74,13 +73,13 @@ class Scanner:
             if letter == "\n" or (letter in OPERATORS and not redirection):
                 self.at += 1
                 if words:
-                    yield ScriptCommand(tuple(words), reads_input)
+                    yield ScriptCommand(tuple(words))
                 if any(word.text == "tee" for word in words[:2]):
                     output = output or words[-1].text
                 if letter == "\n":
                     self._read_heredocs(waiting, output)
                     waiting, output = [], ""
-                words, reads_input = [], False
+                words = []
             elif redirection:
                 self.at = redirection.end()
                 while self._skips_space():
@@ -89,11 +88,10 @@ class Scanner:
                 if operator in ("<<", "<<-"):
                     waiting.append(target)
                 output = target.text if ">" in operator and operator != ">&" else output
-                reads_input = reads_input or operator.startswith("<")
             else:
                 words.append(self.word())
         if words:
-            yield ScriptCommand(tuple(words), reads_input)
+            yield ScriptCommand(tuple(words))
 
     def _skips_space(self) -> bool:
         """Skip spaces, one continued line end, or one comment."""

@@ -240,13 +240,13 @@ def token_volumes(cluster: str, options: Mapping[str, str]) -> list[Document]:
     return [{"name": each["name"], "secret": secret} for each in token_mounts(options)]
 
 
-def data_volume(claim: str, name: str = "data") -> Document:
-    return {"name": name, "persistentVolumeClaim": {"claimName": claim}}
+def data_volume(claim: str) -> Document:
+    return {"name": "data", "persistentVolumeClaim": {"claimName": claim}}
 
 
-def data_mount(directory: str, path: str = VOLUME_PATH, name: str = "data") -> Document:
+def data_mount(directory: str) -> Document:
     """Each claim has a directory of its own, so it never sees old data on a reused volume."""
-    return {"name": name, "mountPath": path, "subPath": directory}
+    return {"name": "data", "mountPath": VOLUME_PATH, "subPath": directory}
 
 
 def claim_spec(wanted: ClusterSpec) -> Document:

@@ -193,14 +193,12 @@ def event_marks(
     )
 
 
-def bar(parts: Sequence[tuple[str, float]], whole: float, title: str = "") -> Html:
-    """Parts of a whole, one after the other: (class, value). Without a title, it only repeats the
-    text beside it."""
+def bar(parts: Sequence[tuple[str, float]], whole: float) -> Html:
+    """Parts of a whole, one after the other: (class, value). It only repeats the text
+    beside it."""
     x, drawn = 0.0, [tag("rect", width="100%", height="100%", class_="free")]
     for kind, value in parts:
         width = min(100 - x, max(0.3, 100 * value / whole)) if value > 0 and whole > 0 else 0
         drawn.append(tag("rect", x=f"{x:.1f}%", width=f"{width:.1f}%", height="100%", class_=kind))
         x += width
-    if title:
-        return tag("svg", drawn, role="img", aria_label=title, class_="bar")
     return tag("svg", drawn, aria_hidden="true", class_="bar")

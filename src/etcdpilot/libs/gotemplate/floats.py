@@ -10,8 +10,8 @@ SHORTEST = -1
 
 
 def format_float(number: float, verb: str, precision: int, bits: int) -> str:
-    """As `strconv.FormatFloat`; `verb` is one of eEfgGxXb, `precision` may be SHORTEST, `bits` are
-    32 or 64."""
+    """As `strconv.FormatFloat`; `verb` is one of eEfgGxXb, `bits` are 32 or 64. `precision` may be
+    SHORTEST, except for eEf."""
     if math.isnan(number):
         return "NaN"
     if math.isinf(number):
@@ -19,24 +19,14 @@ def format_float(number: float, verb: str, precision: int, bits: int) -> str:
     sign, size = ("-" if math.copysign(1, number) < 0 else ""), abs(number)
     match verb:
         case "x" | "X":
-            text = _hexadecimal(size, precision, bits)
+            text = _hexadecimal(size, precision)
             return sign + (text.upper() if verb == "X" else text)
         case "b":
             return sign + _binary(size, bits)
+        case "e" | "E" | "f":
+            return f"{number:.{precision}{verb}}"
         case _:
-            return sign + _decimal(size, verb, precision, bits)
-
-
-def _decimal(size: float, verb: str, precision: int, bits: int) -> str:
-    if verb in "eE":
-        return (
-            _exponent_form(size, verb, bits)
-            if precision == SHORTEST
-            else f"{size:.{precision}{verb}}"
-        )
-    if verb == "f":
-        return _fixed_form(size, bits) if precision == SHORTEST else f"{size:.{precision}f}"
-    return _general(size, verb, precision, bits)
+            return sign + _general(size, verb, precision, bits)
 
 
 def _general(size: float, verb: str, precision: int, bits: int) -> str:
@@ -92,7 +82,7 @@ def _fixed_form(size: float, bits: int) -> str:
     return f"{whole}.{digits[exponent + 1 :]}" if len(digits) > exponent + 1 else whole
 
 
-def _hexadecimal(size: float, precision: int, bits: int) -> str:
+def _hexadecimal(size: float, precision: int) -> str:
     """`0x1.8p+01`: one digit before the point, at least two in the exponent."""
     if not size:
         return f"0x0{'.' + '0' * precision if precision > 0 else ''}p+00"

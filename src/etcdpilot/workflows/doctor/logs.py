@@ -20,11 +20,8 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 
-async def read_log(
-    context: ClusterContext, member: str, *, lines: int = 100, previous: bool = False
-) -> MemberLog:
-    """`previous`: in a pod, of the container before this one."""
-    return await tail_of(reader_of(context, member), member, lines, previous=previous)
+async def read_log(context: ClusterContext, member: str, *, lines: int = 100) -> MemberLog:
+    return await tail_of(reader_of(context, member), member, lines, previous=False)
 
 
 async def tail_of(reader: LogReader, member: str, lines: int, *, previous: bool) -> MemberLog:
