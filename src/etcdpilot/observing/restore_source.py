@@ -13,8 +13,8 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.cluster_identity import is_of_cluster
 from etcdpilot.libs.snapshot.hashes import hash_of_keys
-from etcdpilot.libs.snapshot.mvcc import KEYS, key_bucket, live_names, records
-from etcdpilot.libs.snapshot.records import REVISION, revision_of
+from etcdpilot.libs.snapshot.mvcc import KEYS, live_names, newest_record, records
+from etcdpilot.libs.snapshot.records import REVISION
 from etcdpilot.libs.snapshot.table_values import AlarmKind, StoredAlarm, Tables
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.snapshot.trailer import read_trailer
@@ -63,7 +63,7 @@ def judge(path: Path, name: str, terms: Terms, floor: RevisionFloor) -> RestoreS
             of_another = is_of_another_cluster(tables, terms)
             seen = floor.highest(verdict.snapshot.current_revision, of_another=of_another)
             live = live_names(database)
-            bump = seen + BUMP - (last_revision(database) or 0) if floor.raises else 0
+            bump = seen + BUMP - newest_record(database) if floor.raises else 0
             keys = keys_after_restore(database, live, bump, by_etcd=floor.by_etcd)
             programs = find_programs(live)
     except Corrupt as wrong:
@@ -246,8 +246,8 @@ def keys_after_restore(
     """
     if not bump:
         return hash_of_keys(database)
-    newest = last_revision(database)
-    if newest is None:
+    newest = newest_record(database)
+    if not newest:
         return None
     name = REVISION.pack(newest + bump, b"_", 0)
     compacted = newest + bump if by_etcd else newest + bump - 1
@@ -262,12 +262,3 @@ def hash_of_living(database: BoltFile, live: Mapping[bytes, bytes]) -> int:
         if name in staying:
             value = extend(value, name + content)
     return value
-
-
-def last_revision(database: BoltFile) -> int | None:
-    """Of the last record."""
-    last = None
-    for leaf in database.leaves(key_bucket(database), b"\xff"):
-        if leaf.count:
-            last, _ = revision_of(leaf.last_key())
-    return last
