@@ -14,8 +14,9 @@ from datetime import datetime
 from etcdpilot.drivers import host_facts
 from etcdpilot.drivers.pod_claims import claims_in
 from etcdpilot.drivers.pod_delays import PodDelay
-from etcdpilot.drivers.pod_objects import MemberObjects, annotations_of
+from etcdpilot.drivers.pod_objects import MemberObjects
 from etcdpilot.kube.interface import KubeObject
+from etcdpilot.kube.objects import annotations_of
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown

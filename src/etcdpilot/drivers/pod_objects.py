@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 from etcdpilot.drivers.pod_claims import Claim, Claims
 from etcdpilot.kube.interface import CONFIG_MAP, POD, SECRET, STATEFUL_SET, KubeApi, KubeObject
+from etcdpilot.kube.objects import annotations_of
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
@@ -137,10 +138,6 @@ class MemberObjects:
 
 def data_of(document: KubeObject | None) -> dict[str, str]:
     return dict((document or {}).get("data") or {})
-
-
-def annotations_of(document: KubeObject) -> dict[str, str]:
-    return dict(document["metadata"].get("annotations") or {})
 
 
 def has_labels(document: KubeObject, labels: dict[str, str]) -> bool:

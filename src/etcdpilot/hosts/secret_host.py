@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from etcdpilot.hosts.cluster_hosts import kube_of
 from etcdpilot.kube.errors import KubeNotFound
 from etcdpilot.kube.interface import NAMESPACE, SECRET, KubeApi, KubeKind, KubeObject
+from etcdpilot.kube.objects import annotations_of
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed
@@ -142,7 +143,3 @@ def kind_and_name(workload: str) -> tuple[KubeKind, str]:
 def contents_of(secret: KubeObject | None) -> dict[str, bytes]:
     data = (secret or {}).get("data") or {}
     return {key: base64.b64decode(text or "") for key, text in data.items()}
-
-
-def annotations_of(secret: KubeObject | None) -> Mapping[str, str]:
-    return (secret["metadata"].get("annotations") or {}) if secret else {}

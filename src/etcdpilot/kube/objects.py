@@ -60,3 +60,7 @@ def time_in(text: str | None) -> datetime | None:
 def last_seen(event: KubeObject) -> str:
     times = (part(event, "series").get("lastObservedTime"), event.get("lastTimestamp"))
     return str(next(filter(None, times), event.get("eventTime") or ""))
+
+
+def annotations_of(document: KubeObject | None) -> Mapping[str, str]:
+    return part(document, "metadata", "annotations")

@@ -22,6 +22,7 @@ from pathlib import Path
 
 from etcdpilot.kube.errors import KubeConflict, KubeNotFound, KubeUnreachable
 from etcdpilot.kube.interface import KubeObject
+from etcdpilot.kube.objects import annotations_of
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import HostFailed, LockLost
 from etcdpilot.model.state.locks import LOOK_FIRST, STOPPED, Holder
@@ -285,10 +286,6 @@ def name_of(key: str) -> str:
 def secret_of(contents: Contents) -> KubeObject:
     data = {key_of(name): base64.b64encode(each).decode() for name, each in contents.items()}
     return {"type": "Opaque", "data": data}
-
-
-def annotations_of(found: KubeObject | None) -> Mapping[str, str]:
-    return (found["metadata"].get("annotations") or {}) if found else {}
 
 
 def size_of(contents: Contents) -> int:
