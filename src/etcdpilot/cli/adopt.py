@@ -28,7 +28,6 @@ import click
 )
 @click.option(
     "--user",
-    default=None,
     metavar="NAME[:PASSWORD]",
     help="etcd user with the role root, if authentication is enabled. The password is asked for, or read from "
     "$ETCDPILOT_PASSWORD. The user for SSH is part of each host: USER@HOST.",

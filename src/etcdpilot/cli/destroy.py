@@ -45,7 +45,6 @@ if TYPE_CHECKING:
     "--host",
     "host",
     cls=RenamedOption,
-    default=None,
     metavar="HOST",
     help="Free only this host. Its member must have left the cluster.",
 )

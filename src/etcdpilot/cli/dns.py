@@ -27,7 +27,7 @@ def dns() -> None:
 
 @dns.command("records")
 @shared(FILE, OUTPUT)
-@click.option("--domain", default=None, help="DNS domain.  [default: the one in the cluster file]")
+@click.option("--domain", help="DNS domain.  [default: the one in the cluster file]")
 @click.option(
     "--format",
     "kind",
@@ -54,7 +54,7 @@ def print_records(call: Invocation, domain: str | None, kind: str) -> None:
 
 @dns.command()
 @shared(FILE, OUTPUT)
-@click.option("--domain", default=None, help="DNS domain.  [default: the one in the cluster file]")
+@click.option("--domain", help="DNS domain.  [default: the one in the cluster file]")
 def check(call: Invocation, domain: str | None) -> None:
     """Compare the records that the cluster needs with those that the hosts' resolvers return. Exits
     with 1 if something is wrong."""

@@ -32,7 +32,6 @@ from etcdpilot.workflows.context.selected_cluster import SelectedCluster
     "--for",
     "consumer",
     type=click.Choice(["kube-apiserver", "flannel", "patroni", "coredns", "apisix", "milvus"]),
-    default=None,
     help="Instead, print the options with which this client uses the cluster.",
 )
 @click.option(
@@ -41,10 +40,7 @@ from etcdpilot.workflows.context.selected_cluster import SelectedCluster
     help="With --for apisix or milvus: print values for the Helm chart of that client.",
 )
 @click.option(
-    "--kubernetes",
-    default=None,
-    metavar="1.29",
-    help="Warn if etcd is too old for this version of Kubernetes.",
+    "--kubernetes", metavar="1.29", help="Warn if etcd is too old for this version of Kubernetes."
 )
 def env(call: Invocation, consumer: str | None, helm: bool, kubernetes: str | None) -> None:
     """Print the environment variables for etcdctl: eval "$(etcdpilot env)" """

@@ -16,7 +16,6 @@ from etcdpilot.model.spec.cluster import USUAL_NAME
 @click.option("--name", default=USUAL_NAME, show_default=True, help="Name of the cluster.")
 @click.option(
     "--etcd-version",
-    default=None,
     help="Release of etcd.  [default: the one in --etcd-dir, or a recommended one]",
 )
 @click.option("--etcd-dir", default="", help="Directory that contains etcd, etcdctl and etcdutl.")
@@ -34,7 +33,7 @@ from etcdpilot.model.spec.cluster import USUAL_NAME
     is_flag=True,
     help="Accept and record the keys of hosts that are not in known_hosts yet.",
 )
-@click.option("--namespace", default=None, help="Run the members as pods in this namespace.")
+@click.option("--namespace", help="Run the members as pods in this namespace.")
 @click.option("--context", default="", help="With --namespace: the context in the kubeconfig.")
 @click.option(
     "--etcd-image",

@@ -176,13 +176,10 @@ PIPE_CLOSED = 141  # what a shell shows for a program whose output was closed
     context_settings={"help_option_names": ["-h", "--help"]},
     invoke_without_command=False,
 )
-@click.option(
-    "-f", "--file", metavar="FILE", default=None, envvar="ETCDPILOT_FILE", help="The cluster file."
-)
+@click.option("-f", "--file", metavar="FILE", envvar="ETCDPILOT_FILE", help="The cluster file.")
 @click.option(
     "--state",
     metavar="DIR",
-    default=None,
     envvar="ETCDPILOT_STATE",
     help="The state directory.  [default: .etcdpilot/NAME next to the cluster file]",
 )
@@ -190,7 +187,6 @@ PIPE_CLOSED = 141  # what a shell shows for a program whose output was closed
     "-o",
     "--output",
     type=click.Choice(["human", "json"]),
-    default=None,
     envvar="ETCDPILOT_OUTPUT",
     help="Output format.",
 )

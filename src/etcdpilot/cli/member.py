@@ -75,12 +75,8 @@ def list_(call: Invocation) -> None:
 @click.argument("name")
 @click.argument("host", required=False)
 @shared(FILE, ENDPOINTS, CHANGES)
-@click.option(
-    "--client-port", type=click.IntRange(1, 65535), default=None, help="Port for clients."
-)
-@click.option(
-    "--peer-port", type=click.IntRange(1, 65535), default=None, help="Port for the other members."
-)
+@click.option("--client-port", type=click.IntRange(1, 65535), help="Port for clients.")
+@click.option("--peer-port", type=click.IntRange(1, 65535), help="Port for the other members.")
 @click.option(
     "--extra-name",
     "extra_names",
@@ -193,7 +189,7 @@ def remove(call: Invocation, name: str) -> None:
 @member.command()
 @click.argument("name", shell_complete=complete_members)
 @click.argument("place", metavar="[HOST]", required=False)
-@click.option("--host", default=None, hidden=True)
+@click.option("--host", hidden=True)
 @shared(FILE, ENDPOINTS_OR_VIA, CHANGES)
 @ALLOW_REDUCED_REDUNDANCY
 def replace(
@@ -217,7 +213,7 @@ def replace(
 @member.command()
 @click.argument("name", shell_complete=complete_members)
 @click.argument("address", metavar="HOST", required=False)
-@click.option("--host", default=None, hidden=True)
+@click.option("--host", hidden=True)
 @shared(FILE, ENDPOINTS_OR_VIA, CHANGES)
 def update(call: Invocation, name: str, address: str | None, host: str | None) -> None:
     """Give a running member another address. The member list is updated first, then the member is

@@ -57,36 +57,26 @@ class UpOptions:
 @click.command()
 @click.argument("name", required=False)
 @shared(FILE)
-@click.option(
-    "--members", type=click.IntRange(1, 7), default=None, help="Number of members.  [default: 3]"
-)
+@click.option("--members", type=click.IntRange(1, 7), help="Number of members.  [default: 3]")
 @click.option(
     "--etcd-dir",
     "--etcd",
     "etcd",
     cls=RenamedOption,
-    default=None,
     help="Directory that contains etcd.  [default: the newest one found]",
 )
 @click.option(
-    "--dir",
-    "directory",
-    default=None,
-    help="Directory of the new cluster.  [default: .etcdpilot/NAME]",
+    "--dir", "directory", help="Directory of the new cluster.  [default: .etcdpilot/NAME]"
 )
 @click.option(
     "--port",
     type=click.IntRange(1, 65000),
-    default=None,
     help="First port. The members use this one and the next ones.  [default: 2379, or free ones]",
 )
-@click.option(
-    "--address", default=None, help="The loopback address: 127.0.0.1 or ::1.  [default: 127.0.0.1]"
-)
+@click.option("--address", help="The loopback address: 127.0.0.1 or ::1.  [default: 127.0.0.1]")
 @click.option(
     "--timers",
     type=click.Choice(["loopback", "default"]),
-    default=None,
     help=(
         "Election timers. With `loopback` they are short, for members on one machine. With `default` they are etcd's own.  "
         "[default: loopback]"

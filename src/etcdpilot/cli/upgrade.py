@@ -31,7 +31,6 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 @click.option(
     "--v2-export",
     metavar="FILE",
-    default=None,
     type=click.Path(dir_okay=False),
     help="An export of the v2 keys, for --drop-v2.",
 )

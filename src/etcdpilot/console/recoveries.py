@@ -22,9 +22,7 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.backup.survivors import SurvivorCollector
 
 MEMBER = click.option(
-    "--member",
-    default=None,
-    help="Remaining member whose data is used.  [default: the one that loses least]",
+    "--member", help="Remaining member whose data is used.  [default: the one that loses least]"
 )
 ACCEPT_DATA_LOSS = click.option(
     "--accept-data-loss",

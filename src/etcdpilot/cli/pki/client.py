@@ -49,7 +49,6 @@ PARTS = ("C", "ST", "L", "O", "OU")
 )
 @click.option(
     "--owner",
-    default=None,
     metavar="USER[:GROUP]",
     help="User who will own the files, such as postgres.  [default: as before, or you]",
 )
@@ -62,7 +61,6 @@ PARTS = ("C", "ST", "L", "O", "OU")
 @click.option(
     "--days",
     type=click.IntRange(1, 36500),
-    default=None,
     help="How long the certificate is valid.  [default: as long as those of members]",
 )
 @click.option(

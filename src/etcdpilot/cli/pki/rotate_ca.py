@@ -22,10 +22,7 @@ if TYPE_CHECKING:
 @click.command("rotate-ca")
 @shared(FILE, OUTPUT)
 @click.option(
-    "--until",
-    type=click.Choice(list(PHASES)),
-    default=None,
-    help="Stop after this phase.  [default: done]",
+    "--until", type=click.Choice(list(PHASES)), help="Stop after this phase.  [default: done]"
 )
 @click.option(
     "--yes",

@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 @click.option(
     "--every",
     "schedule",
-    default=None,
     metavar="SCHEDULE",
     help="hourly, daily, or an interval such as 10m.  [default: hourly, or more often if backups or short-lived "
     "certificates need it]",

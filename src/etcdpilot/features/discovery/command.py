@@ -25,7 +25,7 @@ def discovery() -> None:
 @click.option(
     "--listen", default="127.0.0.1:2381", show_default=True, help="ADDRESS:PORT to listen on."
 )
-@click.option("--data", default=None, help="File for the tokens.  [default: ./discovery.sqlite3]")
+@click.option("--data", help="File for the tokens.  [default: ./discovery.sqlite3]")
 @click.option(
     "--tls-cert",
     "--cert",
@@ -104,21 +104,19 @@ def serve(
     show_default=True,
     help="Number of members.",
 )
-@click.option("--url", default=None, help="Create the token at this discovery service.")
+@click.option("--url", help="Create the token at this discovery service.")
 @click.option(
     "--v2",
     "v2_keys",
-    default=None,
     help="URL of a key directory in an etcd with the v2 API. The token is created there.",
 )
 @click.option(
     "--endpoints",
-    default=None,
     help="Client URLs of an etcd that keeps the token, for members of etcd 3.6 or newer.",
 )
-@click.option("--cacert", default=None, help="CA certificate to verify the service or etcd.")
-@click.option("--cert", default=None, help="Client certificate for --endpoints.")
-@click.option("--key", default=None, help="Key of the client certificate.")
+@click.option("--cacert", help="CA certificate to verify the service or etcd.")
+@click.option("--cert", help="Client certificate for --endpoints.")
+@click.option("--key", help="Key of the client certificate.")
 @shared(OUTPUT)
 def new(
     call: Invocation,
