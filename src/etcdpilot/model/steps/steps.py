@@ -70,10 +70,14 @@ class WriteFiles(KeepsMembership, HasReason):
     traits = Trait.HARMLESS | Trait.INSTALLS | Trait.HOUSEKEEPING | Trait.PART_OF_ROTATION
 
     @property
+    def certified(self) -> set[str]:
+        """The members that get a certificate."""
+        contents = ((member, file.content) for member, files in self.files for file in files)
+        return {member for member, content in contents if isinstance(content, LeafCertificate)}
+
+    @property
     def signs(self) -> bool:
-        return any(
-            isinstance(file.content, LeafCertificate) for _, files in self.files for file in files
-        )
+        return bool(self.certified)
 
     @property
     def hosts(self) -> tuple[str, ...]:

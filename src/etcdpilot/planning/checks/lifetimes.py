@@ -46,13 +46,7 @@ def renewals_first(changes: Files, inputs: PlanningInput) -> tuple[Files, Files]
 
 def reload_warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Advice]:
     """For members that get a certificate without a restart, and would not notice it."""
-    renewed = {
-        name
-        for step in steps
-        if isinstance(step, WriteFiles)
-        for name, files in step.files
-        if any(isinstance(file.content, LeafCertificate) for file in files)
-    }
+    renewed = {name for step in steps if isinstance(step, WriteFiles) for name in step.certified}
     renewed -= {name for step in steps if Trait.STARTS in step.traits for name in step.hosts}
     releases, reload = running_releases(inputs.observed), Capability.RELOAD_CERTIFICATES
     if any(reload.is_missing_in(releases[name]) for name in renewed & releases.keys()):
@@ -221,13 +215,7 @@ EARLY = 365  # days
 
 def late_clock_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refusal]:
     """Hosts that would get a certificate which is not valid yet by their clock."""
-    getting = {
-        name
-        for step in steps
-        if isinstance(step, WriteFiles)
-        for name, files in step.files
-        if any(isinstance(file.content, LeafCertificate) for file in files)
-    }
+    getting = {name for step in steps if isinstance(step, WriteFiles) for name in step.certified}
     for name, clock in clocks(inputs.observed):
         if name in getting and clock < inputs.now - TOLERANCE:
             yield Refusal(
