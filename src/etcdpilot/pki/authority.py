@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from typing import cast
 
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
@@ -170,7 +171,7 @@ def sign(
             why=f"It expired on {time_text(authority.not_after)}, and certificates that it signs now are rejected.",
             remedy="Create a new CA, or renew this one.",
         )
-    key = _signable(public_key)
+    key = cast("CertificateIssuerPublicKeyTypes", public_key)
     builder = (
         _builder(
             x509_name(leaf_subject(spec)),
@@ -228,10 +229,6 @@ def _builder(
         .not_valid_before(not_before)
         .not_valid_after(not_after)
     )
-
-
-def _signable(public_key: object) -> CertificateIssuerPublicKeyTypes:
-    return public_key  # type: ignore[return-value]
 
 
 def _with_chain(authority: Authority, leaf: x509.Certificate) -> bytes:

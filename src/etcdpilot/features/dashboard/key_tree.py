@@ -12,9 +12,10 @@ import re
 import time
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from etcdpilot.etcd.kv import Kv
     from etcdpilot.model.etcd.answers import RangeResult
 
 MOST = 200  # rows of one page
@@ -23,21 +24,6 @@ BUDGET_SECONDS = 3.0
 PART = re.compile(rb"/*[^/]*/?", re.DOTALL)
 FIRST, LAST = 0x2D, 0x7A  # bytes that are usual in keys: from `-` to `z`
 CHEAP = 20_000  # keys that etcd may visit again and again
-
-
-class Ranges(Protocol):
-    """What of the client is needed here."""
-
-    async def range(
-        self,
-        key: str | bytes,
-        *,
-        range_end: str | bytes = b"",
-        limit: int = 0,
-        serializable: bool = False,
-        keys_only: bool = False,
-        timeout: float | None = None,
-    ) -> RangeResult: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +47,7 @@ class Level:
 
 
 async def list_level(
-    kv: Ranges, prefix: bytes, start: bytes = b"", most: int = MOST, seconds: float = BUDGET_SECONDS
+    kv: Kv, prefix: bytes, start: bytes = b"", most: int = MOST, seconds: float = BUDGET_SECONDS
 ) -> Level:
     """The entries below a prefix, from `start` on: `most` of them, or those that are found so many
     seconds after the first."""
@@ -87,7 +73,7 @@ class KeySpan:
     answer: RangeResult
 
 
-async def entries_in(kv: Ranges, prefix: bytes, part: KeySpan, most: int) -> AsyncIterator[Entry]:
+async def entries_in(kv: Kv, prefix: bytes, part: KeySpan, most: int) -> AsyncIterator[Entry]:
     answer = part.answer
     while answer.kvs:
         entries, following = entries_of(prefix, answer)
@@ -116,7 +102,7 @@ def counted(entry: Entry, keys: int) -> Entry:
 
 
 async def parts_after(
-    kv: Ranges, path: bytes, following: bytes, part: KeySpan, most: int
+    kv: Kv, path: bytes, following: bytes, part: KeySpan, most: int
 ) -> list[KeySpan]:
     """What is left of a part after an entry: first the keys that share most of its name, then those
     that share less. Large ones are divided by their next byte."""
@@ -135,9 +121,7 @@ async def parts_after(
     return found
 
 
-async def ask_parts(
-    kv: Ranges, borders: list[tuple[bytes, bytes, bytes]], most: int
-) -> list[KeySpan]:
+async def ask_parts(kv: Kv, borders: list[tuple[bytes, bytes, bytes]], most: int) -> list[KeySpan]:
     """Without those that are empty."""
     answers = await asyncio.gather(*(page(kv, begin, end, most) for _, begin, end in borders))
     parts = (KeySpan(*border, answer) for border, answer in zip(borders, answers, strict=True))
@@ -161,7 +145,7 @@ def common(base: bytes, begin: bytes, end: bytes) -> bytes:
     return longer if len(longer) > len(base) and end and end == end_of(longer) else base
 
 
-async def page(kv: Ranges, begin: bytes, end: bytes, most: int) -> RangeResult:
+async def page(kv: Kv, begin: bytes, end: bytes, most: int) -> RangeResult:
     return await kv.range(
         begin,
         range_end=end or b"\0",

@@ -38,6 +38,7 @@ from etcdpilot.model.reports.client_paths import (
 from etcdpilot.model.state.installed import THIS_MACHINE
 from etcdpilot.model.state.locks import printable
 from etcdpilot.observing.probes.pages import context_of, within_time
+from etcdpilot.observing.probes.ports import unverifying_context
 from etcdpilot.rendering.process_options import command_line_options
 
 if TYPE_CHECKING:
@@ -189,18 +190,12 @@ async def has_scheme(url: MemberUrl, within: float) -> bool:
     """etcd can serve http and https at one port."""
     try:
         async with asyncio.timeout(within):
-            answer = await get(Endpoint.parse(str(url)), "/version", anonymous_context())
+            answer = await get(Endpoint.parse(str(url)), "/version", unverifying_context(None))
     except ssl.SSLError as error:
         return "ALERT" in (error.reason or "")  # it wants a certificate
     except (OSError, ValueError):
         return False
     return "etcdserver" in fields_of(answer)
-
-
-def anonymous_context() -> ssl.SSLContext:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE  # nothing secret is sent
-    return context
 
 
 async def peer_ports(member: MemberEvidence, knock: Knock) -> PeerPorts | None:
@@ -243,7 +238,7 @@ async def answers_without_certificate(member: MemberEvidence) -> bool:
     """With a `trusted-ca-file`, etcd asks for one even without `client-cert-auth`."""
     if visible_options(member).get("trusted-ca-file"):
         return False
-    asking = get(Endpoint.parse(member.url), "/version", anonymous_context())
+    asking = get(Endpoint.parse(member.url), "/version", unverifying_context(None))
     answer = await within_time(asking, "/version", scaled(CERTIFICATE_SECONDS))
     return isinstance(answer, Known) and answer.value.status == 200
 
