@@ -17,33 +17,17 @@ from etcdpilot.files.user_files import parse_toml
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.inputs import CONFD_TOML
 
-# Flag: the setting it sets. Those of other backends are taken and mean nothing here.
-_SWITCHES = {
-    "onetime": "onetime",
-    "watch": "watch",
-    "noop": "noop",
-    "sync-only": "sync_only",
-    "keep-stage-file": "keep_stage_file",
-    "basic-auth": "basic_auth",
-    "client-insecure": "client_insecure",
-    "version": "version",
-}
-_TEXTS = {
-    "backend": "backend",
-    "confdir": "confdir",
-    "config-file": "config_file",
-    "prefix": "prefix",
-    "log-level": "log_level",
-    "scheme": "scheme",
-    "srv-domain": "srv_domain",
-    "srv-record": "srv_record",
-    "client-cert": "client_cert",
-    "client-key": "client_key",
-    "client-ca-keys": "client_cakeys",
-    "username": "username",
-    "password": "password",
-    "compat": "compat",
-}
+_SWITCHES = (
+    "onetime",
+    "watch",
+    "noop",
+    "sync-only",
+    "keep-stage-file",
+    "basic-auth",
+    "client-insecure",
+    "version",
+)
+# These flags are accepted, and mean nothing here.
 _OF_OTHER_BACKENDS = frozenset(
     [
         "auth-token",
@@ -98,10 +82,9 @@ _MEANINGS = {
     "version": "print the version and exit",
     "watch": "run whenever a key changes",
 }
-_WITH_VALUES = {*_TEXTS, *_LISTS, "interval"}
 USAGE = "Usage of confd:\n" + "".join(
-    f"  -{name}{' value' if name in _WITH_VALUES else ''}\n        {_MEANINGS[name]}\n"
-    for name in sorted({*_SWITCHES, *_WITH_VALUES})
+    f"  -{name}{'' if name in _SWITCHES else ' value'}\n        {_MEANINGS[name]}\n"
+    for name in sorted(_MEANINGS)
 )
 
 
@@ -138,15 +121,11 @@ def read_flags(arguments: Sequence[str]) -> CommandLine:
 
 
 def _set(given: dict[str, Any], name: str, value: str | None, waiting: list[str]) -> None:
+    setting = "client_cakeys" if name == "client-ca-keys" else name.replace("-", "_")
     if name in _SWITCHES:
-        given[_SWITCHES[name]] = _switch(name, value)
+        given[setting] = _switch(name, value)
         return
-    if (
-        name not in _TEXTS
-        and name not in _LISTS
-        and name not in _OF_OTHER_BACKENDS
-        and name != "interval"
-    ):
+    if name not in _MEANINGS and name not in _OF_OTHER_BACKENDS:
         raise UsageError(f"flag provided but not defined: -{name}\n{USAGE}")
     if value is None:
         if not waiting:
@@ -156,8 +135,8 @@ def _set(given: dict[str, Any], name: str, value: str | None, waiting: list[str]
         given[_LISTS[name]] = (*given.get(_LISTS[name], ()), value)
     elif name == "interval":
         given["interval"] = _whole_number(name, value)
-    elif name in _TEXTS:
-        given[_TEXTS[name]] = value
+    elif name in _MEANINGS:
+        given[setting] = value
 
 
 def _switch(name: str, value: str | None) -> bool:
