@@ -8,8 +8,8 @@ new handshake shows whether clients and peers can still connect.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
+from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.rollback import read_previous_file
 from etcdpilot.applying.trust import anchors, listeners
 from etcdpilot.files.pem_files import read_pem
@@ -20,9 +20,6 @@ from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.observing.probes.handshake import HandshakeTarget, shake_hands
 from etcdpilot.rendering.certificate_files import peer_authority
-
-if TYPE_CHECKING:
-    from etcdpilot.applying.context import StepContext
 
 ATTEMPTS, PAUSE_SECONDS, REMINDER_SECONDS = 5, 0.1, 3.0
 # The member has shown a certificate that we trust. We show none.

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
-from typing import TYPE_CHECKING
 
+from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.members import PATIENCE
 from etcdpilot.applying.rollout_watch import watch_seconds
 from etcdpilot.applying.waits import time_for_data
@@ -19,9 +19,6 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers, RecordCorrections
 from etcdpilot.observing.members.member_status import ask_only
-
-if TYPE_CHECKING:
-    from etcdpilot.applying.context import StepContext
 
 # A member that was down may wait for others, or answer at another URL from now on. Then it is
 # enough that its process lasts so long.

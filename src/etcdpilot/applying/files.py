@@ -5,10 +5,10 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from etcdpilot.applying.certificate_reload import replace_and_prove, served_files, working_ports
 from etcdpilot.applying.certificates import materialise
+from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.last_runs import last_run
 from etcdpilot.applying.rollback import keep_files
 from etcdpilot.hosts.concurrency import gather_all
@@ -16,9 +16,6 @@ from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.model.steps.steps import WriteFiles
 from etcdpilot.rendering.marker import with_last_run
 from etcdpilot.state.records import ISSUED
-
-if TYPE_CHECKING:
-    from etcdpilot.applying.context import StepContext
 
 
 async def write(step: WriteFiles, context: StepContext) -> None:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from typing import TYPE_CHECKING
 
+from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.restore_steps import complete
 from etcdpilot.applying.rotation import read_again
 from etcdpilot.hosts import static_pods
@@ -23,9 +23,6 @@ from etcdpilot.model.steps.node_steps import (
 )
 from etcdpilot.observing.certificates.node_certificates import newest_credentials
 from etcdpilot.state.restores import has_switched, unfinished
-
-if TYPE_CHECKING:
-    from etcdpilot.applying.context import StepContext
 
 READY_SECONDS, PAUSE_SECONDS = 300.0, 1.0
 API_LOG = ShellSyntax("/var/log/pods/kube-system_kube-apiserver-*/kube-apiserver/*.log")

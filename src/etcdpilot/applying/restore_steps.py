@@ -10,8 +10,8 @@ from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.health import prove
 from etcdpilot.applying.members import hand_over_first
 from etcdpilot.applying.old_members import (
@@ -29,6 +29,7 @@ from etcdpilot.applying.services import leaders, start, stop_leader_last
 from etcdpilot.applying.v2_data import keep_v2_keys
 from etcdpilot.applying.waits import answers
 from etcdpilot.backups.member_comparison import hash_of_member
+from etcdpilot.etcd.errors import Compacted
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.libs.snapshot.revision_bump import write_raised
@@ -56,9 +57,6 @@ from etcdpilot.state.restores import (
     note_revision,
     recovery_folder,
 )
-
-if TYPE_CHECKING:
-    from etcdpilot.applying.context import StepContext
 
 PATIENCE = 60.0  # for a hash, a compaction or a defragmentation of a small database
 
@@ -275,8 +273,6 @@ async def without_alarms(restore: Restore, context: StepContext) -> AsyncIterato
 
 
 async def compact(revision: int, seconds: float, context: StepContext) -> None:
-    from etcdpilot.etcd.errors import Compacted
-
     try:
         await context.connection.client().kv.compact(revision, physical=True, timeout=seconds)
     except Compacted:

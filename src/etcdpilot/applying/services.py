@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterator
 from contextlib import aclosing
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
+from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.hung_members import HangDetector
 from etcdpilot.applying.last_runs import record_configured_releases, record_running
 from etcdpilot.applying.members import end_completed_downgrade, hand_over_first
@@ -32,9 +32,6 @@ from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
 from etcdpilot.observing.members.member_status import ask
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.schedule import script_path
-
-if TYPE_CHECKING:
-    from etcdpilot.applying.context import StepContext
 
 
 async def enable(step: EnableServices, context: StepContext) -> None:

@@ -6,8 +6,8 @@ import posixpath
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.last_runs import record_next_release
 from etcdpilot.applying.rollback import keep_programs
 from etcdpilot.drivers.host_facts import question_for, version_of
@@ -25,9 +25,6 @@ from etcdpilot.model.spec.cluster import Automatic, ClusterSpec
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import InstallBinaries
 from etcdpilot.releases.binaries import is_here, provide, provide_now, require_release
-
-if TYPE_CHECKING:
-    from etcdpilot.applying.context import StepContext
 
 
 async def install(step: InstallBinaries, context: StepContext) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
@@ -12,12 +11,10 @@ from etcdpilot.console.endpoints import from_file
 from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, YES, Invocation, shared
 from etcdpilot.console.options import ALLOW_REDUCED_REDUNDANCY, ALLOW_REVERT
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.spec.upkeep_policy import AutomaticChange
 from etcdpilot.workflows.commands import changes
 from etcdpilot.workflows.plan_files import applying_proposal, as_saved, read_plan
-
-if TYPE_CHECKING:
-    from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.model.spec.upkeep_policy import AutomaticChange
 
 
 @click.command()

@@ -16,7 +16,7 @@ from etcdpilot.model.advice import Remedy, remedy_fields, rendered
 from etcdpilot.model.codec import encode
 from etcdpilot.model.next_step import NextStep, Question, Repair
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.state.membership import Membership
+from etcdpilot.model.state.membership import Membership, Quorum
 
 if TYPE_CHECKING:  # most commands that import this module need neither plans nor steps
     from etcdpilot.model.findings import Finding
@@ -26,7 +26,6 @@ if TYPE_CHECKING:  # most commands that import this module need neither plans no
     from etcdpilot.model.reports.health import Health
     from etcdpilot.model.reports.status import MemberRow, Status
     from etcdpilot.model.state.entrances import Entrance
-    from etcdpilot.model.state.membership import Quorum
     from etcdpilot.model.steps.steps import Step
 
 

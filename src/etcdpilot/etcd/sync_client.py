@@ -26,6 +26,7 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.keep_alive import KeptLease
 from etcdpilot.etcd.leases import Leases
 from etcdpilot.etcd.maintenance import Maintenance
+from etcdpilot.etcd.other_names import no_attribute
 from etcdpilot.etcd.watch import Item, Watcher
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import WatchEvent
@@ -145,8 +146,6 @@ class SyncPart:
     if not TYPE_CHECKING:
 
         def __getattr__(self, name):
-            from etcdpilot.etcd.other_names import no_attribute
-
             raise no_attribute(self, name)
 
 

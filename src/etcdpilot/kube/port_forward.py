@@ -18,12 +18,11 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
-from etcdpilot.etcd.dialer import DETOURS, by_way_of
+from etcdpilot.etcd.dialer import DETOURS, Detour, by_way_of
 from etcdpilot.kube.background import background_loop, begin
 from etcdpilot.model.errors import EtcdpilotError
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.dialer import Detour
     from etcdpilot.kube.interface import KubeApi, PodStream
 
 POD_NAME = re.compile(r"(?P<pod>[^.]+)\.[^.]+\.(?P<namespace>[^.]+)\.svc(\..*)?")

@@ -15,17 +15,18 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
+from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import TIMEOUT_SECONDS
 from etcdpilot.hosts.local import LocalHost
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.releases.etcdctl import EtcdctlConnection, environment_for, find_etcdctl
+from etcdpilot.state.directory import StateFolder
 from etcdpilot.testing.content import Content, read_content, remove_the_rest, restore_keys
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.asyncio_client import Client
-    from etcdpilot.etcd.channels import Tls
     from etcdpilot.etcd.sync_client import SyncClient
     from etcdpilot.model.reports.status import Status
 
@@ -139,9 +140,6 @@ class LocalCluster:
     @property
     def tls(self) -> Tls | None:
         """The certificates of a client with all permissions. None for a cluster without TLS."""
-        from etcdpilot.etcd.channels import Tls
-        from etcdpilot.state.directory import StateFolder
-
         if not self.wanted.encrypted:
             return None
         state = StateFolder(self.directory)
@@ -298,7 +296,6 @@ class LocalCluster:
         from etcdpilot.model.knowledge import Known
         from etcdpilot.observing.members.member_status import ask
         from etcdpilot.observing.recorded_state import open_connection
-        from etcdpilot.state.directory import StateFolder
 
         connection = open_connection(self.wanted, StateFolder(self.directory))
         silent = names

@@ -27,7 +27,7 @@ from etcdpilot.model.plans.saved_plans import (
     plan_from_document,
     plan_to_document,
 )
-from etcdpilot.model.spec.cluster import Archive, Directory
+from etcdpilot.model.spec.cluster import Archive, ClusterSpec, Directory
 from etcdpilot.releases.local_binaries import PROGRAMS
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.change.interface import Change, Origin
@@ -38,8 +38,6 @@ from etcdpilot.workflows.context import cluster_context, cluster_file
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
-    from etcdpilot.model.spec.cluster import ClusterSpec
-
     pass
     from etcdpilot.model.spec.upkeep_policy import AutomaticChange
 

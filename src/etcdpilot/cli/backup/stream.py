@@ -8,7 +8,6 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
@@ -17,11 +16,9 @@ from etcdpilot.console.endpoints import opened
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.units import time_text
-
-if TYPE_CHECKING:
-    from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 FILE_SECONDS = 5.0
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.advice import shown
-from etcdpilot.console.documents import fields_of
+from etcdpilot.console.documents import fields_of, finding_document
 from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
@@ -148,7 +148,6 @@ def as_json(checked: list[CheckedFile], handshakes: list[Handshake]) -> str:
 
 
 def file_document(checked: CheckedFile) -> dict[str, Any]:
-    from etcdpilot.console.documents import finding_document
     from etcdpilot.model.spec.certificates import name_text
 
     return {

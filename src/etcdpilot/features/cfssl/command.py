@@ -22,6 +22,8 @@ from etcdpilot.console.advice import shown
 from etcdpilot.console.groups import Verbs
 from etcdpilot.console.invocation import together
 from etcdpilot.console.text import clean
+from etcdpilot.files import user_files
+from etcdpilot.files.user_files import UnreadableFile
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import CFSSL_JSON, PEM_FILE, InputKind
 
@@ -286,8 +288,6 @@ def read_json(name: str) -> bytes | None:
 
 
 def read(name: str, kind: InputKind = PEM_FILE) -> bytes:
-    from etcdpilot.files import user_files
-
     with like_cfssl(name):
         if kind is CFSSL_JSON:
             return user_files.read_text(name, kind).encode()
@@ -297,8 +297,6 @@ def read(name: str, kind: InputKind = PEM_FILE) -> bytes:
 @contextmanager
 def like_cfssl(name: str) -> Iterator[None]:
     """With cfssl's exit code, and its words for a file that cannot be opened."""
-    from etcdpilot.files.user_files import UnreadableFile
-
     try:
         yield
     except UnreadableFile as error:

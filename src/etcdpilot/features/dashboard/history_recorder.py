@@ -13,12 +13,11 @@ from etcdpilot.features.dashboard.changes import ClusterSight, Happening, sight_
 from etcdpilot.features.dashboard.history import DAY, STEP, StoredHistory
 from etcdpilot.features.dashboard.readings import MeasuredValues, readings_between
 from etcdpilot.model.knowledge import Known
-from etcdpilot.workflows.live.sampler import take_sample, timed_read
+from etcdpilot.workflows.live.sampler import MemberSample, TopSample, take_sample, timed_read
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClusterConnection
     from etcdpilot.model.reports.status import Status
-    from etcdpilot.workflows.live.sampler import MemberSample, TopSample
 
 RECENT = 60 // STEP + 1  # samples of the last minute
 GROWTH_SECONDS = DAY  # of sizes for the forecast

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import difflib
 import json
-from typing import TYPE_CHECKING
 
 from etcdpilot.console.values import read, value_lines
 from etcdpilot.features.dashboard.html import Html, tag
+from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.kubernetes import read_stored
-
-if TYPE_CHECKING:
-    from etcdpilot.libs.key_value import KeyValue
 
 LONGEST_EDITED = 256 * 1024
 MOST_COMPARED = 3000  # lines: the time grows with their square

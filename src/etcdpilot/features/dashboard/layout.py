@@ -12,14 +12,13 @@ from etcdpilot.features.dashboard.health import verdict
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.pieces import NOTHING, SIGNS, command_box, label, sign
 from etcdpilot.features.dashboard.questions import KEPT_SECONDS
-from etcdpilot.model.errors import SpecError
+from etcdpilot.model.errors import EtcdpilotError, SpecError
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.dashboard.actions import DashboardAction
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.model.advice import Command
-    from etcdpilot.model.errors import EtcdpilotError
 
 Answer = TypeVar("Answer")
 

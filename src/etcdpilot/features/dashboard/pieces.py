@@ -9,13 +9,12 @@ from typing import TYPE_CHECKING
 from etcdpilot.console.status import quorum_text
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.model.advice import Advice, Remedy, rendered, set_apart
-from etcdpilot.model.errors import SpecError
+from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.sentences import clean
 from etcdpilot.model.units import time_text
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.model.errors import EtcdpilotError
     from etcdpilot.model.state.membership import Quorum
 
 SIGNS = {"good": "✓", "bad": "✕", "warn": "!", "work": "…", "note": "i"}

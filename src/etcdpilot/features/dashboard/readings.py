@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.evidence import Histogram
 from etcdpilot.workflows.live.rates import member_view, metrics_before
-
-if TYPE_CHECKING:
-    from etcdpilot.model.reports.evidence import Histogram
-    from etcdpilot.workflows.live.sampler import MemberSample, TopSample
+from etcdpilot.workflows.live.sampler import MemberSample, TopSample
 
 
 class MeasuredValues(NamedTuple):

@@ -15,6 +15,7 @@ from etcdpilot.console.advice import shown
 from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, more_about
+from etcdpilot.libs.saved_text import changed_lines
 from etcdpilot.model.advice import UNSELECTED, remedy_fields
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.units import plural
@@ -189,8 +190,6 @@ def coloured(line: str) -> str:
 
 def difference(old: Document, new: Document, title: str) -> list[str]:
     """Both texts as `diff -u` shows them, with one line around each change."""
-    from etcdpilot.libs.saved_text import changed_lines
-
     before, after = old.text.splitlines(), new.text.splitlines()
     groups: list[list[tuple[slice, slice]]] = []
     for gone, come in changed_lines(before, after):

@@ -7,7 +7,6 @@ import time
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from etcdpilot.clusterfile.resource import revision_of
 from etcdpilot.features.operator.agenda import RoundOrder, RoundResult
@@ -15,15 +14,13 @@ from etcdpilot.features.operator.file_confinement import confine
 from etcdpilot.features.operator.log import log
 from etcdpilot.kube import api_factory
 from etcdpilot.kube.errors import KubeFailed
+from etcdpilot.kube.interface import KubeApi, KubeObject
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.spec.resources import ResourceName
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RECORDING
 from etcdpilot.workflows.context.resources import ETCD_CLUSTER, cluster_of
-
-if TYPE_CHECKING:
-    from etcdpilot.kube.interface import KubeApi, KubeObject
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 LOOK_SECONDS = 10.0
 # A recorder that stores nothing begins again, and so reads the Secret of its store again.

@@ -10,7 +10,7 @@ import click
 from etcdpilot.console.groups import RenamedOption, Verbs
 from etcdpilot.console.invocation import OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import StalePlanError
+from etcdpilot.model.errors import Refused, StalePlanError
 
 if TYPE_CHECKING:
     from etcdpilot.features.operator.approval import Approval
@@ -188,7 +188,6 @@ def approve(call: Invocation, resource: str, digest: str | None) -> None:
     from etcdpilot.console.dialog import confirm
     from etcdpilot.console.documents import fields_of
     from etcdpilot.features.operator.pending_plan import waiting_plan
-    from etcdpilot.model.errors import Refused
     from etcdpilot.model.spec.resources import APPROVE
     from etcdpilot.workflows.context.resources import ETCD_CLUSTER, find_resource
 

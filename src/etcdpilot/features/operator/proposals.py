@@ -11,7 +11,6 @@ import secrets
 from collections.abc import Callable
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
 
 from etcdpilot.clusterfile.resource import revision_of
 from etcdpilot.features.operator.approval import (
@@ -26,23 +25,21 @@ from etcdpilot.features.operator.requests import DESTROY, RESTORE, OperatorReque
 from etcdpilot.features.operator.sources import source_of
 from etcdpilot.features.operator.status_writer import ResourceReport, StatusDialog
 from etcdpilot.model.errors import NamedRefusal, StalePlanError
+from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.survivors import RECOVER_QUORUM
 from etcdpilot.model.spec.resources import APPROVE, REQUEST
+from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import unfinished
 from etcdpilot.state.upkeep import drop_proposal
 from etcdpilot.workflows.backup.restore import QuorumRecovery, SnapshotRestore, recover_quorum
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.change.execute import execute
+from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.resources import ETCD_CLUSTER, is_paused
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.members.destroy import destroy
 from etcdpilot.workflows.upkeep.unattended import change_for
-
-if TYPE_CHECKING:
-    from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.model.state.restore_record import Restore
-    from etcdpilot.workflows.context.cluster_context import ClusterContext
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 WAITING, RUNNING = ApprovalState.WAITING, ApprovalState.RUNNING
 

@@ -13,7 +13,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from etcdpilot.clusterfile.resource import revision_of
 from etcdpilot.console.errors import unforeseen
@@ -31,6 +30,8 @@ from etcdpilot.kube import api_factory
 from etcdpilot.kube.interface import STATEFUL_SET
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, Refused, SpecError, StalePlanError
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.status import Status
 from etcdpilot.model.reports.survivors import RECOVER_QUORUM
 from etcdpilot.model.spec.pods import CLUSTER_LABEL
 from etcdpilot.model.spec.resources import APPROVE, PAUSED, REQUEST, ResourceName
@@ -45,12 +46,8 @@ from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_ref
 from etcdpilot.workflows.commands import changes
 from etcdpilot.workflows.context import cluster_context
 from etcdpilot.workflows.context.resources import ETCD_CLUSTER, cluster_of, is_paused
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.repair.advice import advised_status
-
-if TYPE_CHECKING:
-    from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.model.reports.status import Status
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 SILENT_SECONDS = 3600  # without a step, a round is killed
 

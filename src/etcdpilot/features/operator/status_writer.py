@@ -21,14 +21,13 @@ from etcdpilot.features.operator.log import log
 from etcdpilot.features.operator.manifests import NAME
 from etcdpilot.kube.errors import KubeFailed
 from etcdpilot.kube.interface import EVENT, KubeApi, KubeObject
-from etcdpilot.model.plans.events import Started
+from etcdpilot.model.plans.events import Event, Started
 from etcdpilot.model.spec.resources import ResourceName
 from etcdpilot.state.runs import request_stop, runs
 from etcdpilot.workflows.context.resources import ETCD_CLUSTER, is_paused
 
 if TYPE_CHECKING:
     from etcdpilot.model.errors import ClusterFailed
-    from etcdpilot.model.plans.events import Event
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 

@@ -5,13 +5,15 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from math import inf
-from typing import TYPE_CHECKING
 
 from etcdpilot.console.errors import unforeseen
 from etcdpilot.features.operator.conditions import StatusProblem, for_reader
 from etcdpilot.features.operator.status_writer import ResourceReport, StatusDialog
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.maintenance import EVERY_RUN, Outcome, Task, TaskResult, UpkeepRecord
 from etcdpilot.model.spec.backups import interval_of
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.planning.commands.maintenance import (
     default_schedule,
     due_tasks,
@@ -23,16 +25,11 @@ from etcdpilot.state.upkeep import HISTORY, TASKS
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Dialog
 from etcdpilot.workflows.context import cluster_context
+from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 from etcdpilot.workflows.upkeep.maintenance import run_alone
 from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
-
-if TYPE_CHECKING:
-    from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.model.reports.diagnosis import Diagnosis
-    from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.workflows.context.cluster_context import ClusterContext
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 NEED_A_STORE = (Task.BACKUP, Task.TEST_RESTORE)
 COSTLY = {*NEED_A_STORE, Task.COMPARE}

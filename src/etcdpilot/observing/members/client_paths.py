@@ -12,8 +12,8 @@ import ssl
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Set
 from contextlib import suppress
 from ipaddress import ip_address, ip_network
-from typing import TYPE_CHECKING
 
+from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.dialer import DETOURS
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.http_session import HttpResponse, HttpSession, NotHttp, get
@@ -35,15 +35,12 @@ from etcdpilot.model.reports.client_paths import (
     Obstacle,
     PeerPorts,
 )
+from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.state.installed import THIS_MACHINE
 from etcdpilot.model.state.locks import printable
 from etcdpilot.observing.probes.pages import context_of, within_time
 from etcdpilot.observing.probes.ports import unverifying_context
 from etcdpilot.rendering.process_options import command_line_options
-
-if TYPE_CHECKING:
-    from etcdpilot.etcd.cluster_connection import ClusterConnection
-    from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 
 Knock = Callable[[Endpoint], Awaitable[bool | None]]
 # Counts the key `etcdpilot`. Learners and members without a leader answer this too.

@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.etcd.cluster_connection import time_to_connect
+from etcdpilot.etcd.cluster_connection import ClusterConnection, time_to_connect
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.model.addresses import is_address, is_own_machine
@@ -29,7 +29,6 @@ from etcdpilot.observing.members.member_status import (
 )
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.cluster_connection import ClusterConnection
     from etcdpilot.model.etcd.answers import MemberEntry
     from etcdpilot.model.reports.evidence import MemberMetrics
 

@@ -7,17 +7,18 @@ import asyncio
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
+from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Denied, Unavailable
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.model.etcd.answers import MemberEntry
+from etcdpilot.model.etcd.answers import MemberEntry, MemberList, MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.cluster import PLAIN_NAME, Roster, RosterEntry
+from etcdpilot.model.state.entrances import Entrance
 from etcdpilot.model.state.member_state import DoesNotRead
 from etcdpilot.observing.members.entrances import (
     answers_at,
@@ -27,11 +28,6 @@ from etcdpilot.observing.members.entrances import (
     recognise,
 )
 from etcdpilot.observing.members.member_status import ANSWER_SECONDS, SILENT, ask, entries_in
-
-if TYPE_CHECKING:
-    from etcdpilot.etcd.cluster_connection import ClusterConnection
-    from etcdpilot.model.etcd.answers import MemberList, MemberStatus
-    from etcdpilot.model.state.entrances import Entrance
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,17 +9,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
+from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.evidence import MemberMetrics
 from etcdpilot.observing.members.member_status import ANSWER_SECONDS, read_a_key, time_to_answer
 from etcdpilot.observing.probes.pages import metrics_at
-
-if TYPE_CHECKING:
-    from etcdpilot.etcd.cluster_connection import ClusterConnection
-    from etcdpilot.etcd.endpoints import Endpoint
-    from etcdpilot.model.reports.evidence import MemberMetrics
 
 PAUSES = (0.0, 0.1, 0.3, 0.6)  # seconds; together etcd's default election timeout
 

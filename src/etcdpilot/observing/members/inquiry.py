@@ -9,13 +9,13 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.etcd.cluster_connection import answer_to, client_hello
-from etcdpilot.etcd.endpoints import HTTP2_GREETING
+from etcdpilot.etcd.cluster_connection import ClusterConnection, answer_to, client_hello
+from etcdpilot.etcd.endpoints import HTTP2_GREETING, Endpoint
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.evidence import Inquiry
+from etcdpilot.model.reports.evidence import Inquiry, MemberEvidence, MemberMetrics
 from etcdpilot.model.state.member_state import Port
 from etcdpilot.model.state.returned import OfFormerCluster
 from etcdpilot.model.unreachable import NoAnswer
@@ -24,9 +24,6 @@ from etcdpilot.observing.members.membership import first_inquiry
 from etcdpilot.observing.members.signs import Hosts, with_reported_signs
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.cluster_connection import ClusterConnection
-    from etcdpilot.etcd.endpoints import Endpoint
-    from etcdpilot.model.reports.evidence import MemberEvidence, MemberMetrics
     from etcdpilot.model.spec.cluster import Roster
     from etcdpilot.model.state.entrances import Entrance
     from etcdpilot.model.state.observation import EtcdObservation

@@ -5,17 +5,14 @@ from __future__ import annotations
 import ssl
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
+from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.peers import PeerListener, SigningCa
 from etcdpilot.observing.probes.ports import ask_peer, knock, unverifying_context
 from etcdpilot.observing.probes.served_certificates import chain_at
-
-if TYPE_CHECKING:
-    from etcdpilot.etcd.cluster_connection import TlsCredentials
 
 SECONDS = 3.0  # asked only after a fault, and a busy machine needs over a second for handshakes
 

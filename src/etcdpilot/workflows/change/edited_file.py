@@ -4,23 +4,19 @@ from __future__ import annotations
 
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from etcdpilot.files.atomic_writes import write_again
 from etcdpilot.files.user_files import folder_of, read_bytes, read_text
 from etcdpilot.libs.saved_text import saved_like
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.errors import StalePlanError
+from etcdpilot.model.errors import Problem, StalePlanError
 from etcdpilot.model.inputs import CLUSTER_FILE
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.rendering import first_release
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.change.interface import Change, CurrentFile, Origin
 from etcdpilot.workflows.change.outdated_copies import outdated_first
 from etcdpilot.workflows.context import cluster_context, cluster_file
-
-if TYPE_CHECKING:
-    from etcdpilot.model.errors import Problem
-    from etcdpilot.model.spec.cluster import ClusterSpec
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,8 +14,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import AsyncExitStack
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.directory import LockedState, StateFolder
@@ -30,9 +30,6 @@ from etcdpilot.workflows.change.plan_loop import Stage, plan_if_allowed
 from etcdpilot.workflows.change.stages import run_external_stage, run_stage
 from etcdpilot.workflows.context import cluster_context
 from etcdpilot.workflows.context.cluster_context import LockedContext
-
-if TYPE_CHECKING:
-    from etcdpilot.etcd.cluster_connection import ClientConfig
 
 
 async def execute(

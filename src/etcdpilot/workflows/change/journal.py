@@ -4,13 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.journal import entries
-
-if TYPE_CHECKING:
-    from etcdpilot.state.journal import JournalEntry
+from etcdpilot.state.journal import JournalEntry, entries
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.operations import OpenOperation, OperationKind, ReplacedMember
 from etcdpilot.observing.members.member_status import ask, patience_with
 from etcdpilot.observing.members.membership import membership
@@ -19,7 +19,6 @@ from etcdpilot.state.restores import begun
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.model.state.membership import Membership
     from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 
 

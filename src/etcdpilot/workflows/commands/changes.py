@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change.interface import Change, Goal
 
 if TYPE_CHECKING:
-    from etcdpilot.model.etcd.versions import Version
     from etcdpilot.workflows.context.selected_cluster import SelectedCluster
     from etcdpilot.workflows.pki.ca_rotation import RotationProgress
     from etcdpilot.workflows.pki.certificates import Renewed
@@ -90,7 +90,6 @@ def upgrade(
     v2_export: str | None = None,
     show: Callable[[Sequence[Version]], None] = show_nothing,
 ) -> Change:
-    from etcdpilot.model.etcd.versions import Version
     from etcdpilot.planning.commands.v2_store import V2Terms
     from etcdpilot.releases.shelf import shelf_of
     from etcdpilot.workflows.members.upgrade import complete_release, upgrade_through, upgrades

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
-from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts, hosts_of, open_tunnels
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.model.advice import Remedy
@@ -29,7 +29,6 @@ from etcdpilot.workflows.context.state_places import state_of
 
 if TYPE_CHECKING:
     from etcdpilot.applying.host_lock import HeldLock
-    from etcdpilot.etcd.cluster_connection import ClientConfig
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.state.locks import Holder
     from etcdpilot.model.state.observation import Observation

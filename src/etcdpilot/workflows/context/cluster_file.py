@@ -10,6 +10,7 @@ from etcdpilot.files.permissions import is_trusted, require_trusted
 from etcdpilot.files.user_files import folder_of, read_text
 from etcdpilot.model.errors import Problem
 from etcdpilot.model.spec.cluster import ClusterSpec, Directory, FileText, Wheel
+from etcdpilot.releases.local_binaries import HERE, require_trusted_programs
 
 
 def read_file(path: Path) -> tuple[ClusterSpec, tuple[Problem, ...]]:
@@ -58,7 +59,6 @@ def binaries_of(wanted: ClusterSpec) -> Path:
     cluster file names another one."""
     from etcdpilot.releases.automatic import choose_etcd, from_wheel
     from etcdpilot.releases.binaries import provide_now
-    from etcdpilot.releases.local_binaries import HERE
     from etcdpilot.releases.timeouts import Patience
     from etcdpilot.rendering.local_script import programs_in, script_path
 
@@ -75,8 +75,6 @@ def binaries_of(wanted: ClusterSpec) -> Path:
 
 
 def require_own_places(wanted: ClusterSpec) -> None:
-    from etcdpilot.releases.local_binaries import require_trusted_programs
-
     for programs in {member.paths.bin for member in wanted.members}:
         require_trusted_programs(Path(programs))
     for member in wanted.members:

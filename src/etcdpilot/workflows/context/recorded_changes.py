@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.backups.stream.chains import Chains
 from etcdpilot.backups.stream.protection import SegmentKeys
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RECORDING
-
-if TYPE_CHECKING:
-    from etcdpilot.backups.interface import SnapshotStore
 
 
 def chains_in(store: SnapshotStore, cluster: str, root: Path | None) -> Chains:

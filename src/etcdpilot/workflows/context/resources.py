@@ -6,7 +6,6 @@ from __future__ import annotations
 import hashlib
 import re
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.permissions import make_private_directory
@@ -15,15 +14,13 @@ from etcdpilot.kube.errors import KubeForbidden, KubeNotFound
 from etcdpilot.kube.interface import KubeApi, KubeKind, KubeObject
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError, StalePlanError
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.pods import GROUP
 from etcdpilot.model.spec.resources import PAUSED, VERSION, ResourceName
 from etcdpilot.state.directory import state_home
 from etcdpilot.workflows.context import cluster_file
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.state_places import state_of
-
-if TYPE_CHECKING:
-    from etcdpilot.model.spec.cluster import ClusterSpec
 
 ETCD_CLUSTER = KubeKind(f"{GROUP}/{VERSION}", "EtcdCluster", "etcdclusters")
 LABEL = r"[a-z0-9](?:[a-z0-9.-]*[a-z0-9])?"

@@ -5,11 +5,13 @@ from __future__ import annotations
 import os
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
 from urllib.parse import unquote, urlsplit
 
 from etcdpilot.backups.keyring import KEY_FILES, read_identities
 from etcdpilot.libs.envelope.keys import AgeIdentity
+from etcdpilot.model.sentences import clean
+from etcdpilot.model.spec.backups import StoreSpec
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.given import IMPORTED
 from etcdpilot.model.spec.shared_state import KEYS_VARIABLE
 from etcdpilot.state.places import LAST_COPY_FILE
@@ -19,10 +21,6 @@ from etcdpilot.state.shared_store import DirectoryToShare, RecordVault
 from etcdpilot.state.shelf import DirectoryShelf, StateShelf
 from etcdpilot.state.store import RecordDirectory, keep_elsewhere, store_at
 from etcdpilot.state.vault import Vault
-
-if TYPE_CHECKING:
-    from etcdpilot.model.spec.backups import StoreSpec
-    from etcdpilot.model.spec.cluster import ClusterSpec
 
 # The identity marks a state directory. The others are read as files.
 COPIED = (
@@ -73,6 +71,4 @@ def own_keys() -> list[AgeIdentity]:
 
 
 def tell(text: str) -> None:
-    from etcdpilot.model.sentences import clean
-
     print(clean(text), file=sys.stderr)

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, Refused, SpecError
+from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.steps.user_steps import SetRootPassword
 from etcdpilot.observing.members.users import ask_whether_enabled, is_refused_as_root
@@ -16,11 +17,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.users import password_record
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Goal
 from etcdpilot.workflows.change.planning_input import look
-
-if TYPE_CHECKING:
-    from etcdpilot.etcd.cluster_connection import ClientConfig
-    from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 
 def password_recovery(*, may_interrupt: bool) -> Change:

@@ -12,6 +12,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.state.member_state import Port, Standing
 from etcdpilot.state.journal import unfinished_step
@@ -45,7 +46,6 @@ async def judged_cluster(context: ClusterContext, meanwhile: Meanwhile) -> Statu
         status, is_due = await status_certificates.of_cluster(status, context)
         if not is_due:
             return status
-    from etcdpilot.model.etcd.comparison import Effort
     from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 
     return await diagnosed(status, lambda: diagnose_cluster(context, effort=Effort.NONE), meanwhile)
@@ -60,7 +60,6 @@ async def judged_external_cluster(config: ClientConfig, name: str, meanwhile: Me
         has_logs or is_alone or gives_cause(status) or status_certificates.are_due(status, config)
     ):
         return status
-    from etcdpilot.model.etcd.comparison import Effort
     from etcdpilot.workflows.doctor.diagnose import diagnose_external_cluster
 
     return await diagnosed(

@@ -8,7 +8,7 @@ from dataclasses import replace
 from datetime import datetime
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.forecast import Forecast, forecast_from
+from etcdpilot.diagnosing.forecast import Forecast, Sizes, forecast_from
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import MemberMetrics
@@ -18,7 +18,6 @@ from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.workflows.live.sampler import MemberSample, PrefixWrites, TopSample
 
 if TYPE_CHECKING:
-    from etcdpilot.diagnosing.forecast import Sizes
     from etcdpilot.model.reports.status import MemberRow
 
 MOST = 0.99  # of the writes to a disk

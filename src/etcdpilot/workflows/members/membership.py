@@ -4,7 +4,6 @@ somebody else manages the hosts, only the member list is changed."""
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from etcdpilot.clusterfile.edit import add_member, move_member, remove_member, set_host, set_member
 from etcdpilot.files.user_files import read_text
@@ -12,6 +11,8 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, SpecError
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.status import Status
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.state.operations import OpenOperation, OperationKind, ReplacedMember
 from etcdpilot.planning.commands.external_members import leave_plan
@@ -19,19 +20,13 @@ from etcdpilot.planning.converge.membership import ABSENT
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import MACHINES, OPERATIONS
 from etcdpilot.workflows.change import operations
-from etcdpilot.workflows.change.interface import Change, CurrentFile, Goal
+from etcdpilot.workflows.change.interface import Change, CurrentFile, Goal, Planner
 from etcdpilot.workflows.change.status import status_of_cluster
 from etcdpilot.workflows.context import cluster_context, cluster_file
-from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 from etcdpilot.workflows.context.machines import note_second_replacement
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.members import external_members
-
-if TYPE_CHECKING:
-    from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.model.reports.status import Status
-    from etcdpilot.workflows.change.interface import Planner
-    from etcdpilot.workflows.context.cluster_context import LockedContext
 
 
 def add(

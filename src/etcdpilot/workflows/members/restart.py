@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.plans.plans import Plan
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change.interface import Change, Goal
-
-if TYPE_CHECKING:
-    from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 
 def restart(names: frozenset[str] = frozenset()) -> Change:

@@ -13,7 +13,7 @@ from etcdpilot.clusterfile.edit import remove_option, set_option, set_source_dir
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.etcd_options import available
-from etcdpilot.model.etcd.releases import OLDEST_TO_UPGRADE, newest_of
+from etcdpilot.model.etcd.releases import NEWEST, OLDEST_TO_UPGRADE, newest_of
 from etcdpilot.model.etcd.v2_api import ENABLE_V2, REMOVED, loses_v2
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.plans.plans import Refusal
@@ -190,7 +190,6 @@ def seen_from(folder: str, directory: str) -> str:
 def complete_release(text: str, wanted: ClusterSpec, shelf: Shelf) -> str:
     """The release itself, or for `3.6` the one on the `shelf`, or the newest one that is known.
     Raises SpecError for anything else."""
-    from etcdpilot.model.etcd.releases import NEWEST
     from etcdpilot.releases.local_binaries import named
 
     text = text.removeprefix("v")

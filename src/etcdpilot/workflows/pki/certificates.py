@@ -18,7 +18,7 @@ from etcdpilot.state.rotation import all_authorities
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.machines import machines_in
-from etcdpilot.workflows.context.selected_cluster import need_credentials
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster, need_credentials
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from etcdpilot.observing.certificates.member_hosts import Hosts
     from etcdpilot.pki.client_options import ClientOptions
     from etcdpilot.workflows.change.interface import Change, ChangeOutcome, NextStage
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 PORT_SECONDS = 3.0
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 
 from etcdpilot.observing.clock import SystemClock
+from etcdpilot.rendering.schedule import Job
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
 from etcdpilot.state.records import SCHEDULES
@@ -19,15 +19,12 @@ from etcdpilot.state.schedules import (
     upkeep_timer,
 )
 from etcdpilot.workflows.backup.backup_schedule import edit_file, end_schedule_in
+from etcdpilot.workflows.change.interface import Edit
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.timers import systemd_timer
 from etcdpilot.workflows.timers.jobs import cron_text, require_files_of_root, stream_job
 from etcdpilot.workflows.timers.store_access import require_store_credentials
-
-if TYPE_CHECKING:
-    from etcdpilot.rendering.schedule import Job
-    from etcdpilot.workflows.change.interface import Edit
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
-    from etcdpilot.workflows.timers.systemd_timer import Installed
+from etcdpilot.workflows.timers.systemd_timer import Installed
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,14 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from etcdpilot.model.reports.maintenance import UpkeepRecord
+from etcdpilot.model.spec.upkeep_policy import Proposal
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import TASKS, read_proposals
-
-if TYPE_CHECKING:
-    from etcdpilot.model.reports.maintenance import UpkeepRecord
-    from etcdpilot.model.spec.upkeep_policy import Proposal
 
 
 @dataclass(frozen=True, slots=True)

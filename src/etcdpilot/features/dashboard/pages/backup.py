@@ -27,6 +27,7 @@ from etcdpilot.features.dashboard.pieces import (
     when,
     whole,
 )
+from etcdpilot.libs.prefixes import PrefixSize, PrefixTree
 from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.answers import RangeResult
 from etcdpilot.model.units import size
@@ -34,7 +35,6 @@ from etcdpilot.model.units import size
 if TYPE_CHECKING:
     from etcdpilot.backups.plain_snapshot import BackupInput
     from etcdpilot.etcd.client import CoreClient
-    from etcdpilot.libs.prefixes import PrefixSize
     from etcdpilot.libs.snapshot.values import Manifest
 
 SHOWN_KEYS, SHOWN_PREFIXES = 100, 30
@@ -239,7 +239,6 @@ def arranged(
 def contents_of(snapshot: BackupInput) -> tuple[dict[bytes, tuple[int, int]], list[PrefixSize]]:
     """The revision and a hash of the value of each key, and the largest prefixes."""
     from etcdpilot.console.backup_stores import opened_snapshot
-    from etcdpilot.libs.prefixes import PrefixTree
     from etcdpilot.libs.snapshot.mvcc import live_keys
 
     kept, sizes, tree = {}, {}, PrefixTree()

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
+from etcdpilot.features.dashboard.changes import Happening
 from etcdpilot.features.dashboard.happenings import (
     happening_document,
     happening_text,
@@ -23,9 +23,6 @@ from etcdpilot.features.dashboard.member_charts import (
 from etcdpilot.features.dashboard.periods import asked_period
 from etcdpilot.features.dashboard.pieces import actions, button, empty, table, text_field
 from etcdpilot.model.advice import Command
-
-if TYPE_CHECKING:
-    from etcdpilot.features.dashboard.changes import Happening
 
 SHOWN = 100
 PERIOD = ("hours", "minutes", "from", "until")
