@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from etcdpilot.files.file_locks import open_handle, try_lock, wait_for_lock
+from etcdpilot.libs.durable_files import sync
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import EtcdpilotError, Refused
@@ -98,6 +99,9 @@ class RunRecord:
         elif error is None:
             self._write("end")
         # else it was interrupted: without an end, it is shown as such
+        with suppress(OSError):
+            sync(self._path)
+            sync(self._path.parent)
         os.close(self._file)
         self._file = None
         self._path.with_suffix(STOP).unlink(missing_ok=True)
