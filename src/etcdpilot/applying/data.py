@@ -66,7 +66,9 @@ async def rename_data(step: RenameData, context: StepContext) -> None:
 async def rename_on(name: str, path: str, suffix: str, context: StepContext) -> None:
     kept = await renamed(name, path, suffix, context)
     if kept:
-        data = KeptData(name, context.wanted.machine(name).host, path, kept)
+        is_mount_point = kept.startswith(f"{path}/")  # only what is in it can be renamed
+        before = f"{path}/member" if is_mount_point else path
+        data = KeptData(name, context.wanted.machine(name).host, before, kept)
         context.state.write(KEPT_DATA, (*context.state.read(KEPT_DATA), data))
 
 
