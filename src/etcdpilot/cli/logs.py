@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import asdict, replace
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 import click
@@ -14,12 +15,15 @@ from etcdpilot.console import documents
 from etcdpilot.console.completion import complete_members
 from etcdpilot.console.endpoints import ExternalCluster, opened, print_note
 from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.model.moments import moment_of
+from etcdpilot.model.sentences import clean
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.drivers.log_readers import LogReader
     from etcdpilot.model.reports.logs import LogLine
 
+MOST_ENTRIES = 100_000
 COLOURS = {"warn": "yellow", "error": "red", "panic": "red", "fatal": "red"}
 
 
@@ -27,16 +31,23 @@ COLOURS = {"warn": "yellow", "error": "red", "panic": "red", "fatal": "red"}
 @click.argument("member", shell_complete=complete_members)
 @click.option(
     "--last",
-    type=click.IntRange(1, 100_000),
-    default=100,
-    show_default=True,
-    help="Number of entries to show.",
+    type=click.IntRange(1, MOST_ENTRIES),
+    help="Number of entries to show.  [default: 100, or all with --since]",
 )
+@click.option("--since", metavar="TIME", help="Begin at this time, such as 10m or 14:05.")
 @click.option("--follow", is_flag=True, help="Also show new entries, until Ctrl-C.")
 @click.option("--previous", is_flag=True, help="In a pod: the log before the last restart.")
 @click.option("--raw", is_flag=True, help="Print the entries unchanged, as etcd wrote them.")
 @shared(FILE, OUTPUT, ENDPOINTS)
-def logs(call: Invocation, member: str, last: int, follow: bool, previous: bool, raw: bool) -> None:
+def logs(
+    call: Invocation,
+    member: str,
+    last: int | None,
+    since: str | None,
+    follow: bool,
+    previous: bool,
+    raw: bool,
+) -> None:
     """Show the end of a member's log, also if the member is down. Changes nothing.
 
     With --host or --pods, MEMBER may also be its host or its pod.
@@ -45,29 +56,42 @@ def logs(call: Invocation, member: str, last: int, follow: bool, previous: bool,
 
     if follow and previous:
         raise click.UsageError("--previous cannot be followed: that container has ended.")
+    start = parse_time(since) if since else None
+    entries = last or (MOST_ENTRIES if start else 100)
+    is_recent = workflow.entries_since(start)
     chosen = call.choose_cluster()
 
     async def show_end(reader: LogReader) -> None:
-        log = await workflow.tail_of(reader, member, last, previous=previous)
+        log = await workflow.tail_of(reader, member, entries, previous=previous)
+        is_read = bool(log.lines)
+        log = replace(log, lines=tuple(filter(is_recent, log.lines)))
         if call.wants_json:
             click.echo(documents.dump(asdict(log)))
         elif log.lines:
             click.echo("\n".join(text_of(each, raw=raw) for each in log.lines))
-        else:
+        elif not is_read:
             print_note(f"Nothing could be read from {log.source}.")
 
     async def show() -> None:
         async with reader_for(chosen, member) as reader:
             if not follow:
                 return await show_end(reader)
-            async for line in workflow.follow(reader, last):
-                click.echo(documents.line(line) if call.wants_json else text_of(line, raw=raw))
+            async for line in workflow.follow(reader, entries):
+                if is_recent(line):
+                    click.echo(documents.line(line) if call.wants_json else text_of(line, raw=raw))
 
     try:
         asyncio.run(show())
     except KeyboardInterrupt:
         if not follow:
             raise
+
+
+def parse_time(since: str) -> datetime | None:
+    try:
+        return moment_of(since, datetime.now(UTC)).time
+    except ValueError as error:
+        raise click.BadParameter(clean(str(error)), param_hint="--since") from None
 
 
 @asynccontextmanager

@@ -7,6 +7,7 @@ import os
 import sys
 import warnings
 from importlib import import_module
+from itertools import takewhile
 from typing import TYPE_CHECKING, NoReturn
 
 import click
@@ -16,6 +17,7 @@ from etcdpilot import __version__
 from etcdpilot.console.conventions import (
     COMMON_OPTIONS,
     TIMED_OUT,
+    WHOLE_HELP,
     CommandContext,
     with_conventions,
 )
@@ -38,10 +40,10 @@ SECTIONS: dict[str, dict[str, tuple[str, str]]] = {
     },
     "Build and change a cluster": {
         "up": ("cli.up", "Start a TLS cluster on this machine, or start it again."),
+        "apply": ("cli.apply", "Make the cluster match its file."),
         "init": ("cli.init", "Print a cluster file for your hosts."),
         "adopt": ("cli.adopt", "Print the cluster file of a cluster that you have."),
         "plan": ("cli.plan", "Show what `apply` would do."),
-        "apply": ("cli.apply", "Make the cluster match its file."),
         "member": ("cli.member", "Add, remove, replace, move and list members."),
         "migrate": ("cli.migrate", "Move a running cluster to other hosts."),
         "restart": ("cli.restart", "Restart the members one at a time, the leader last."),
@@ -72,9 +74,9 @@ SECTIONS: dict[str, dict[str, tuple[str, str]]] = {
     "Back up and recover": {
         "backup": ("cli.backup", "Save, check, inspect and delete backups."),
         "restore": ("cli.restore", "Restore the whole cluster from a snapshot."),
-        "recover": ("cli.recover", "Recover from a lost quorum or a full database."),
+        "recover": ("cli.recover", "Recover from a lost quorum, damaged data or NOSPACE."),
         "defrag": ("cli.defrag", "Return free space in the databases to the disks."),
-        "state": ("cli.state", "Copy the CA keys and records, or take over from a lost machine."),
+        "state": ("cli.state", "Copy or share the CA keys and records, or take them over."),
     },
     "Certificates and DNS": {
         "pki": ("cli.pki", "Show, renew, issue and replace certificates."),
@@ -116,6 +118,9 @@ class LazyGroup(SuggestingGroup):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         if not ctx.resilient_parsing:
             require_no_secrets(args)
+        if args[:1] == ["help"]:
+            ctx.meta[WHOLE_HELP] = True
+            args = [*takewhile(lambda word: not word.startswith("-"), args[1:3]), "--help"]
         try:
             return super().parse_args(ctx, args)
         except NoSuchOption as error:
@@ -125,6 +130,13 @@ class LazyGroup(SuggestingGroup):
                     f"There is no option {name} here. Options of a command are written after it: etcdpilot COMMAND {name}"
                 )
             raise
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        if args[0] == "status" and "--watch" in args:
+            args = ["top", *(word for word in args[1:] if word != "--watch")]
+        return super().resolve_command(ctx, args)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         if cmd_name not in VERBS:

@@ -143,10 +143,31 @@ def local_cluster(
     file = Path(directory or LOCAL_FOLDER / called, "cluster.yaml").absolute()
     folder = folder_of(file)
     refuse_sudo(folder)
+    if name and not directory and not file.exists():
+        require_no_member(name)
     etcd_text = "" if file.exists() else begin_local(file, requested.to_options(called))
     wanted, warnings = read(file)
     select_file(file, None)
     return SelectedCluster(file, wanted, folder, warnings), etcd_text
+
+
+def require_no_member(name: str) -> None:
+    """Refuse to build a second cluster for somebody who wants to start a member."""
+    for file in (Path("cluster.yaml"), *sorted(LOCAL_FOLDER.glob("*/cluster.yaml"))):
+        try:
+            cluster, _ = read(file.absolute())
+        except SpecError:
+            continue
+        if name in cluster.names:
+            raise SpecError(
+                f"{name} is a member of {cluster.name}, not a cluster.",
+                remedy=Remedy(
+                    "To start the stopped members:",
+                    Command("up -f {}", file, selects=False),
+                    "To build another cluster with this name:",
+                    Command("up --dir {}", LOCAL_FOLDER / name, selects=False),
+                ),
+            )
 
 
 def name_of(name: str | None, directory: str | None) -> str:

@@ -12,6 +12,7 @@ from functools import partial
 import click
 
 TIMED_OUT = "timed out"  # in `Context.obj`: the error
+WHOLE_HELP = "etcdpilot.whole_help"  # in `Context.meta`
 UNBROKEN_HYPHEN = "\u2011"
 
 
@@ -39,6 +40,12 @@ def unbroken(text: str) -> str:
 
 class CommandContext(click.Context):
     formatter_class = WholeWords
+
+    def get_help(self) -> str:
+        from etcdpilot.console.help_pages import short_help
+
+        is_whole = isinstance(self.command, click.Group) or self.meta.get(WHOLE_HELP)
+        return super().get_help() if is_whole else short_help(self)
 
 
 def show_requests(ctx: click.Context, option: click.Parameter, is_wanted: bool) -> None:

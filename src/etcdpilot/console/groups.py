@@ -6,6 +6,8 @@ from typing import Any
 
 import click
 
+from etcdpilot.console.habits import in_own_words
+
 TYPED = "etcdpilot.typed"  # in `Context.meta`: the words after the name of the command
 
 # What other programs call our commands. One with a space is complete; others are looked up.
@@ -16,6 +18,7 @@ OTHER_NAMES = {
     },
     "cert": ("pki",),
     "certs": ("pki",),
+    "compact": ("ctl compaction",),
     "create": ("init", "add", "save"),
     "delete": ("destroy", "del", "remove", "prune"),
     "endpoint": ("status",),
@@ -39,10 +42,12 @@ class SuggestingGroup(click.Group):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        name, ctx.meta[TYPED] = args[0], args[1:]
+        name = args[0]
         known = self.list_commands(ctx)
         if name in known or name.startswith("-") or ctx.resilient_parsing:
-            return super().resolve_command(ctx, args)
+            resolved, command, typed = super().resolve_command(ctx, args)
+            words = ctx.meta[TYPED] = in_own_words(command, typed) if command else typed
+            return resolved, command, list(words)
         from etcdpilot.clusterfile.report import did_you_mean
 
         found = self.find(ctx, (name,)) or self.find(ctx, OTHER_NAMES.get(name, ()))

@@ -9,7 +9,9 @@ import click
 
 from etcdpilot.console.text import clean, mark, wrapped
 from etcdpilot.model.units import time_text
-from etcdpilot.state.journal import JournalEntry
+from etcdpilot.state.journal import ABOUT_STATE, JournalEntry
+
+SINGLE_ENTRIES = {"client": "pki client", ABOUT_STATE: "state"}  # the command, by the run
 
 
 def journal_line(start: JournalEntry, end: JournalEntry | None) -> str:
@@ -31,7 +33,8 @@ def journal_lines(steps: Iterable[tuple[JournalEntry, JournalEntry | None]]) -> 
     """The steps of each run stand below its command."""
     run = ""
     for start, end in steps:
-        if start.run != run and start.command:
+        if start.run != run and (start.command or run):
+            command = start.command or SINGLE_ENTRIES.get(start.run, "another command")
             run = start.run
-            yield click.style(f"{clean(start.command)}:", bold=True)
+            yield click.style(f"{clean(command)}:", bold=True)
         yield journal_line(start, end)

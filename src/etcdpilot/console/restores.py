@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.advice import shown
 from etcdpilot.console.dialog import Question, confirm, confirm_name
 from etcdpilot.console.options import yes_i_mean
 from etcdpilot.console.text import clean, wrapped
@@ -91,18 +90,18 @@ def after_text(wanted: ClusterSpec, restore: Restore | None) -> str:
     outcome = "restored, with the loss that you accepted" if has_loss else "restored and verified"
     lines = ["", f"{wanted.name} is {outcome}."]
     if restore is not None:
-        lines += [f"! {clean(each)}" for each in restore.source.accepted_loss]
+        lines += [wrapped("! ", clean(each)) for each in restore.source.accepted_loss]
     if restore is not None and restore.kept:
         where = "in these volumes" if wanted.pods else "on the hosts"
         lines.append(f"The data from before was kept {where}:")
         lines += [f"    {member}: {clean(path)}" for member, path in restore.kept]
     if wanted.abilities.follows_manager and restore is not None:
         programs = kubernetes_text(wanted, restore)
-    lines += (clean(shown(each)) for each in programs or (others,))
+    lines += (wrapped("", Remedy(each)) for each in programs or (others,))
     if restore is not None and (about_auth := auth_text(wanted, restore)):
-        lines.append(shown(about_auth))
+        lines.append(wrapped("", about_auth))
     if restore is not None and (about_v2 := v2_text(wanted, restore)):
-        lines.append(shown(about_v2))
+        lines.append(wrapped("", about_v2))
     return "\n".join(lines)
 
 

@@ -62,13 +62,12 @@ def indented(
 
 
 def columns(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    """Aligned columns, two spaces apart, the head in capitals."""
+    """Aligned columns, two spaces apart, the head in capitals. A row that is too wide for the
+    terminal continues in the next line, after a whole word."""
     table = [[word.upper() for word in head], *([clean(cell) for cell in row] for row in rows)]
     widths = [max(len(row[index]) for row in table) for index in range(len(head))]
-    return "\n".join(
-        "  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()
-        for row in table
-    )
+    lines = ("  ".join(map(str.ljust, row, widths)).rstrip() for row in table)
+    return "\n".join(wrapped(line[: widths[0] + 2], line[widths[0] + 2 :]) for line in lines)
 
 
 def mark(good: bool) -> str:

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import base64
 import json
+import os
+import pty
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -12,7 +15,15 @@ import pytest
 
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.testing.local_cluster import LocalCluster
-from tests.local.kv.helping import call_with_client, ctl, delete_all_keys, kv, run
+from tests.local.kv.helping import (
+    call_with_client,
+    command,
+    ctl,
+    delete_all_keys,
+    environment,
+    kv,
+    run,
+)
 
 pytestmark = pytest.mark.local
 PAIRS = {
@@ -226,3 +237,33 @@ def test_the_values_of_secrets_are_shown_when_asked_alone(cluster: LocalCluster)
         assert "hidden" in out and not any(value in out for value in values), words
     shown = kv(cluster, "get", "--prefix", "/registry/secrets", "--secrets").decode()
     assert all(value in shown for value in values)
+
+
+def test_options_of_etcdctl_print_what_etcdctl_prints(cluster):
+    kv(cluster, "put", "/habit/a", "1")
+    kv(cluster, "put", "/habit/b", "2")
+    words = ("get", "/habit/", "--prefix")
+    assert kv(cluster, *words, "--print-value-only") == ctl(cluster, *words, "--print-value-only")
+    assert kv(cluster, *words, "--count-only") == b"2\n"
+    assert json.loads(kv(cluster, *words, "-w", "json"))["count"] == 2
+    assert "error" in json.loads(kv(cluster, "get", "a", "z", "--json", code=2))
+
+
+@pytest.mark.parametrize(("answer", "left"), [(b"n\n", b"2\n"), (b"y\n", b"0\n")])
+def test_on_a_terminal_several_keys_are_deleted_only_after_a_yes(cluster, answer, left):
+    kv(cluster, "put", "/asked/a", "1")
+    kv(cluster, "put", "/asked/b", "2")
+    keyboard, terminal = pty.openpty()
+    os.write(keyboard, answer)
+    ended = subprocess.run(
+        command(cluster, "kv", "del", "/asked/", "--prefix"),
+        env=environment(),
+        stdin=terminal,
+        stdout=terminal,
+        stderr=subprocess.PIPE,
+        check=False,
+    )
+    os.close(keyboard)
+    os.close(terminal)
+    assert b"Delete 2 keys" in ended.stderr
+    assert kv(cluster, "get", "/asked/", "--prefix", "--count-only") == left

@@ -43,6 +43,7 @@ MEANINGS = {
     "--image": "image of etcdpilot",
     "--key": "key of the client certificate",
     "--kubeconfig": "the kubeconfig",
+    "--last": "number of entries",
     "--limit": "at most this many keys",
     "--listen": "to listen on",
     "--load": "per second",
@@ -63,8 +64,10 @@ MEANINGS = {
     "--remove": "remove the (timer|schedule)",
     "--revision": "this (older )?revision",
     "--scheduled": "timers|schedule",
+    "--since": "this time",
     "--state": "the state directory",
     "--user": "etcd user",
+    "--wal-dir": "WAL",
     "--yes": "confirm|do not ask",
     "--yes-i-mean": "confirm with the name of the cluster",
 }

@@ -60,6 +60,8 @@ kv.add_command(undo)
 @with_keys
 @click.option("--limit", default=0, type=click.IntRange(0), help="Show at most this many keys.")
 @click.option("--raw", is_flag=True, help="Print only the values, unchanged.")
+@click.option("--print-value-only", is_flag=True, hidden=True)
+@click.option("--count-only", is_flag=True, hidden=True)
 @SECRETS
 def get(
     where: KeyCluster,
@@ -72,6 +74,8 @@ def get(
     ignore_hash: bool,
     limit: int,
     raw: bool,
+    print_value_only: bool,
+    count_only: bool,
     secrets: bool,
 ) -> None:
     """Show a key and its value. Exits with 1 if the key does not exist."""
@@ -85,15 +89,30 @@ def get(
         from etcdpilot.features.keys.past import PastState, keys_then
 
         reading = keys_then(PastState(where, at, None, ignore_hash), wanted)
-    count = asyncio.run(show_keys(reading, wanted, output, raw=raw, secrets=secrets))
+    if count_only:
+        asyncio.run(show_count(reading, output))
+        return
+    value_end = b"\n" if print_value_only else b"" if raw else None
+    count = asyncio.run(show_keys(reading, wanted, output, value_end, secrets=secrets))
     if not count and output != "json" and not prefix:
         click.echo(f"The key {shown(wanted.key)} does not exist.", err=True)
     sys.exit(0 if count or prefix else 1)
 
 
+async def show_count(reading: AbstractAsyncContextManager[Any], output: str) -> None:
+    async with reading as page:
+        click.echo(document.dump({"count": page.count}) if output == "json" else page.count)
+
+
 async def show_keys(
-    reading: AbstractAsyncContextManager[Any], wanted: Any, output: str, *, raw: bool, secrets: bool
+    reading: AbstractAsyncContextManager[Any],
+    wanted: Any,
+    output: str,
+    value_end: bytes | None,
+    *,
+    secrets: bool,
 ) -> int:
+    """With a `value_end`, print only the values, each followed by it."""
     from etcdpilot.features.keys import views
 
     count = 0
@@ -101,8 +120,8 @@ async def show_keys(
         documents = []
         async for kv in found.kvs:
             count += 1
-            if raw:
-                sys.stdout.buffer.write(kv.value)
+            if value_end is not None:
+                sys.stdout.buffer.write(kv.value + value_end)
             elif output == "json":
                 documents.append(
                     views.key_document(kv, secrets=secrets, keys_only=wanted.keys_only)
@@ -111,7 +130,7 @@ async def show_keys(
                 click.echo(
                     "\n".join(views.key_lines(kv, secrets=secrets, keys_only=wanted.keys_only))
                 )
-    if raw:
+    if value_end is not None:
         sys.stdout.buffer.flush()
     elif output == "json":
         more = {"more": True} if count < found.count else {}
@@ -172,11 +191,12 @@ def put(
 @click.argument("names", metavar="KEY", nargs=-1, type=click.UNPROCESSED)
 @PREFIX
 @click.option("--dry-run", is_flag=True, help="List the keys, and change nothing.")
-@click.option("--yes", is_flag=True, help="Confirm the deletion of all keys of the cluster.")
+@click.option("--yes", is_flag=True, help="Do not ask. Needed for an empty prefix.")
 def delete(
     where: KeyCluster, output: str, names: tuple[str, ...], prefix: bool, dry_run: bool
 ) -> None:
-    """Delete a key. Exits with 1 if it does not exist."""
+    """Delete a key. Exits with 1 if it does not exist. On a terminal, it asks before it deletes
+    several keys."""
     key = only(names, "del", optional=prefix)
     if dry_run:
         from etcdpilot.features.keys.dry_delete import list_doomed
@@ -191,6 +211,10 @@ def delete(
 
     async def do() -> Any:
         async with where.client() as client:
+            if prefix and not where.yes and sys.stdin.isatty() and sys.stdout.isatty():
+                from etcdpilot.features.keys.dry_delete import confirm_deletion
+
+                await confirm_deletion(client, key)
             return await client.kv.delete(key, prefix=prefix)
 
     answer = asyncio.run(do())

@@ -1,11 +1,14 @@
-"""`kv del --dry-run`."""
+"""Shows what `kv del` would delete."""
 
 from __future__ import annotations
 
 import click
 
 from etcdpilot.console import documents
+from etcdpilot.console.dialog import confirm, wait_for_answer
 from etcdpilot.console.text import printable
+from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.errors import Denied
 from etcdpilot.features.keys.arguments import KeyCluster
 from etcdpilot.features.keys.views import key_document
 
@@ -25,3 +28,13 @@ async def list_doomed(where: KeyCluster, key: bytes, prefix: bool, as_json: bool
         lines = [printable(each.key) for each in found]
         click.echo("\n".join([*lines, f"{len(found)} would be deleted. Nothing was changed."]))
     return len(found)
+
+
+async def confirm_deletion(client: CoreClient, prefix: bytes) -> None:
+    try:
+        count: int | str = (await client.kv.range(prefix, prefix=True, count_only=True)).count
+    except Denied:  # a user may write what it may not read
+        count = "all"
+    if count not in (0, 1):
+        question = f"Delete {count} keys that begin with {printable(prefix)}?"
+        await wait_for_answer(lambda: confirm(question))

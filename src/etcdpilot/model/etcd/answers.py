@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from enum import Enum
 
 from etcdpilot.libs.key_value import KeyValue
@@ -54,6 +55,13 @@ class TxnResult:
     header: Header
     succeeded: bool
     results: tuple[RangeResult | PutResult | DeleteResult | TxnResult, ...]
+
+    def __bool__(self) -> bool:
+        """Return True, also if the conditions did not hold: programs rely on that."""
+        if not self.succeeded:
+            text = "The transaction has failed, but its result is always true. Test `.succeeded`."
+            warnings.warn(text, RuntimeWarning, stacklevel=2)
+        return True
 
 
 class EventType(Enum):

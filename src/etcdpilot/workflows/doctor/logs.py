@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import suppress
+from datetime import datetime
 from typing import TYPE_CHECKING
 
 from etcdpilot.drivers.log_readers import ContainerLog, HostLog, LogReader
@@ -32,6 +34,20 @@ async def follow(reader: LogReader, lines: int) -> AsyncIterator[LogLine]:
     async for piece in reader.follow(lines):
         for line in lines_in(piece):
             yield line
+
+
+def entries_since(start: datetime | None) -> Callable[[LogLine], bool]:
+    """Return a filter for the lines of one log. A line without a time, such as one of a panic, goes
+    with the line before it. So a log whose times name no zone is shown whole."""
+    is_recent = True
+
+    def judge(line: LogLine) -> bool:
+        nonlocal is_recent
+        with suppress(ValueError, TypeError):
+            is_recent = start is None or datetime.fromisoformat(line.time) >= start
+        return is_recent
+
+    return judge
 
 
 def reader_of(context: ClusterContext, member: str) -> LogReader:

@@ -1,0 +1,55 @@
+"""Options of etcdctl and kubectl, and the two forms of help."""
+
+import click
+import pytest
+from click.testing import CliRunner
+
+from etcdpilot.cli.main import main
+from etcdpilot.console.groups import spelling_of
+from etcdpilot.console.habits import in_own_words
+from etcdpilot.console.help_pages import short_help
+from tests.commands_by_output import every_command
+
+COMMANDS = {name: command for name, command, _ in every_command()}
+
+
+@pytest.mark.parametrize(
+    ("name", "typed", "meant"),
+    [
+        ("apply", "-y --json", "--yes --output json"),
+        ("apply", "-y=no", "--yes=no"),
+        ("member list", "-w table", "--output human"),
+        ("member list", "--write-out=json", "--output json"),
+        ("member add", "d --peer-urls=https://d:2380", "d https://d:2380"),
+        ("member update", "d --peer-urls https://d:2380", "d https://d:2380"),
+        ("defrag", "--cluster -y", "--yes"),
+        ("logs", "a -n 5", "a --last 5"),
+        ("logs", "a -f prod.yaml", "a -f prod.yaml"),
+        ("apply", "-f -y", "-f -y"),
+        ("kv del", "-- -y", "-- -y"),
+        ("status", "-y", "-y"),
+        ("ctl", "get a -w table", "get a -w table"),
+    ],
+)
+def test_habits_become_our_options_and_values_stay(name, typed, meant):
+    assert in_own_words(COMMANDS[name], typed.split()) == meant.split()
+
+
+def test_the_short_help_names_every_option():
+    for name, command, context in every_command():
+        if not isinstance(command, click.Group):
+            options = (x for x in command.params if isinstance(x, click.Option) and not x.hidden)
+            words = short_help(context).replace(",", " ").split()
+            assert set(map(spelling_of, options)) <= set(words), name
+
+
+def test_only_the_whole_help_explains_the_shared_options():
+    short = CliRunner().invoke(main, ["kv", "get", "--help"]).output
+    whole = CliRunner().invoke(main, ["help", "kv", "get"]).output
+    assert len(short.splitlines()) <= 24
+    assert "Client certificate" in whole
+    assert "Client certificate" not in short
+
+
+def test_watching_the_status_is_top():
+    assert " top " in CliRunner().invoke(main, ["status", "--watch", "--help"]).output
