@@ -1,11 +1,12 @@
-"""Reads and writes backups in a store. Each is a snapshot and a manifest. The manifest is written
-last: a snapshot without one is incomplete, and is ignored.
+"""Judges, reads and writes the backups in a store. Each is a snapshot and a manifest, which is
+written last: a snapshot without one is incomplete, and is ignored.
 
 prod/20260131T235959Z-1234-0a1b2c3d.db
 prod/20260131T235959Z-1234-0a1b2c3d.json
 prod/20260131T235959Z-1234-0a1b2c3d.state   with a recovery key: the state directory, encrypted
 prod/20260131T235959Z-1234-0a1b2c3d.v0001.state   the same after a later change
 prod/20260131T235959Z-1234-0a1b2c3d.damaged   a check has found the backup damaged
+prod/20260131T235959Z-1234-0a1b2c3d.lost   the user has accepted that
 prod/20260131T235959Z-1234-0a1b2c3d.v2.jsonl   an export of the v2 keys, if that API is on
 
 If the backup is encrypted, the names of the snapshot and of the export also end with `.zst.age`.
@@ -16,10 +17,12 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import re
 import shutil
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
 from pathlib import Path
 
 from etcdpilot.backups.interface import (
@@ -28,25 +31,38 @@ from etcdpilot.backups.interface import (
     NotThere,
     SnapshotStore,
     StoreFailed,
+    files_in,
     read_all,
 )
-from etcdpilot.backups.lineage import Attribution, Lineage
+from etcdpilot.backups.lineage import Attribution, Lineage, timeline_of
 from etcdpilot.backups.signatures import authenticity_of
 from etcdpilot.backups.staged_backup import draft_in
+from etcdpilot.backups.store_pair import StorePair
 from etcdpilot.files.atomic_writes import writing
-from etcdpilot.libs.snapshot.values import ENCRYPTED_FORMAT, SEALED, V2_ENDING, Manifest
+from etcdpilot.libs.snapshot.values import (
+    ENCRYPTED_FORMAT,
+    SEALED,
+    V2_ENDING,
+    Fault,
+    FaultKind,
+    Manifest,
+    stamp,
+)
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import quoted
+from etcdpilot.state.last_backup import noted_backups
 
 READ_AT_ONCE = 8
-DAMAGED = ".damaged"
+DAMAGED, GIVEN_UP = ".damaged", ".lost"
+BACKUP_NAME = re.compile(r"[^/]+/(\d{8}T\d{6}Z)-(\d+)-[0-9a-f]{8}")
+INCOMPLETE = Fault(FaultKind.TRUNCATED, "its snapshot is missing or incomplete")
 SNAPSHOT_ENDINGS = (".db", f".db{SEALED}")
 
 
 @dataclass(frozen=True, slots=True)
 class StoredBackups:
-    """The files of one cluster in a store: backups from old to new, and files that are not
-    backups."""
+    """The judgement that all commands share. It rests on manifests, sizes and the marks of earlier
+    checks. `backups` are complete, trusted and of this cluster, from old to new."""
 
     backups: tuple[Manifest, ...]
     without_manifest: tuple[str, ...]  # interrupted, or being saved now
@@ -54,44 +70,134 @@ class StoredBackups:
     unreadable: tuple[tuple[str, str], ...]  # manifests, and why they cannot be read
     untrusted: tuple[tuple[Manifest, str], ...] = ()  # and what is wrong with their signature
     foreign: tuple[Manifest, ...] = ()  # of other clusters with this name, and not in `backups`
-    damaged: frozenset[str] = frozenset()  # the names of backups that have failed a check
+    damage: Mapping[str, Fault] = field(default_factory=dict)  # by name, if no copy is sound
     manifests: tuple[Manifest, ...] = ()  # all that can be read, from old to new
     attribution: Attribution = field(default_factory=Attribution)
+    files: frozenset[str] = frozenset()
+    by_store: Mapping[SnapshotStore, StoredBackups] = field(default_factory=dict)
+
+    @property
+    def sound(self) -> list[Manifest]:
+        return [each for each in self.backups if each.name not in self.damage]
+
+    @property
+    def own(self) -> list[Manifest]:
+        """Return this cluster's manifests, also those of damaged and untrusted backups."""
+        return list(filter(self.attribution.selects_backup, self.manifests))
+
+    @property
+    def names(self) -> set[str]:
+        return {*self.damage, *(each.name for each in self.own)}
+
+    @property
+    def latest(self) -> str | None:
+        """Name the newest backup, even if it is unusable: to pass it over would silently give older
+        data. Dates in the future come from a wrong clock."""
+        now = stamp(datetime.now(UTC))
+        names = (*(each.name for each in reversed(self.own)), *self.damage)
+        parts = filter(None, map(BACKUP_NAME.fullmatch, names))
+        newest = max(parts, key=lambda part: (part[1] <= now, part[1], int(part[2])), default=None)
+        return newest[0] if newest else None
+
+    def manifest(self, name: str) -> Manifest | None:
+        return next((each for each in self.manifests if each.name == name), None)
+
+    def is_abandoned(self, timeline: str) -> bool:
+        """Tell whether a restore has ended this timeline, by the state or else by later backups."""
+        if timeline in (known := self.attribution.own.timelines):
+            return known[timeline] is not None
+        lineage = self.attribution.lineage_of(timeline)
+        related = [timeline_of(each) for each in self.manifests if each.lineage == lineage]
+        return bool(related) and related[-1] != timeline
+
+
+@dataclass(frozen=True, slots=True)
+class StoreListing:
+    """`manifests` has, by the name of each backup, its manifest or why that cannot be read."""
+
+    store: SnapshotStore
+    sizes: Mapping[str, int]
+    manifests: Mapping[str, Manifest | str]
+
+    def has_snapshot(self, manifest: Manifest) -> bool:
+        return self.sizes.get(manifest.snapshot_name) == manifest.stored_size
+
+    def flaws(self, name: str) -> tuple[bool, ...]:
+        """Rank this copy of a manifest against the other store's. The lower one is used."""
+        manifest = self.manifests.get(name)
+        if not isinstance(manifest, Manifest):
+            return (True, manifest is None)
+        is_trusted = authenticity_of(manifest, self.store.keyring).is_accepted
+        is_sound = self.has_snapshot(manifest) and name + DAMAGED not in self.sizes
+        return (False, not is_trusted, is_foreign(self.store, manifest), not is_sound)
+
+
+async def backups(store: SnapshotStore, cluster: str, only: str = "") -> StoredBackups:
+    """Judge a cluster's backups in this store and its second one, or `only` that with this name."""
+    prefix = f"{only}." if only else f"{cluster}/"
+    listings = await StorePair.of(store).from_each(lambda each: _listing(each, prefix))
+    by_store = {each: _judged([listing], prefix) for each, listing in listings.items()}
+    stored = by_store.get(store) or _judged(list(listings.values()), prefix)
+    return replace(stored, by_store=by_store)
 
 
 async def list_backups(store: SnapshotStore, cluster: str) -> StoredBackups:
-    """Read all manifests of the cluster. StoreFailed if the store does not answer."""
-    sizes = {entry.name: entry.size for entry in await store.list(f"{cluster}/")}
+    """Judge this store alone. StoreFailed if it does not answer."""
+    return await backups(StorePair.of(store).stores[0], cluster)
+
+
+async def _listing(store: SnapshotStore, prefix: str) -> StoreListing:
+    sizes = {entry.name: entry.size for entry in await files_in(store, prefix)}
     gate = asyncio.Semaphore(READ_AT_ONCE)
-    names = [name for name in sizes if name.endswith(".json")]
-    read = await asyncio.gather(*(_try_manifest(store, name, gate) for name in names))
-    unreadable = [(name, x) for name, x in zip(names, read, strict=True) if isinstance(x, str)]
-    manifests = [each for each in read if isinstance(each, Manifest)]
+    names = [name.removesuffix(".json") for name in sizes if name.endswith(".json")]
+    read = await asyncio.gather(*(_try_manifest(store, f"{name}.json", gate) for name in names))
+    return StoreListing(store, sizes, dict(zip(names, read, strict=True)))
+
+
+def _judged(listings: Sequence[StoreListing], prefix: str) -> StoredBackups:
+    first, last, keyring = listings[0], listings[-1], listings[0].store.keyring
+    files, read = frozenset((*first.sizes, *last.sizes)), {**last.manifests, **first.manifests}
+    for name, other in last.manifests.items():
+        if other != read[name] and last.flaws(name) < first.flaws(name):
+            read[name] = other
+    unreadable = {name: why for name, why in read.items() if isinstance(why, str)}
+    damage = {x: Fault(FaultKind.UNREADABLE, f"its manifest: {y}") for x, y in unreadable.items()}
+    manifests = [each for each in read.values() if isinstance(each, Manifest)]
     manifests.sort(key=lambda manifest: (manifest.taken_at, manifest.revision))
-    attribution = Attribution.of(Lineage.of(store.keyring.state), manifests)
+    attribution = Attribution.of(Lineage.of(keyring.state), manifests)
     whole, halved, untrusted, foreign = [], [], [], []
     for manifest in manifests:
-        if not (found := authenticity_of(manifest, store.keyring)).is_accepted:
+        holders = [each for each in listings if each.has_snapshot(manifest)]
+        if not (found := authenticity_of(manifest, keyring)).is_accepted:
             untrusted.append((manifest, found.doubt))
-        elif sizes.get(manifest.snapshot_name) != manifest.stored_size:
+        elif not holders:
             halved.append(manifest.manifest_name)
+            if attribution.selects_backup(manifest):
+                damage[manifest.name] = INCOMPLETE
         elif attribution.selects_backup(manifest):
             whole.append(manifest)
+            if all(manifest.name + DAMAGED in each.sizes for each in holders):
+                damage[manifest.name] = Fault(FaultKind.CHANGED, "it has failed a check")
         else:
             foreign.append(manifest)
-    snapshots = (name for name in sizes if name.endswith(SNAPSHOT_ENDINGS))
-    bare = [name for name in snapshots if _manifest_beside(name) not in sizes]
-    damaged = frozenset(each.name for each in manifests if each.name + DAMAGED in sizes)
+    bare = sorted(x for x in files if x.endswith(SNAPSHOT_ENDINGS) and stem_of(x) not in read)
+    # Only the state can tell a lost backup from one that was interrupted, or never taken.
+    if keyring.state and not attribution.requested:
+        newest = whole[-1].name if whole else ""
+        for name in noted_backups(keyring.state, first.store.url, last.store.url) - read.keys():
+            if name.startswith(prefix) and (name > newest or name in map(stem_of, bare)):
+                damage[name] = Fault(FaultKind.MISSING, "it was saved, but its manifest is gone")
     return StoredBackups(
         tuple(whole),
         tuple(bare),
         tuple(halved),
-        tuple(unreadable),
+        tuple((f"{name}.json", why) for name, why in unreadable.items()),
         tuple(untrusted),
         tuple(foreign),
-        damaged,
+        damage,
         tuple(manifests),
         attribution,
+        files,
     )
 
 
@@ -136,8 +242,10 @@ async def keep_backup(
 
 async def mark_proved(store: SnapshotStore, manifest: Manifest) -> None:
     """Record in the store that the backup was restored as a test; `manifest` contains the time."""
-    if not is_foreign(store, manifest):
-        await store.replace(manifest.manifest_name, manifest_bytes(manifest))
+    stored = await backups(store, manifest.cluster, manifest.name)
+    holders = [each for each, alone in stored.by_store.items() if alone.backups]
+    if holders and not is_foreign(store, manifest):
+        await holders[0].replace(manifest.manifest_name, manifest_bytes(manifest))
 
 
 def is_foreign(store: SnapshotStore, manifest: Manifest) -> bool:
@@ -149,10 +257,11 @@ def is_foreign(store: SnapshotStore, manifest: Manifest) -> bool:
 async def mark_verdict(store: SnapshotStore, name: str, *, is_damaged: bool) -> None:
     """Record the result of a check for all machines, if this one may write to the store."""
     with suppress(StoreFailed, AlreadyThere, SpecError):
-        if is_damaged and not is_foreign(store, await read_manifest(store, f"{name}.json")):
-            await store.put(name + DAMAGED, b"This backup has failed a check.\n")
-        elif not is_damaged and await store.list(name + DAMAGED):
-            await store.delete(name + DAMAGED)
+        if is_damaged:
+            await store.put(name + DAMAGED, b"This has failed a check.\n")
+        for file in () if is_damaged else await store.list(f"{name}."):
+            if file.name.endswith((DAMAGED, GIVEN_UP)):
+                await store.delete(file.name)
 
 
 async def state_copies_of(store: SnapshotStore, name: str) -> list[str]:
@@ -161,10 +270,11 @@ async def state_copies_of(store: SnapshotStore, name: str) -> list[str]:
 
 
 async def discard_backup(store: SnapshotStore, name: str) -> None:
-    """Delete the backup with this name. Its manifest goes last, so that `finish_deletions` finds it
+    """Delete the backup with this name. Its manifest goes last, so that the next `prune` finds it
     after an interruption."""
-    copies = [each.removeprefix(name) for each in await state_copies_of(store, name)]
-    for ending in (*SNAPSHOT_ENDINGS, *copies, DAMAGED, V2_ENDING, V2_ENDING + SEALED, ".json"):
+    others = [each.removeprefix(name) for each in await state_copies_of(store, name)]
+    others += [DAMAGED, GIVEN_UP, V2_ENDING, V2_ENDING + SEALED]
+    for ending in (*SNAPSHOT_ENDINGS, *others, ".json"):
         try:
             await store.delete(name + ending)
         except NotThere:
@@ -173,15 +283,6 @@ async def discard_backup(store: SnapshotStore, name: str) -> None:
             if ending in SNAPSHOT_ENDINGS:
                 raise
             return
-
-
-async def finish_deletions(store: SnapshotStore, stored: StoredBackups) -> None:
-    """Delete what is left of backups whose snapshot is gone. Incomplete snapshots stay."""
-    for manifest in filter(stored.attribution.selects_backup, stored.manifests):
-        is_incomplete = manifest.manifest_name in stored.without_snapshot
-        if is_incomplete and not await store.list(f"{manifest.name}.db"):
-            with suppress(FileLocked):  # it was written later, so its lock ends later
-                await discard_backup(store, manifest.name)
 
 
 @asynccontextmanager
@@ -196,7 +297,7 @@ async def fetched(store: SnapshotStore, name: str, size: int = 0) -> AsyncIterat
 
 def manifest_path(snapshot: Path) -> Path:
     """Where the manifest of a snapshot file belongs."""
-    return snapshot.with_name(_manifest_beside(snapshot.name))
+    return snapshot.with_name(stem_of(snapshot.name) + ".json")
 
 
 def v2_path(snapshot: Path, *, is_encrypted: bool = False) -> Path:
@@ -247,7 +348,3 @@ async def _require_same(store: SnapshotStore, manifest: Manifest) -> None:
             why="It was probably left by an interrupted save.",
             remedy="Delete this file, which has no manifest and so is not a backup. Then run this again.",
         )
-
-
-def _manifest_beside(snapshot_name: str) -> str:
-    return stem_of(snapshot_name) + ".json"

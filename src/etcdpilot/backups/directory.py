@@ -24,6 +24,7 @@ from etcdpilot.backups.interface import (
     InUse,
     NotThere,
     Protection,
+    SnapshotStore,
     StoredFile,
     StoreFailed,
     require_name,
@@ -39,7 +40,7 @@ STALE_SECONDS = 24 * 3600
 NO_HARD_LINKS = {errno.EPERM, errno.ENOTSUP, errno.EOPNOTSUPP, errno.EMLINK, errno.ENOSYS}
 
 
-class DirectoryStore:
+class DirectoryStore(SnapshotStore):
     """A directory of this machine, which is created when something is written to it."""
 
     def __init__(self, root: Path, keyring: Keyring | None = None) -> None:
@@ -124,6 +125,7 @@ class DirectoryStore:
     def _replace(self, name: str, content: bytes) -> None:
         draft = self._draft(io.BytesIO(content))
         with self._failures(f"write {name}"):
+            make_directory(self._place(name).parent)
             self._require_no_link(self._place(name).parent)
             rename_durably(draft, self._place(name))
 

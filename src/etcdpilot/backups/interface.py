@@ -7,10 +7,13 @@ import re
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.model.errors import HostFailed, NamedRefusal, SpecError
+
+if TYPE_CHECKING:
+    from etcdpilot.backups.store_pair import StorePair
 
 # Valid on every file system; not an option, a hidden file or a parent directory.
 PART = r"[A-Za-z0-9][A-Za-z0-9._-]{0,199}"
@@ -63,6 +66,7 @@ class SnapshotStore(Protocol):
     `prod/20260131T235959Z-1234-0a1b2c3d.db`."""
 
     keyring: Keyring  # for the backups in it; the store itself only moves bytes
+    pair: StorePair | None = None  # if readers of backups also use a second store
 
     @property
     def url(self) -> str:
@@ -118,6 +122,16 @@ def require_name(name: str) -> str:
             why="Each part between slashes must begin with a letter or digit, and contain only letters, digits, dots, - and _.",
         )
     return name
+
+
+async def files_in(store: SnapshotStore, prefix: str) -> tuple[StoredFile, ...]:
+    """List files. A directory that does not exist yet has none."""
+    try:
+        return await store.list(prefix)
+    except NoBucket:
+        raise
+    except NotThere:
+        return ()
 
 
 async def read_all(store: SnapshotStore, name: str, most: int = 1 << 20) -> bytes:

@@ -26,6 +26,7 @@ from etcdpilot.backups.interface import (
     NoBucket,
     NotThere,
     Protection,
+    SnapshotStore,
     StoredFile,
     StoreFailed,
     require_name,
@@ -83,7 +84,7 @@ class Download:
         return self.last_progress + STALLED_SECONDS - time.monotonic()
 
 
-class ObjectStore:
+class ObjectStore(SnapshotStore):
     """A bucket, or a prefix in it."""
 
     def __init__(

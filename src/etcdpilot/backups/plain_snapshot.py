@@ -29,7 +29,7 @@ from etcdpilot.libs.archives.formats import (
 from etcdpilot.libs.salvage.places import data_below, find_places, unread_wal_notes
 from etcdpilot.libs.salvage.results import Salvage, Unsalvageable
 from etcdpilot.libs.snapshot.trailer import size_before_text
-from etcdpilot.libs.snapshot.values import Fault, FaultKind, Manifest
+from etcdpilot.libs.snapshot.values import Fault, FaultKind, Manifest, Verdict
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import HostFailed, NamedRefusal, SpecError
 from etcdpilot.model.units import plural
@@ -40,6 +40,7 @@ ACCEPTED = (
 )
 ANOTHER = "If it is a copy, fetch it again. Otherwise use another backup."
 TEXT_AFTER = "Text follows the snapshot, as from redirected output. It is ignored."
+NOT_READ = (FaultKind.NOT_A_SNAPSHOT, FaultKind.NO_KEY, FaultKind.NOT_AUTHENTIC)
 UNCHECKED_VALUES = "A data directory has no checksum. Damage inside a value cannot be seen."
 
 
@@ -61,10 +62,10 @@ class NoSnapshot(NamedRefusal):
 
     code = "REF-038"
 
-    def __init__(self, what: str, fault: Fault, remedy: Advice, name: str = "") -> None:
+    def __init__(self, what: str, fault: Fault, remedy: Advice) -> None:
         why = re.sub(r"^(it|its|the)\b", lambda word: word[0].title(), f"{fault.what}.")
         super().__init__(f"{what} Nothing was changed.", why=why, remedy=remedy)
-        self.fault, self.name = fault, name
+        self.fault, self.verdict = fault, Verdict((fault,), was_read=fault.kind not in NOT_READ)
 
 
 @asynccontextmanager
@@ -142,7 +143,7 @@ async def decrypted(given: BackupInput, out: Path) -> BackupInput:
         raise no_key(given.name, given.manifest, has_keys=bool(identities)) from None
     except NotOpened as why:
         fault = Fault(FaultKind.CHANGED, str(why))
-        raise NoSnapshot(f"{given.name} is damaged.", fault, ANOTHER, given.name) from None
+        raise NoSnapshot(f"{given.name} is damaged.", fault, ANOTHER) from None
     finally:
         ended.set()
     return replace(given, path=out, is_temporary=True)

@@ -6,10 +6,16 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 
-from etcdpilot.backups.catalogue import keep_backup, state_copies_of, stored_v2_size
+from etcdpilot.backups.catalogue import (
+    keep_backup,
+    list_backups,
+    manifest_bytes,
+    state_copies_of,
+    stored_v2_size,
+)
 from etcdpilot.backups.interface import AlreadyThere, NotThere, SnapshotStore, StoreFailed, read_all
 from etcdpilot.backups.object_store import ObjectStore
-from etcdpilot.backups.verification import backups, digest_of, stored_file
+from etcdpilot.backups.verification import backups, digest_of, is_as_saved, stored_file
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import STATE_EXPORT
@@ -43,7 +49,7 @@ async def catch_up(new: Manifest, first: SnapshotStore, second: SnapshotStore) -
     if _place(first) == _place(second):
         raise SpecError(f"`backup.copy` names the first store, {first.url}.")
     await second.require_usable()
-    stored = [(await backups(each, new.cluster)).backups for each in (first, second)]
+    stored = [(await list_backups(each, new.cluster)).backups for each in (first, second)]
     warnings = []
     for manifest in lacking(new, *stored):
         try:
@@ -71,3 +77,20 @@ async def copy_backup(manifest: Manifest, first: SnapshotStore, second: Snapshot
             with suppress(NotThere, AlreadyThere):
                 await second.put(name, await read_all(first, name, STATE_EXPORT.largest))
         await keep_backup(second, manifest, path, v2)
+
+
+async def repair_backup(
+    manifest: Manifest, source: SnapshotStore, target: SnapshotStore, *, with_v2: bool
+) -> None:
+    """Make the copy in `target` whole, if either store has the snapshot of this manifest."""
+    if not await is_as_saved(target, manifest):
+        if not await is_as_saved(source, manifest):
+            return
+        with suppress(NotThere):
+            await target.delete(manifest.snapshot_name)
+        await copy_backup(manifest, source, target)
+    if manifest.v2 and with_v2:
+        export = await read_all(source, manifest.v2_name, stored_v2_size(manifest))
+        await target.replace(manifest.v2_name, export)
+    if (await backups(target, manifest.cluster, manifest.name)).manifests != (manifest,):
+        await target.replace(manifest.manifest_name, manifest_bytes(manifest))

@@ -6,14 +6,15 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.backups.catalogue import stored_v2_size, v2_path
 from etcdpilot.backups.interface import NotThere, SnapshotStore, read_all
 from etcdpilot.backups.keyring import Keyring
-from etcdpilot.libs.snapshot.values import Manifest, V2Copy
+from etcdpilot.backups.plain_snapshot import BackupInput
+from etcdpilot.libs.snapshot.values import Fault, FaultKind, Manifest, V2Copy, Verdict
 from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.etcd.v2_api import REMOVED
 from etcdpilot.model.etcd.versions import Version
@@ -87,6 +88,8 @@ async def stored_v2_export(
     """`place`: the store of the backup, or its snapshot file. SpecError if the export is missing or
     was changed."""
     assert manifest.v2 is not None
+    if not isinstance(place, Path) and place.pair:
+        return await place.pair.from_either(lambda each: stored_v2_export(manifest, each, keyring))
     is_encrypted, most = manifest.encryption is not None, stored_v2_size(manifest)
     name = manifest.v2_name
     try:
@@ -111,6 +114,18 @@ async def stored_v2_export(
     if hashlib.sha256(content).hexdigest() != manifest.v2.sha256:
         raise SpecError(f"{name}, the file with the v2 keys, differs from its manifest.")
     return content
+
+
+async def with_v2_keys(
+    verdict: Verdict, plain: BackupInput, place: SnapshotStore | Path
+) -> Verdict:
+    if plain.manifest is None or plain.manifest.v2 is None:
+        return verdict
+    try:
+        await stored_v2_export(plain.manifest, place, plain.keyring)
+    except SpecError as error:
+        return replace(verdict, faults=(*verdict.faults, Fault(FaultKind.V2_KEYS, error.what)))
+    return replace(verdict, v2_keys=plain.manifest.v2.keys)
 
 
 def read_start(path: Path, size: int) -> bytes:

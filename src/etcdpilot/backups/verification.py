@@ -6,22 +6,22 @@ import asyncio
 import hashlib
 import os
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
-from datetime import UTC, datetime
+from itertools import product
 from pathlib import Path
 
 from etcdpilot.backups.catalogue import (
+    INCOMPLETE,
     StoredBackups,
     fetched,
     is_foreign,
-    list_backups,
     manifest_path,
-    read_manifest,
     stem_of,
 )
+from etcdpilot.backups.catalogue import backups as backups
 from etcdpilot.backups.directory import DirectoryStore
-from etcdpilot.backups.interface import NoBucket, NotThere, SnapshotStore, StoreFailed
+from etcdpilot.backups.interface import NotThere, SnapshotStore, StoreFailed, require_name
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.lineage import timeline_of
 from etcdpilot.backups.member_comparison import compared_with
@@ -35,6 +35,7 @@ from etcdpilot.backups.plain_snapshot import (
 )
 from etcdpilot.backups.signatures import authenticity_of
 from etcdpilot.backups.source import ANSWER_SECONDS, choose_source
+from etcdpilot.backups.store_pair import StorePair
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.files.user_files import UnreadableFile, parse_json, read_text
 from etcdpilot.libs.archives.formats import is_age
@@ -42,10 +43,11 @@ from etcdpilot.libs.snapshot.bbolt import PAGE_SIZES
 from etcdpilot.libs.snapshot.values import Expected, Fault, FaultKind, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import SpecError
+from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.inputs import BACKUP_MANIFEST
 from etcdpilot.model.sentences import quoted
 
+ABANDONED = "It is from before a restore, and may have changes that this restore has undone."
 WITHOUT_CHECKSUM = (
     "It has no checksum, like a copy of member/snap/db. Damage inside a value cannot be seen, and the newest writes "
     "may be only in the WAL."
@@ -90,16 +92,6 @@ def manifest_beside(path: Path) -> Manifest | None:
         raise SpecError(f"{beside} is not a manifest.", why=str(error)) from None
 
 
-async def backups(store: SnapshotStore, cluster: str) -> StoredBackups:
-    """All backups of the cluster; none if the store does not exist yet."""
-    try:
-        return await list_backups(store, cluster)
-    except NoBucket:
-        raise
-    except NotThere:
-        return StoredBackups((), (), (), ())
-
-
 @asynccontextmanager
 async def snapshot_at(
     path: Path, name: str, find_keyring: Callable[[], Keyring] = Keyring
@@ -111,7 +103,7 @@ async def snapshot_at(
     if manifest is not None and (manifest.signature or manifest.encryption):
         keyring = find_keyring()
         given = replace(given, keyring=keyring, notes=require_authentic(manifest, name, keyring))
-        await _require_as_signed(path, name, manifest, manifest.sha256)  # perhaps decrypted by hand
+        await _require_as_saved(path, name, manifest, manifest.sha256)  # perhaps decrypted by hand
     elif is_age(head_of(path) or b""):
         given = replace(given, keyring=find_keyring())
     async with readable(given) as found:
@@ -124,16 +116,71 @@ async def snapshot_named(
 ) -> AsyncIterator[BackupInput]:
     """A backup in the store, as a plain file on this machine. `word`: its name, or `latest`.
     `is_latest`: it was chosen for its date, and not by the user."""
-    manifest, keyring = await _manifest_named(word, store, cluster), store.keyring
-    is_named = word != "latest" and not is_latest
+    name, stored = await backup_named(word, store, cluster)
+    pair, is_named = StorePair.of(store), word != "latest" and not is_latest
+    async with AsyncExitStack() as stack:
+        try:
+            found = await _open_sound_copy(name, stored, pair, stack, is_named=is_named)
+        except NoSnapshot as error:
+            if error.verdict.was_read:
+                others = [each.name for each in stored.sound if each.name != name]
+                instead = f"another backup, such as {others[-1]}" if others else "another backup"
+                error.advice = Remedy(f"Name {instead}. To check all:", Command("backup verify"))
+            raise
+        warnings = list(pair.warnings)
+        if not is_named and found.manifest and stored.is_abandoned(timeline_of(found.manifest)):
+            warnings.append(ABANDONED)
+        newer = (each for each in stored.without_manifest if stem_of(each) > name)
+        warnings += [f"{each} is newer, but has no manifest." for each in newer]
+        yield replace(found, notes=(*found.notes, *(f"! {each}" for each in warnings)))
+
+
+async def _open_sound_copy(
+    name: str, stored: StoredBackups, pair: StorePair, stack: AsyncExitStack, *, is_named: bool
+) -> BackupInput:
+    """Try each copy of the manifest with each copy of the snapshot, until two fit."""
+    best, errors = stored.manifest(name), list[EtcdpilotError]()
+    if best is None:
+        raise _damaged(name, stored.damage[name])
+    first, *others = (each.manifest(name) for each in stored.by_store.values())
+    rivals = [x for x in others if x and x.signed_fields() != best.signed_fields()]
+    for manifest, source in product((best, *rivals), stored.by_store):
+        try:
+            opening = opened_backup(manifest, source, is_named=is_named)
+            found = await stack.enter_async_context(opening)
+            if rivals and (faults := (await judge(found, Expected())).faults):
+                raise _damaged(name, faults[0])
+        except NotThere:
+            errors.append(_damaged(name, INCOMPLETE))
+        except (NoSnapshot, StoreFailed) as error:
+            if isinstance(error, NoSnapshot) and error.fault.kind is FaultKind.NO_KEY:
+                raise
+            errors.append(error)
+        else:
+            if errors or manifest != first:
+                pair.note_detour(f"{name} is missing or damaged.")
+            return found
+    raise errors[0]
+
+
+def _damaged(name: str, fault: Fault) -> NoSnapshot:
+    return NoSnapshot(f"{name} is damaged.", fault, ANOTHER)
+
+
+@asynccontextmanager
+async def opened_backup(
+    manifest: Manifest, store: SnapshotStore, *, is_named: bool, is_judged: bool = False
+) -> AsyncIterator[BackupInput]:
+    """Open the copy in this store. `is_judged`: the caller verifies it."""
+    keyring = store.keyring
     notes = require_authentic(manifest, manifest.name, keyring, is_named=is_named)
     if is_foreign(store, manifest):
         notes += ("It is a backup of another cluster.",)
-    if manifest.encryption is not None and not keyring.identities():
+    if manifest.encryption is not None and not is_judged and not keyring.identities():
         raise no_key(manifest.name, manifest, has_keys=False)  # before a long download
     async with stored_file(store, manifest) as (path, is_copy):
-        if manifest.signature is not None:
-            await _require_as_signed(path, manifest.name, manifest, manifest.stored_sha256)
+        if manifest.signature is not None or not is_judged:
+            await _require_as_saved(path, manifest.name, manifest, manifest.stored_sha256)
         stored = BackupInput(path, manifest.name, manifest, notes, is_copy, keyring)
         async with readable(stored) as found:
             yield found
@@ -172,15 +219,14 @@ def require_authentic(
     )
 
 
-async def _require_as_signed(path: Path, name: str, manifest: Manifest, sha256: str) -> None:
+async def _require_as_saved(path: Path, name: str, manifest: Manifest, sha256: str) -> None:
     """Not every command verifies what it reads. A file of age is compared when it is decrypted, and
     the readers report one that cannot be read."""
     head = head_of(path)
     if head is None or (manifest.encryption is not None and is_age(head)):
         return
     if await asyncio.to_thread(digest_of, path) != sha256:
-        fault = Fault(FaultKind.CHANGED, "its SHA-256 is not the one in its signed manifest")
-        raise NoSnapshot(f"{name} is damaged.", fault, ANOTHER, name)
+        raise _damaged(name, Fault(FaultKind.CHANGED, "its SHA-256 is not the one in its manifest"))
 
 
 async def is_as_saved(store: SnapshotStore, manifest: Manifest) -> bool | None:
@@ -204,8 +250,7 @@ class NoBackup(SpecError):
 async def _no_such_backup(name: str, store: SnapshotStore, cluster: str) -> SpecError:
     from difflib import get_close_matches
 
-    files = sorted(each.name for each in await store.list(f"{cluster}/"))
-    names = [x.removesuffix(".json") for x in files if x.endswith(".json") and x.count("/") == 1]
+    names = [each.name for each in (await backups(store, cluster)).manifests]
     near = get_close_matches(name, names, n=3, cutoff=0.8)
     shown = ", ".join(map(quoted, near or names[-3:]))
     return SpecError(
@@ -215,30 +260,27 @@ async def _no_such_backup(name: str, store: SnapshotStore, cluster: str) -> Spec
     )
 
 
-async def _manifest_named(word: str, store: SnapshotStore, cluster: str) -> Manifest:
-    """`latest` may be one that is not trusted. It is refused then, and not passed over: the user
-    would get older data without knowing why."""
+async def backup_named(word: str, store: SnapshotStore, cluster: str) -> tuple[str, StoredBackups]:
+    """Return the whole name of a backup or of `latest`, and a judgement that includes it."""
     if word != "latest":
         name = stem_of(word).removesuffix(".json")
-        name = name if "/" in name else f"{cluster}/{name}"
-        try:
-            return await read_manifest(store, f"{name}.json")
-        except NoBucket:
-            raise
-        except NotThere:
-            raise await _no_such_backup(name, store, cluster) from None
+        name = require_name(name if "/" in name else f"{cluster}/{name}")
+        stored = await backups(store, cluster, name)
+        if not stored.manifest(name) and name not in stored.damage:
+            raise await _no_such_backup(name, store, cluster)
+        return name, stored
     stored = await backups(store, cluster)
-    complete = [x for x in stored.manifests if x.manifest_name not in stored.without_snapshot]
-    every = list(filter(stored.attribution.selects_backup, complete))
-    stored.attribution.require_one(
-        set(map(timeline_of, every)), map(timeline_of, complete), store.url
-    )
-    stored.attribution.require_newest_timeline(complete, store.url)
-    if not every:
+    require_own(stored, store.url)
+    stored.attribution.require_newest_timeline(stored.manifests, store.url)
+    if stored.latest is None:
         raise NoBackup(
             f"There is no backup of {cluster} in {store.url}.",
+            why=" ".join(StorePair.of(store).warnings),
             remedy=Remedy("To create one:", Command("backup save")),
         )
-    now = datetime.now(UTC)
-    past = [each for each in every if each.taken_at <= now]
-    return past[-1] if past else every[-1]  # a wrong clock gives dates in the future
+    return stored.latest, stored
+
+
+def require_own(stored: StoredBackups, url: str) -> None:
+    own = set(map(timeline_of, stored.own))
+    stored.attribution.require_one(own, map(timeline_of, stored.manifests), url)

@@ -238,9 +238,8 @@ class Finder:
                 found = await stack.enter_async_context(snapshot_at(Path(word), word, self.keyring))
             else:
                 where = self.where
-                with naming_second_store(where):
-                    opening = snapshot_named(word, where.store, where.cluster)
-                    found = await stack.enter_async_context(opening)
+                opening = snapshot_named(word, where.store, where.cluster)
+                found = await stack.enter_async_context(opening)
             for note in () if quiet else found.notes:
                 click.echo(clean(f"{found.name}: {note}"), err=True)
             yield found
@@ -257,32 +256,6 @@ class Finder:
             )
         place = Path(word) if is_path(word) else self.where.store
         return await stored_v2_export(manifest, place, self.keyring())
-
-
-@contextmanager
-def naming_second_store(where: BackupLocation, *more: type[EtcdpilotError]) -> Iterator[None]:
-    """It is not used without being asked for, because it may lack the newest backups."""
-    from etcdpilot.backups.interface import StoreFailed
-    from etcdpilot.backups.lineage import UnclearLineage
-    from etcdpilot.backups.plain_snapshot import NoSnapshot
-    from etcdpilot.backups.verification import NoBackup
-    from etcdpilot.libs.snapshot.values import FaultKind
-
-    try:
-        yield
-    except EtcdpilotError as error:
-        if not isinstance(error, (StoreFailed, NoBackup, NoSnapshot, UnclearLineage, *more)):
-            raise
-        backup = where.chosen.wanted.backup
-        copy = backup.copy.store.rstrip("/") if backup and backup.copy else where.store.url
-        has_no_key = isinstance(error, NoSnapshot) and error.fault.kind is FaultKind.NO_KEY
-        if copy != where.store.url and not has_no_key:
-            error.advice = Remedy(
-                error.advice,
-                "To read from the second store, run this first:",
-                Command.shell("export ETCDPILOT_BACKUPS={}", copy),
-            )
-        raise
 
 
 @contextmanager

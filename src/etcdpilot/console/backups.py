@@ -6,9 +6,11 @@ import base64
 import json
 import sys
 from collections.abc import Iterator, Sequence
-from itertools import islice
+from dataclasses import replace
+from itertools import groupby, islice
 from typing import TYPE_CHECKING, Any
 
+from etcdpilot.console.advice import shown
 from etcdpilot.console.documents import fields_of, line, plain
 from etcdpilot.console.text import clean, columns, mark, printable, terminal_width
 from etcdpilot.libs.key_value import KeyValue
@@ -23,6 +25,7 @@ if TYPE_CHECKING:
 
     from etcdpilot.backups.catalogue import StoredBackups
     from etcdpilot.backups.save import Saved
+    from etcdpilot.backups.store_check import CheckedCopy
     from etcdpilot.libs.prefixes import PrefixSize
     from etcdpilot.libs.snapshot.bbolt import BoltFile
     from etcdpilot.workflows.backup.backups import Pruned
@@ -87,21 +90,43 @@ def backups_text(stored: StoredBackups, url: str) -> str:
         lines = lines if stored.foreign and rows else []
         for owner, cells in by_owner.items():
             lines += [f"! {clean(owner)}:", fitting(head, cells, width)]
-    lines += [f"{mark(False)} {clean(name)}: damaged" for name in sorted(stored.damaged)]
+    return "\n".join(lines + troubles_of(stored, mark(False)))
+
+
+def troubles_of(stored: StoredBackups, sign: str = "!") -> list[str]:
+    lines = [
+        f"! Those up to {clean(x)} are from before a restore." for x in _abandoned(stored)[-1:]
+    ]
+    for name, fault in sorted(stored.damage.items()):
+        lines.append(f"{sign} {clean(name)}: damaged: {clean(fault.what)}")
+    for copy in _damaged_copies(stored):
+        lines.append(clean("! {name}: damaged in {store}: {why}".format_map(copy)))
     lines += [
         f"! {clean(name)}: not a complete backup, because its manifest is missing; it was interrupted or is still being saved"
         for name in stored.without_manifest
+        if not name.startswith(tuple(stored.damage))
     ]
     lines += [
-        f"{mark(False)} {clean(name)}: its snapshot is missing or incomplete"
-        for name in stored.without_snapshot
-    ]
-    lines += [f"{mark(False)} {clean(name)}: {clean(why)}" for name, why in stored.unreadable]
-    lines += [
-        f"{mark(False)} {clean(manifest.name)}: not trusted, because {clean(why)}"
+        f"{sign} {clean(manifest.name)}: not trusted, because {clean(why)}"
         for manifest, why in stored.untrusted
     ]
-    return "\n".join(lines)
+    return lines
+
+
+def _abandoned(stored: StoredBackups) -> list[str]:
+    from etcdpilot.backups.lineage import timeline_of
+
+    return [each.name for each in stored.backups if stored.is_abandoned(timeline_of(each))]
+
+
+def _damaged_copies(stored: StoredBackups) -> Iterator[dict[str, str]]:
+    """List the damage that the other store makes up for."""
+    sound = {each.name for each in stored.sound}
+    for store, alone in stored.by_store.items():
+        faults = {name: fault.what for name, fault in alone.damage.items()}
+        faults |= {manifest.name: why for manifest, why in alone.untrusted}
+        for name in sorted(faults.keys() & sound):
+            yield {"name": name, "store": store.url, "why": faults[name]}
 
 
 def _by_owner(stored: StoredBackups) -> dict[str, list[tuple[str, ...]]]:
@@ -162,7 +187,10 @@ def backups_document(stored: StoredBackups) -> dict[str, Any]:
     return {
         "backups": [{"name": manifest.name, **manifest.to_json()} for manifest in complete],
         "foreign": [{"name": x.name, "lineage": _lineage(stored, x)} for x in stored.foreign],
-        "damaged": sorted(stored.damaged),
+        "damaged": sorted(stored.damage),
+        "damaged_copies": list(_damaged_copies(stored)),
+        "abandoned": _abandoned(stored),
+        "latest": stored.latest,
         "without_manifest": list(stored.without_manifest),
         "without_snapshot": list(stored.without_snapshot),
         "unreadable": [{"name": name, "why": why} for name, why in stored.unreadable],
@@ -191,6 +219,24 @@ def others_document(others: Sequence[Manifest], folder: Path | None) -> dict[str
             for manifest in others
         ]
     }
+
+
+def checked_text(copies: Sequence[CheckedCopy]) -> str:
+    lines, has_headings = [], len({each.store.url for each in copies if each.store}) > 1
+    for store, group in groupby(copies, lambda each: each.store):
+        lines += [f"In {clean(store.url)}:"] if store and has_headings else []
+        lines += [verdict_text(each.name, _with_advice(each)) for each in group]
+    return "\n".join(lines)
+
+
+def checked_document(copy: CheckedCopy) -> dict[str, Any]:
+    document = verdict_document(copy.name, _with_advice(copy)) | fields_of(copy, "kind", "given_up")
+    return document | {"store": copy.store and copy.store.url, "damaged_files": copy.damaged}
+
+
+def _with_advice(copy: CheckedCopy) -> Verdict:
+    advice = "This loss was accepted." if copy.given_up else " ".join(shown(copy.advice).split())
+    return replace(copy.verdict, notes=(*copy.verdict.notes, advice)) if advice else copy.verdict
 
 
 def verdict_text(name: str, verdict: Verdict) -> str:

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from etcdpilot.console.backup_stores import naming_second_store
 from etcdpilot.console.cluster_selection import Callback
 from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.text import clean, columns, mark
@@ -101,18 +100,13 @@ async def snapshot_of_moment(
     finder: Finder, moment: PastMoment, *, ignore_hash: bool = False
 ) -> AsyncIterator[BackupInput]:
     """As a plain file. Says on standard error how it was made, and what was checked."""
-    from etcdpilot.backups.stream.chains import BrokenChain
-    from etcdpilot.backups.stream.moments import NothingRecorded, locate
+    from etcdpilot.backups.stream.moments import locate
     from etcdpilot.backups.stream.point_in_time import rebuilt
 
     if moment.time is not None and moment.time > datetime.now(UTC):
         raise SpecError(f"{time_text(moment.time)} is in the future.", remedy=f"Write {FORMS}.")
     chains = chains_of(finder)
-    async with AsyncExitStack() as stack:
-        with naming_second_store(finder.where, BrokenChain, NothingRecorded):
-            located = await locate(chains, moment)
-            building = rebuilt(chains, located, ignore_hash=ignore_hash)
-            found = await stack.enter_async_context(building)
+    async with rebuilt(chains, await locate(chains, moment), ignore_hash=ignore_hash) as found:
         lines = [f"{found.name}:", *(f"  {note}" for note in found.notes)]
         click.echo("\n".join(map(clean, lines)), err=True)
         yield found
@@ -127,7 +121,7 @@ def periods_text(chains: Sequence[Chain]) -> str:
             time_text(each.first_second),
             time_text(each.until),
             f"{each.first} to {each.last}",
-            each.cluster_id,
+            each.cluster_id + (", before a restore" if each.abandoned else ""),
         )
         for each in periods
     ]

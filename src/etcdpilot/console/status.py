@@ -121,7 +121,9 @@ def backups_text(backups: Backups) -> str:
             text += "\n  or copy those that the members have taken: " + Command("backup collect")
         return shown(text)
     newest = backups.newest
-    return f"{sign} newest verified backup: {briefly(backups.age)} old, revision {newest.revision}"
+    line = f"{sign} newest verified backup: {briefly(backups.age)} old, revision {newest.revision}"
+    damage = "\n! a store has damaged or missing files; see: " + Command("backup verify")
+    return line + shown(damage) if backups.damage else line
 
 
 def summary(status: Status, *, is_bad: bool = False) -> str:

@@ -71,7 +71,7 @@ def not_copying(evidence: ClusterEvidence) -> Iterator[Finding]:
             "BAK-005",
             Severity.WARNING,
             CLUSTER,
-            f"The second store has got no recorded changes since {time_text(since)}.",
+            f"One of the two stores has got no recorded changes since {time_text(since)}.",
             noted.copy_trouble,
             "Repair that store. The recorder then copies what is missing.",
         )

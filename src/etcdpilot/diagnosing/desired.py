@@ -20,6 +20,7 @@ from etcdpilot.diagnosing.membership import obstacle
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.backups import repair_advice
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.steps.steps import StartMembers
 from etcdpilot.model.units import time_text
@@ -190,6 +191,10 @@ def backup_stores(evidence: ClusterEvidence) -> Iterator[Finding]:
     found = evidence.desired.backups if evidence.desired else None
     if found is None:
         return
+    if found.damage:
+        what = "Backups or recorded changes are damaged or missing in a store."
+        why = "\n".join(f"{where}: {fault}" for where, fault in found.damage[-5:])
+        yield Finding("BAK-011", Severity.WARNING, CLUSTER, what, why, repair_advice())
     copy = found.copy
     if copy is not None and copy.behind_since is not None:
         lag = max(evidence.now - copy.behind_since, timedelta(0))

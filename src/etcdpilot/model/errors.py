@@ -46,6 +46,11 @@ class EtcdpilotError(Exception):
         self.advice = cleaned(text)
 
     @property
+    def summary(self) -> str:
+        """Say what happened and why, in one line."""
+        return " ".join(f"{self.what} {self.why}".split())
+
+    @property
     def whole(self) -> Remedy:
         """The whole message, with its commands as values."""
         return Remedy(self.what, self.why, self.advice)

@@ -1,10 +1,10 @@
-"""Records the newest verified backup, so that `status` does not need to ask the store."""
+"""Records the newest verified backup and known damage, so that `status` need not ask the store."""
 
 from __future__ import annotations
 
 from etcdpilot.model.spec.backups import LastBackup
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.records import LAST_BACKUP
+from etcdpilot.state.records import DAMAGED_COPIES, LAST_BACKUP
 
 
 def note_backup(state: StateFolder, proved: LastBackup) -> None:
@@ -22,3 +22,17 @@ def note_backup(state: StateFolder, proved: LastBackup) -> None:
 def forget_backup(state: StateFolder, name: str) -> None:
     """Remove the record of a backup that is damaged or was deleted."""
     state.amend(LAST_BACKUP, lambda before: None if before and before.name == name else before)
+
+
+def note_damage(state: StateFolder, findings: dict[str, str]) -> None:
+    """Note what is wrong with the copies at these URLs. An empty text removes the entry."""
+    if any(findings.values()) or state.read(DAMAGED_COPIES):
+        state.amend(DAMAGED_COPIES, lambda old: {x: y for x, y in {**old, **findings}.items() if y})
+
+
+def noted_backups(state: StateFolder, *stores: str) -> set[str]:
+    """Name what this machine expects in the stores with these URLs."""
+    places = list(state.read(DAMAGED_COPIES))
+    if newest := state.read(LAST_BACKUP):
+        places.append(newest.where.rpartition(".db")[0])
+    return {x.removeprefix(f"{url}/") for x in places for url in stores if x.startswith(f"{url}/")}

@@ -214,6 +214,8 @@ REPLACED = Record[Mapping[str, str]]("replaced-members.json", dict[str, str], {}
 LAST_BACKUP = Note[LastBackup | None]("last-backup.json", LastBackup, None, if_damaged=None)
 # The cluster ID of the last backup, for a state without an identity, as of an external cluster.
 SAVED_CLUSTER = Note("saved-cluster.json", str, "", if_damaged=None)
+# What is wrong with copies of backups and chains, by their URL.
+DAMAGED_COPIES = Note[Mapping[str, str]]("damaged-copies.json", dict[str, str], {}, if_damaged=None)
 LAST_COPY = Note[LastCopy | None]("last-copy.json", LastCopy, None, if_damaged=None)
 # Times in seconds since 1970 and the bytes in use, oldest first.
 SIZES = Note[tuple[tuple[float, int], ...]](

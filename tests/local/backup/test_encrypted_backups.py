@@ -281,9 +281,8 @@ def test_backups_are_saved_pruned_and_restored_with_two_clouds(
         assert site.run("kv", "get", "/app/last").out.split()[-1] == schemes[0]
         site.run("kv", "put", "/app/last", "overwritten")
         first.failure = error(404, "NoSuchBucket")
-        refused = site.run("restore", "latest", "--yes", code=5).err
-        assert f"export ETCDPILOT_BACKUPS={second.url}" in refused
-        site.run("restore", "latest", "--from", second.url, "--yes")
+        assert "Only the other store is used" in site.run("restore", "latest", "--yes").err
+        site.run("backup", "verify", code=1)
         assert site.run("kv", "get", "/app/last").out.split()[-1] == schemes[0]
 
 

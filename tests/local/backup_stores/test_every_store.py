@@ -12,14 +12,14 @@ import pytest
 from etcdpilot.backups.catalogue import (
     discard_backup,
     fetched,
-    finish_deletions,
     list_backups,
     manifest_bytes,
     mark_proved,
 )
 from etcdpilot.backups.interface import AlreadyThere, NotThere, SnapshotStore, read_all
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.workflows.backup.backups import prune
 from tests.local.backup_stores.saving import BIG, manifest_of, save
 from tests.unit.backups.sample_manifest import TAKEN
 
@@ -175,8 +175,10 @@ async def test_an_interrupted_deletion_is_finished_by_the_next_one(
             await discard_backup(store, old.name)
     stored = await list_backups(store, "prod")
     assert stored.backups == (new,)
-    await finish_deletions(store, stored)
-    assert {each.name for each in await store.list()} == {new.snapshot_name, new.manifest_name}
+    await store.put(new.state_name, b"state")
+    await prune(store, "prod", RetentionPolicy(last=1), tmp_path, delete=True, every=True)
+    left = {each.name for each in await store.list()}
+    assert left == {new.snapshot_name, new.manifest_name, new.state_name}
 
 
 def _as_read(manifest: Manifest) -> Manifest:

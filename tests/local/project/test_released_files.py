@@ -156,7 +156,11 @@ def test_a_new_clone_reads_the_shared_state_and_the_segments_of_a_release(folder
 
     assert "rotate-ca" in team.run("state history")
     assert "etcd-0" in team.run("journal")
-    team.run("backup verify")
+    verified = json.loads(team.run("-o json backup verify"))
+    assert [each["kind"] for each in verified] == ["snapshot", "chain"]
+    listed = json.loads(team.run("-o json backup list"))
+    assert len(listed["periods"]) == 1 and not listed["stream_problems"]
+    assert json.loads(team.run("-o json backup drill --at latest"))["keys"] == len(KEYS) + 1
     wanted = KEYS | {RECORDED_KEY: RECORDED_VALUE}
     assert {key: team.recorded(key) for key in wanted} == wanted
     assert (team.folder / "state" / "ca.crt").read_text() == (record / "ca.crt").read_text()

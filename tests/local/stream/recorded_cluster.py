@@ -24,7 +24,8 @@ class Recording(Cluster):
         usual = {"store": str(self.path / "first"), "encrypt-to": public_key_of(key.read_text())}
         given = {name.replace("_", "-"): value for name, value in settings.items()}
         before = self.file.read_text().partition("\nbackup:")[0]
-        self.file.write_text(f"{before}\n{yaml.dump({'backup': usual | {'stream': True} | given})}")
+        backup = {x: y for x, y in (usual | {"stream": True} | given).items() if y is not None}
+        self.file.write_text(f"{before}\n{yaml.dump({'backup': backup})}")
 
     @property
     def log(self) -> str:

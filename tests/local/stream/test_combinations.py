@@ -95,8 +95,6 @@ def test_the_second_store_and_the_private_key_are_enough(cluster: Recording) -> 
         shutil.rmtree(lost)
     cluster.begin_with(1).configure(copy=second)
     words = ("restore", "--at", "latest", "--yes-i-mean", "dev")
-    assert f"export ETCDPILOT_BACKUPS=file://{second}" in cluster.run(*words, code=2).err
-    cluster.environment["ETCDPILOT_BACKUPS"] = second
     assert "--of-another-cluster" in cluster.run(*words, code=3).err
     words += ("--of-another-cluster",)
     refused = cluster.run(*words, code=3).err

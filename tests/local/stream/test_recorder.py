@@ -383,7 +383,7 @@ async def test_a_file_that_is_deleted_meanwhile_is_a_gap_too(site: Recorded, los
         next(site.store.root.glob(lost)).unlink()
         await eventually(lambda: sum("Recording from" in each for each in site.said) == 2)
         await site.write(3)
-    assert "is missing in the store" in site.note.gaps[0].why
+    assert "is missing" in site.note.gaps[0].why
     assert (await site.keys_at(LATEST))[0] == await site.live()
 
 

@@ -99,8 +99,26 @@ async def test_after_the_loss_of_the_first_store_and_the_state_the_second_gets_n
     await site.write(3)
     async with site.recording():
         await site.write(3)
-    assert [(each.first, each.last) for each in await site.copy.periods()] == [(1, 4), (7, 10)]
-    assert (await site.copy.keys_at(LATEST))[0] == await site.live()
+    for store in (site, site.copy):
+        assert [(each.first, each.last) for each in await store.periods()] == [(1, 10)]
+        assert (await store.keys_at(LATEST))[0] == await site.live()
+
+
+async def test_while_the_first_store_fails_the_second_gets_segments_and_bases(
+    site: Recorded,
+) -> None:
+    site.second = DirectoryStore(site.folder / "second")
+    async with site.recording():
+        await site.copy.stored()
+        site.store.share = 1
+        await site.client.auth.add_role("reader")
+        await site.has_said("new base")
+        await site.write(3)
+        await site.copy.stored()
+        await site.has_said("One store lags behind")
+        site.store.share = 0
+    for store in (site, site.copy):
+        assert (await store.keys_at(LATEST))[0] == await site.live()
 
 
 @pytest.mark.parametrize("cause", ["differs from its manifest", "other content"])

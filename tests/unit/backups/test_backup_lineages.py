@@ -15,7 +15,7 @@ from etcdpilot.backups.catalogue import StoredBackups, manifest_bytes
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.lineage import Attribution, Lineage, UnclearLineage
-from etcdpilot.backups.verification import NoBackup, _manifest_named
+from etcdpilot.backups.verification import NoBackup, backup_named
 from etcdpilot.console.backups import backups_text
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
 from etcdpilot.model.spec.backups import BackupKeys, StoreSpec
@@ -76,7 +76,7 @@ class Owner:
 
     async def latest(self):
         try:
-            return [(await _manifest_named("latest", self.store, "prod")).name]
+            return [(await backup_named("latest", self.store, "prod"))[0]]
         except (UnclearLineage, NoBackup):
             return []
 
@@ -129,6 +129,17 @@ async def test_a_restored_copy_does_not_prune_what_the_original_saves_afterwards
     await prune(copy.store, "prod", RetentionPolicy(last=1), copy.state.root, delete=True)
     left = {f"prod/{path.stem}" for path in copy.store.root.glob("prod/*.db")}
     assert left == {*original.written, copy.written[-1]}
+
+
+@pytest.mark.parametrize("lost", ["db", "state"])
+async def test_a_backup_stays_if_the_newer_one_lacks_its_snapshot_or_the_state(tmp_path, lost):
+    (tmp_path / "store" / "prod").mkdir(parents=True)
+    owner = Owner(tmp_path, random.Random(0))
+    for hours in range(2):
+        owner.save(START + timedelta(hours=hours))
+    (owner.store.root / f"{owner.written[-1]}.{lost}").unlink()
+    await prune(owner.store, "prod", RetentionPolicy(last=1), owner.state.root, delete=True)
+    assert len(list(owner.store.root.glob("prod/*"))) == 5
 
 
 @pytest.mark.parametrize(

@@ -19,13 +19,12 @@ from etcdpilot.backups.catalogue import manifest_bytes
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.host_snapshots import HostSnapshot, NotKept, find, not_collected, why_overdue
 from etcdpilot.backups.save import Saved
-from etcdpilot.backups.verification import snapshot_named
-from etcdpilot.cli.backup.verify import verify_all
+from etcdpilot.backups.verification import backup_named
 from etcdpilot.cli.main import main
 from etcdpilot.console.backups import fitting
 from etcdpilot.console.status import backups_text
 from etcdpilot.hosts.snapshots import Listed
-from etcdpilot.libs.snapshot.values import Expected, RetentionPolicy
+from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.errors import Busy, HostFailed, SpecError
 from etcdpilot.model.etcd.v2_api import V2Store
 from etcdpilot.model.knowledge import Unknown
@@ -54,6 +53,7 @@ from etcdpilot.state.schedules import (
 )
 from etcdpilot.workflows.backup.backup_schedule import collect
 from etcdpilot.workflows.backup.backups import Pruned
+from etcdpilot.workflows.backup.store_checks import StoreCheck
 from etcdpilot.workflows.change import state_in_backups
 from etcdpilot.workflows.change.status import known_backups
 from etcdpilot.workflows.timers import systemd_timer
@@ -127,8 +127,7 @@ async def test_the_newest_backup_is_not_one_with_a_date_in_the_future(tmp_path: 
         await store.put(each.snapshot_name, b"x" * 10)
         await store.put(each.manifest_name, manifest_bytes(replace(each, size=10)))
         note_backup(state, LastBackup(each.name, "", 1, each.taken_at, NOW))
-    async with snapshot_named("latest", store, "prod") as found:
-        assert found.name == MANIFEST.name
+    assert (await backup_named("latest", store, "prod"))[0] == MANIFEST.name
     note_backup(state, LastBackup(MANIFEST.name, "", 1, MANIFEST.taken_at, NOW))
     assert (last := state.read(LAST_BACKUP)) and last.name == MANIFEST.name
 
@@ -138,10 +137,9 @@ async def test_verifying_all_backups_reports_incomplete_ones(tmp_path: Path) -> 
     await store.put(MANIFEST.snapshot_name, b"the beginning")
     await store.put(MANIFEST.manifest_name, manifest_bytes(MANIFEST))
     await store.put("prod/other.json", b"{")
-    finder: Any = SimpleNamespace(where=SimpleNamespace(store=store, cluster="prod"))
-    found = dict(await verify_all(finder, (), Expected(), live=False))
-    assert found.keys() == {MANIFEST.manifest_name, "prod/other.json"}
-    assert not any(verdict.sound for verdict in found.values())
+    wanted: Any = SimpleNamespace(name="prod", backup=None)
+    copies = await StoreCheck(store, wanted, tmp_path / "state", AsyncMock()).everything()
+    assert [each.name for each in copies if each.needs_repair] == [MANIFEST.name, "prod/other"]
 
 
 def test_a_restore_drill_does_not_make_a_backup_newer(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ from etcdpilot.backups.interface import FileLocked, InUse, NotThere
 from etcdpilot.backups.lineage import timeline_of
 from etcdpilot.backups.stream.chains import Chains
 from etcdpilot.backups.stream.segments import segment_name
-from etcdpilot.backups.verification import backups, is_as_saved
+from etcdpilot.backups.verification import is_as_saved
 from etcdpilot.libs.snapshot.values import Manifest
 
 AT_ONCE = 16
@@ -31,13 +31,10 @@ class ChainPruning:
         return manifest.name in self.bases or timeline_of(manifest) in self.unclear
 
 
-async def expired_segments(
-    chains: Chains, keep_since: datetime, stored: StoredBackups | None = None
-) -> ChainPruning:
+async def expired_segments(chains: Chains, keep_since: datetime) -> ChainPruning:
     """Find this cluster's stretches that end before that time. The newest one always stays, and
     none goes unless one with an intact base stays."""
-    stored = stored or await backups(chains.store, chains.cluster)
-    every = await chains.all()
+    stored, every = await chains.judged()
     found = [each for each in every if each.is_selected(stored.attribution)]
     readable = [chain for chain in found if chain.stretches]
     names: list[str] = []
@@ -57,9 +54,9 @@ async def expired_segments(
         else:
             first = min((each.base.needs_from for each in kept), default=numbers[-1] + 1)
         bases.update(each.base.name for each in kept)
-        names += [
-            segment_name(chains.cluster, chain.cluster_id, each) for each in numbers if each < first
-        ]
+        start, end = (segment_name(chains.cluster, chain.cluster_id, each) for each in (0, first))
+        names += [each for each in chains.marks if start < each < end]
+        names += [segment_name(chains.cluster, chain.cluster_id, x) for x in numbers if x < first]
     if names and not await has_intact_base(chains, stored, bases):
         names, bases = [], {each.base.name for chain in found for each in chain.stretches}
     unclear = {
@@ -69,8 +66,8 @@ async def expired_segments(
 
 
 async def has_intact_base(chains: Chains, stored: StoredBackups, bases: set[str]) -> bool:
-    for manifest in reversed(stored.backups):
-        if manifest.name in bases - stored.damaged and await is_as_saved(chains.store, manifest):
+    for manifest in reversed(stored.sound):
+        if manifest.name in bases and await is_as_saved(chains.store, manifest):
             return True
     return False
 

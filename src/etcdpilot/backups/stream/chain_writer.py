@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
+from etcdpilot.backups.catalogue import StoredBackups
 from etcdpilot.backups.interface import AlreadyThere, StoredFile, StoreFailed
+from etcdpilot.backups.store_pair import StorePair
 from etcdpilot.backups.stream.chains import BrokenChain, Chains
 from etcdpilot.backups.stream.segments import Segment, SegmentHead, packed
 from etcdpilot.model.errors import EtcdpilotError
@@ -60,6 +64,9 @@ class PatientChains(Chains):
     async def files(self, prefix: str) -> tuple[StoredFile, ...]:
         return await patiently(lambda: self._plain.files(prefix), self._listener)
 
+    async def backups(self, only: str = "") -> StoredBackups:
+        return await patiently(lambda: self._plain.backups(only), self._listener)
+
     async def segment(self, cluster_id: str, number: int) -> Segment:
         return await patiently(lambda: self._plain.segment(cluster_id, number), self._listener)
 
@@ -74,6 +81,7 @@ class ChainWriter:
     number: int = 0
     digest: str = ""
     unsent: tuple[SegmentHead, bytes, str] | None = None
+    _recent: deque[tuple[str, bytes]] = field(default_factory=lambda: deque(maxlen=3))
 
     async def append(self, head: SegmentHead, body: bytes) -> None:
         self.unsent = (head, *packed(head, body, self.chains.keys))
@@ -85,7 +93,7 @@ class ChainWriter:
             return
         head, content, digest = self.unsent
         try:
-            await patiently(lambda: self.chains.store.put(head.name, content), self.listener)
+            await patiently(lambda: self._put(head.name, content), self.listener)
         except AlreadyThere:
             try:
                 there = (await self.chains.segment(head.cluster_id, head.number)).digest
@@ -96,3 +104,18 @@ class ChainWriter:
                 raise OtherRecorder from None
         self.number, self.digest, self.unsent = head.number, digest, None
         self.listener.wrote(head, digest)
+
+    async def _put(self, name: str, content: bytes) -> None:
+        """If the first store fails, write to the second. That may still lack the last segments."""
+        first, *others = StorePair.of(self.chains.store).stores
+        try:
+            await first.put(name, content)
+            self._recent.append((name, content))
+        except StoreFailed:
+            if not others:
+                raise
+            for earlier in self._recent:
+                with suppress(AlreadyThere):
+                    await others[0].put(*earlier)
+            self._recent.clear()
+            await others[0].put(name, content)

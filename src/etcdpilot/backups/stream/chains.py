@@ -10,13 +10,15 @@ import asyncio
 import math
 from collections import defaultdict, deque
 from collections.abc import AsyncGenerator, Collection
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from itertools import islice
 
-from etcdpilot.backups.catalogue import SNAPSHOT_ENDINGS
-from etcdpilot.backups.interface import NoBucket, NotThere, SnapshotStore, StoredFile
+from etcdpilot.backups.catalogue import DAMAGED, GIVEN_UP, StoredBackups, backups
+from etcdpilot.backups.interface import NoBucket, NotThere, SnapshotStore, StoredFile, files_in
 from etcdpilot.backups.lineage import Attribution
+from etcdpilot.backups.store_pair import StorePair
 from etcdpilot.backups.stream.protection import SegmentKeys
 from etcdpilot.backups.stream.segments import (
     NAME,
@@ -34,6 +36,7 @@ from etcdpilot.model.reports.stream import Recording
 from etcdpilot.model.units import time_text
 
 READ_AHEAD, BYTES_AHEAD = 16, 4 << 20
+CHECKED_AT_ONCE = 8
 MOST_DAMAGED = 20  # segments in a row that are reported one by one
 
 
@@ -47,7 +50,8 @@ class BrokenChain(NamedRefusal):
             "The recorded changes cannot be used. Nothing was changed.",
             why=why,
             remedy=Remedy(
-                "Choose a moment before the damage, a later snapshot, or a copy in another store. To see them:",
+                "Choose a moment before the damage, or a snapshot. To find all damage, and see what is left:",
+                Command("backup verify"),
                 Command("backup list"),
             ),
         )
@@ -55,7 +59,7 @@ class BrokenChain(NamedRefusal):
 
 @dataclass(frozen=True, slots=True)
 class Stretch:
-    """`first` and `last`: the heads at its ends. `usable`: the last one before a missing file; None
+    """`first` and `last`: the heads at its ends. `usable`: the last one before any damage; None
     if nothing can be restored."""
 
     first: SegmentHead
@@ -74,12 +78,20 @@ class Stretch:
 
 @dataclass(frozen=True, slots=True)
 class Chain:
-    """`stretches` are in their order. `lost_end`: why its newest segments cannot be read."""
+    """`stretches` are in their order. `lost_end`: why its newest segments cannot be read.
+    `length`: its highest number. `cut_beginning`: the ends of partly deleted stretches."""
 
     cluster_id: str
     stretches: tuple[Stretch, ...]
     problems: tuple[str, ...]
     lost_end: str = ""
+    length: int = 0
+    cut_beginning: tuple[SegmentHead, ...] = ()
+    is_abandoned: bool = False
+
+    def has_loss_after(self, time: datetime) -> bool:
+        ends = (each.last for each in self.stretches[-1:] if each.problem or self.lost_end)
+        return any(each.until > time for each in ends)
 
     def is_selected(self, attribution: Attribution) -> bool:
         based_at = self.stretches[-1].since if self.stretches else None
@@ -97,23 +109,30 @@ class Chains:
     noted: Recording | None = None
     sizes: dict[str, dict[int, int]] = field(default_factory=dict)  # by cluster ID and number
     unsigned: set[str] = field(default_factory=set)
+    marks: set[str] = field(default_factory=set, init=False)  # that checks have left in the store
+    broken: dict[tuple[str, int], str] = field(default_factory=dict, init=False)  # and why
+    _suspects: set[tuple[str, int]] = field(default_factory=set, init=False)
 
     async def look(self, cluster_id: str = "") -> None:
         """Fill `sizes`, for one chain or for all."""
         sizes: dict[str, dict[int, int]] = defaultdict(dict)
         only = f"{cluster_id}/" if cluster_id else ""
-        for file in await self.files(folder_of_chains(self.cluster) + only):
+        files = await self.files(folder_of_chains(self.cluster) + only)
+        self.marks = {each.name for each in files if each.name.endswith((DAMAGED, GIVEN_UP))}
+        self.broken, self._suspects = {}, set()
+        for file in files:
             if found := NAME.fullmatch(file.name):
                 sizes[found[1]][int(found[2])] = file.size
+            if (file.name.endswith(DAMAGED) or not file.size) and (found := NAME.match(file.name)):
+                self._suspects.add((found[1], int(found[2])))
         self.sizes = dict(sizes)
 
     async def files(self, prefix: str) -> tuple[StoredFile, ...]:
-        try:
-            return await self.store.list(prefix)
-        except NoBucket:
-            raise
-        except NotThere:
-            return ()
+        listed = await StorePair.of(self.store).from_each(lambda store: files_in(store, prefix))
+        return tuple(file for files in listed.values() for file in files)
+
+    async def backups(self, only: str = "") -> StoredBackups:
+        return await backups(self.store, self.cluster, only)
 
     @property
     def witness(self) -> Recording | None:
@@ -121,14 +140,19 @@ class Chains:
 
     async def all(self) -> list[Chain]:
         """From old to new."""
+        return (await self.judged())[1]
+
+    async def own(self) -> tuple[StoredBackups, list[Chain]]:
+        stored, chains = await self.judged()
+        return stored, [each for each in chains if each.is_selected(stored.attribution)]
+
+    async def judged(self) -> tuple[StoredBackups, list[Chain]]:
+        """Judge the backups and all chains. Bases are written before segments, so listed after."""
         await self.look()
+        stored = await self.backups()
         ids = {*self.sizes, *([self.witness.cluster_id] if self.witness else [])}
-        if not ids:
-            return []
-        names = {each.name for each in await self.files(f"{self.cluster}/")}
-        chains = [await self._chain(each, names) for each in sorted(ids)]
-        chains.sort(key=self._end_of)
-        return chains
+        chains = [await self._chain(each, stored) for each in sorted(ids)]
+        return stored, sorted(chains, key=self._end_of)
 
     def _end_of(self, chain: Chain) -> float:
         """One that cannot be read counts as the newest, unless the recorder has noted another."""
@@ -137,10 +161,14 @@ class Chains:
         return 0 if self.witness and self.witness.cluster_id != chain.cluster_id else math.inf
 
     async def segment(self, cluster_id: str, number: int) -> Segment:
-        """BrokenChain unless it is there and intact."""
+        """BrokenChain unless a store has it intact."""
+        pair = StorePair.of(self.store)
+        return await pair.from_either(lambda store: self._read(store, cluster_id, number))
+
+    async def _read(self, store: SnapshotStore, cluster_id: str, number: int) -> Segment:
         name = segment_name(self.cluster, cluster_id, number)
         try:
-            segment = parsed(name, await self.content(name), self.keys)
+            segment = parsed(name, await content_of(store, name), self.keys)
         except NoBucket:
             raise
         except NotThere:
@@ -163,8 +191,36 @@ class Chains:
                 f"If signing began after {time_text(head.until)}, add --without-signature."
             )
 
-    async def content(self, name: str) -> bytes:
-        return b"".join([chunk async for chunk in self.store.get(name)])
+    async def check(self, cluster_id: str, numbers: Collection[int]) -> None:
+        """Read these segments, which needs no key, and add the damaged ones to `broken`."""
+
+        async def read(number: int) -> Segment | None:
+            try:
+                return await self.segment(cluster_id, number)
+            except BrokenChain as error:
+                self.broken[cluster_id, number] = error.why
+                return None
+
+        waiting, before = iter(sorted(numbers)), None
+        while batch := list(islice(waiting, CHECKED_AT_ONCE)):
+            for segment in filter(None, await asyncio.gather(*map(read, batch))):
+                number = segment.head.number
+                try:
+                    if before and before.head.number == number - 1:
+                        if before.signature:
+                            self.require_signed(segment.head)
+                        if not begins_anew(segment.head):
+                            require_link(before, segment)
+                except BrokenChain as error:  # either of the two may be the wrong one
+                    self.broken[cluster_id, number - 1] = error.why
+                    self.broken[cluster_id, number] = error.why
+                before = segment
+
+    async def check_suspects(self, cluster_id: str) -> None:
+        """Read the empty and the marked ones, and those that must continue them."""
+        numbers = {number for chain, number in self._suspects if chain == cluster_id}
+        following = {each + 1 for each in numbers if each + 1 in self.sizes.get(cluster_id, ())}
+        await self.check(cluster_id, numbers | following)
 
     def missing(self, cluster_id: str, number: int) -> str:
         name = segment_name(self.cluster, cluster_id, number)
@@ -196,10 +252,12 @@ class Chains:
                 task.cancel()
             await asyncio.gather(*(task for _, task in ahead), return_exceptions=True)
 
-    async def _chain(self, cluster_id: str, backups: Collection[str]) -> Chain:
+    async def _chain(self, cluster_id: str, stored: StoredBackups) -> Chain:
+        await self.check_suspects(cluster_id)
         numbers = sorted(self.sizes.get(cluster_id, {}))
         stretches: list[Stretch] = []
         problems: list[str] = []
+        cut: list[SegmentHead] = []
         lost_end, left = await self.cut_off(cluster_id), list(numbers)
         while left and len(problems) < MOST_DAMAGED:
             try:
@@ -214,42 +272,52 @@ class Chains:
             # What `prune` leaves of a stretch, for the base after it.
             is_rest = bool(stretches) and last.base.needs_from < numbers[0]
             if not is_rest:
-                stretches.insert(0, await self._stretch(last, own[0], backups))
+                stretches.insert(0, await self._stretch(last, own[0], stored))
+            elif numbers[0] < stretches[0].base.needs_from:
+                cut.append(last)
+        problems += [why for (chain, _), why in self.broken.items() if chain == cluster_id]
         problems += [each.problem for each in stretches if each.problem]
         found = tuple(dict.fromkeys(filter(None, (*problems, lost_end))))
-        return Chain(cluster_id, tuple(stretches), found, lost_end)
+        length, is_abandoned = self.length(cluster_id), stored.is_abandoned(cluster_id)
+        return Chain(
+            cluster_id, tuple(stretches), found, lost_end, length, tuple(cut), is_abandoned
+        )
 
-    async def _stretch(self, last: SegmentHead, first: int, backups: Collection[str]) -> Stretch:
+    def length(self, cluster_id: str) -> int:
+        noted = self.witness
+        written = noted.number if noted and noted.cluster_id == cluster_id else 0
+        return max([written, *self.sizes.get(cluster_id, {})])
+
+    async def _stretch(self, last: SegmentHead, first: int, stored: StoredBackups) -> Stretch:
         base, cluster_id = last.base, last.cluster_id
         try:
             head = last if first == last.number else (await self.segment(cluster_id, first)).head
         except BrokenChain as broken:
             return Stretch(last, last, None, broken.why)
-        if not is_among(base, backups):
-            return Stretch(head, last, None, self.missing_base(base))
-        absent = self.first_absent(last)
-        if not absent:
+        if not is_among(base, stored):
+            return Stretch(head, last, None, self.missing_base(base.name))
+        number, why = self.first_break(last)
+        if not number:
             return Stretch(head, last, last)
-        try:
-            is_left = absent > base.named_from
-            usable = (await self.segment(cluster_id, absent - 1)).head if is_left else None
-        except BrokenChain:
-            usable = None
-        return Stretch(head, last, usable, self.missing(cluster_id, absent))
+        with suppress(BrokenChain):
+            if number > base.named_from:
+                return Stretch(head, last, (await self.segment(cluster_id, number - 1)).head, why)
+        return Stretch(head, last, None, why)
 
     async def has_base(self, base: ChainBase) -> bool:
-        return is_among(base, {each.name for each in await self.files(base.name)})
+        return is_among(base, await self.backups(base.name))
 
-    def missing_base(self, base: ChainBase) -> str:
-        return f"The snapshot {base.name}, which the segments continue, is missing in {self.store.url}."
+    def missing_base(self, name: str) -> str:
+        return f"The snapshot {name}, which the segments continue, is missing or unusable in {self.store.url}."
 
-    def first_absent(self, head: SegmentHead) -> int:
-        """Of the segments that a restore of this one needs; 0 if all are there."""
-        there, needed = (
-            self.sizes.get(head.cluster_id, {}),
-            range(head.base.needs_from, head.number),
-        )
-        return next((number for number in (*needed, head.number) if number not in there), 0)
+    def first_break(self, head: SegmentHead) -> tuple[int, str]:
+        """Find the first bad segment that a restore of this one needs, and say why. 0 for none."""
+        for number in range(head.base.needs_from, head.number + 1):
+            if number not in self.sizes.get(head.cluster_id, ()):
+                return number, self.missing(head.cluster_id, number)
+            if why := self.broken.get((head.cluster_id, number)):
+                return number, why
+        return 0, ""
 
     async def cut_off(self, cluster_id: str) -> str:
         """Why the chain does not end where the recorder has noted it, or nothing."""
@@ -270,9 +338,12 @@ class Chains:
         return ""
 
 
-def is_among(base: ChainBase, names: Collection[str]) -> bool:
-    has_snapshot = any(base.name + each in names for each in SNAPSHOT_ENDINGS)
-    return has_snapshot and f"{base.name}.json" in names
+def is_among(base: ChainBase, stored: StoredBackups) -> bool:
+    return any(each.name == base.name for each in (*stored.sound, *stored.foreign))
+
+
+async def content_of(store: SnapshotStore, name: str) -> bytes:
+    return b"".join([chunk async for chunk in store.get(name)])
 
 
 def room_in(ahead: Collection[tuple[int, object]]) -> int:

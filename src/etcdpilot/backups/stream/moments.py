@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from etcdpilot.backups.stream.chains import BrokenChain, Chain, Chains, Stretch, begins_anew
 from etcdpilot.backups.stream.periods import periods_of
 from etcdpilot.backups.stream.segments import SegmentHead, TimeMark
-from etcdpilot.backups.verification import backups
+from etcdpilot.backups.verification import ABANDONED
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
@@ -47,7 +47,7 @@ class Located:
 
 async def locate(chains: Chains, moment: PastMoment) -> Located:
     """NotRecorded if it is in no period. BrokenChain if damage hides it."""
-    stored, every = await backups(chains.store, chains.cluster), await chains.all()
+    stored, every = await chains.judged()
     found = [each for each in every if each.is_selected(stored.attribution)]
     timelines = [each.cluster_id for each in found]
     stored.attribution.require_one(timelines, (x.cluster_id for x in every), chains.store.url)
@@ -63,10 +63,13 @@ async def locate(chains: Chains, moment: PastMoment) -> Located:
         raise not_recorded(chains, found, moment)
     last, notes = located.stretch.last, located.notes
     chains.require_signed(last)  # it names the base
-    if located.cluster_id != found[-1].cluster_id:
-        notes += (f"It is from before a restore, when the cluster had the ID {last.cluster_id}.",)
+    ended = stored.attribution.own.timelines.get(located.cluster_id)
+    if moment.time and ended and moment.time > max(ended, last.until):
+        raise not_recorded(chains, found, moment)
+    if stored.is_abandoned(located.cluster_id) or located.cluster_id != found[-1].cluster_id:
+        notes += (f"! {ABANDONED} The cluster had the ID {last.cluster_id}.",)
     if moment.time is None and not moment.revision:
-        notes += later_than(last, stored.backups, chains.noted)
+        notes += later_than(last, stored.sound, chains.noted)
     return replace(located, notes=notes)
 
 

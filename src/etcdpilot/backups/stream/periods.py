@@ -21,6 +21,7 @@ class Period:
     since: datetime
     until: datetime
     gap: StreamGap | None = None
+    abandoned: bool = False  # by a restore
 
     @property
     def first_second(self) -> datetime:
@@ -30,7 +31,11 @@ class Period:
 
 def periods_of(chains: Sequence[Chain]) -> list[Period]:
     """From old to new."""
-    return [period for chain in chains for period in periods_in(chain)]
+    return [
+        replace(period, abandoned=chain.is_abandoned)
+        for chain in chains
+        for period in periods_in(chain)
+    ]
 
 
 def periods_in(chain: Chain) -> list[Period]:

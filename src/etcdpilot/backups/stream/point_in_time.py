@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from etcdpilot.backups.plain_snapshot import BackupInput, private_folder, reading
+from etcdpilot.backups.store_pair import StorePair
 from etcdpilot.backups.stream.chains import BrokenChain, Chains
 from etcdpilot.backups.stream.moments import Located
 from etcdpilot.backups.stream.segments import COUNT, ChainBase, Segment, records_in, split_body
@@ -120,7 +121,8 @@ async def rebuilt(
             notes = (*notes, changed)
         if gathered.doubt:
             notes = (*notes, f"The origin of a segment is not proven: {gathered.doubt}.")
-        notes = (*snapshot.notes, *notes)
+        warnings = (f"! {each}" for each in StorePair.of(chains.store).warnings)
+        notes = tuple(dict.fromkeys((*snapshot.notes, *warnings, *notes)))
         count = plural(located.revision - base.revision, "recorded revision")
         made = f"Built from the snapshot {base.name} and {count}."
         yield BackupInput(target, name, notes=(made, *located.notes, *notes), is_temporary=True)
@@ -129,8 +131,9 @@ async def rebuilt(
 @asynccontextmanager
 async def verified_base(chains: Chains, located: Located) -> AsyncIterator[BackupInput]:
     base = located.stretch.base
-    if not await chains.has_base(base):
-        raise BrokenChain(chains.missing_base(base))
+    stored = await chains.backups(base.name)
+    if stored.without_snapshot or not stored.manifests:
+        raise BrokenChain(chains.missing_base(base.name))
     async with snapshot_named(base.name, chains.store, chains.cluster) as snapshot:
         verdict = await judge(snapshot, Expected())
         if not verdict.sound:

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
-from contextlib import aclosing, suppress
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
+from itertools import product
 from time import monotonic
 from typing import TYPE_CHECKING, Any
 
@@ -18,6 +19,7 @@ from etcdpilot.backups.lineage import Lineage
 from etcdpilot.backups.member_comparison import hash_of_member
 from etcdpilot.backups.signatures import authenticity_of
 from etcdpilot.backups.source import ANSWER_SECONDS, choose_source
+from etcdpilot.backups.store_pair import StorePair
 from etcdpilot.backups.stream.chain_writer import (
     ChainWriter,
     OtherRecorder,
@@ -36,7 +38,7 @@ from etcdpilot.backups.stream.change_feed import (
 from etcdpilot.backups.stream.periods import gaps_with, periods_in
 from etcdpilot.backups.stream.protection import recipients_digest
 from etcdpilot.backups.stream.segments import ChainBase, SegmentHead, TimeMark, body_of
-from etcdpilot.backups.verification import backups
+from etcdpilot.backups.verification import is_as_saved
 from etcdpilot.libs.snapshot.continuation import NOT_KNOWN
 from etcdpilot.libs.snapshot.values import KeysHash, Manifest
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
@@ -75,8 +77,7 @@ def bytes_for_base(size: int, quota: int, least: int) -> int:
 
 
 class Recorder:
-    """`snapshot` stores a new one in the store of `chains`. `quota`: that of the cluster file.
-    `second`: the store to which somebody else copies the segments."""
+    """`snapshot` stores a new one in the store of `chains`. `quota`: that of the cluster file."""
 
     def __init__(
         self,
@@ -86,12 +87,11 @@ class Recorder:
         listener: RecorderListener,
         pace: Pace,
         quota: int = 0,
-        second: Chains | None = None,
     ) -> None:
         self._chains = PatientChains(chains, listener)
         self._writer = ChainWriter(self._chains, listener)
         self._connection, self._snapshot = connection, snapshot
-        self._listener, self._pace, self._second = listener, pace, second
+        self._listener, self._pace = listener, pace
         self._quota = quota if quota > 0 else DEFAULT_QUOTA
         self._cluster_id, self._id = 0, ""
         self._head: SegmentHead  # the last one that was cut; the store may not have it yet
@@ -128,15 +128,8 @@ class Recorder:
 
     async def _resume(self) -> str | None:
         """None if the chain can be continued. Otherwise why not; nothing if it is a new one."""
-        noted = self._chains.witness
-        written = noted.number if noted and noted.cluster_id == self._id else 0
-        copied = 0 if written else await self._last_copied()
-        chain = await self._look()
-        self._writer.number = max([written, *self._chains.sizes.get(self._id, ())])
-        self._writer.digest = ""
-        if copied > self._writer.number:  # these names are taken there
-            self._writer.number = copied
-            return "this store lacks the newest segments of the second one"
+        noted, chain = self._chains.witness, await self._look()
+        self._writer.number, self._writer.digest = self._chains.length(self._id), ""
         if chain is None:
             return ""
         if why := chain.lost_end or (chain.stretches[-1].problem if chain.stretches else ""):
@@ -156,14 +149,6 @@ class Recorder:
         self._base_at = monotonic() - age.total_seconds()
         self._listener.says(f"Continuing after revision {newest.head.last}.")
         return None
-
-    async def _last_copied(self) -> int:
-        """0 if the second store does not tell it. The copying then reports names that are taken."""
-        if self._second is None:
-            return 0
-        with suppress(EtcdpilotError, TimeoutError):
-            await asyncio.wait_for(self._second.look(self._id), self._pace.give_up)
-        return max(self._second.sizes.get(self._id, ()), default=0)
 
     async def _look(self) -> Chain | None:
         chain = next((x for x in await self._chains.all() if x.cluster_id == self._id), None)
@@ -203,13 +188,15 @@ class Recorder:
         """If etcd's hash proves that it is of this history, and nothing after it was compacted. A
         cluster that was built again can have the same ID."""
         with suppress(ClusterFailed, HostFailed):
-            stored = (await backups(self._chains.store, self._chains.cluster)).backups
+            stored = (await self._chains.backups()).sound
             if not stored or stored[-1].cluster_id != self._cluster_id:
                 return None
             newest = stored[-1]
             is_recent = 0 <= (datetime.now(UTC) - newest.taken_at) / timedelta(days=1) < 1
             has_same_keys = recipients_of(newest) == self._chains.keys.recipients
             origin = authenticity_of(newest, self._chains.store.keyring, is_named=False)
+            if not await self._is_intact(newest.name):
+                return None
             if is_recent and has_same_keys and origin.is_accepted and newest.hash_of_keys:
                 return newest if await self._hash(newest.revision) == newest.hash_of_keys else None
         return None
@@ -441,27 +428,36 @@ class Recorder:
         return await hash_of_member(member, revision, ANSWER_SECONDS + seconds_for(status.db_size))
 
     async def _audit(self) -> None:
-        """Somebody may delete files of the chain, such as a lifecycle rule of the bucket. Each
-        segment is also read once: without conditional writes, another recorder can replace it."""
-        chains, read = self._chains, self._head.number + 1
+        """Read the base and each segment once, and then watch for missing and marked files. A
+        lifecycle rule can delete one, and another recorder can replace it."""
+        chains, read, warned = self._chains, 0, ""
+        if not await self._is_intact(self._head.base.name):
+            raise ChainEnded(as_clause(chains.missing_base(self._head.base.name)))
         while True:
-            await asyncio.sleep(self._pace.audit)
-            if self._writer.unsent is not None:
-                continue
+            while self._writer.unsent is not None:
+                await asyncio.sleep(self._pace.retry)
             head = self._head
-            self._reload_keys()
             await chains.look(self._id)
-            if absent := chains.first_absent(head):
-                raise ChainEnded(f"segment {absent} of the chain is missing in the store")
+            await chains.check_suspects(self._id)
+            await chains.check(self._id, range(max(read, head.base.needs_from), head.number + 1))
+            if why := chains.first_break(head)[1]:
+                raise ChainEnded(as_clause(why))
             if not await chains.has_base(head.base):
-                raise ChainEnded(f"the snapshot {head.base.name} is missing in the store")
-            first = max(read, head.base.needs_from)
-            try:
-                async with aclosing(chains.in_order(self._id, first)) as segments:
-                    async for segment in segments:
-                        read = segment.head.number
-            except BrokenChain as broken:
-                raise ChainEnded(as_clause(broken.why)) from None
+                raise ChainEnded(as_clause(chains.missing_base(head.base.name)))
+            if (detour := StorePair.of(chains.store).detour) != warned:
+                self._listener.says(f"! {detour}")
+            read, warned = head.number, detour
+            await asyncio.sleep(self._pace.audit)
+            self._reload_keys()
+
+    async def _is_intact(self, name: str) -> bool:
+        """Compare a snapshot with its SHA-256. A store that fails proves no damage."""
+        stored = await self._chains.backups(name)
+        for manifest, (store, alone) in product(stored.manifests, stored.by_store.items()):
+            is_there = manifest.snapshot_name in alone.files
+            if is_there and await is_as_saved(store, manifest) is not False:
+                return True
+        return False
 
 
 def as_clause(sentence: str) -> str:

@@ -117,7 +117,7 @@ async def record_success(finder: Finder, name: str, manifest: Manifest) -> None:
     from etcdpilot.backups.catalogue import manifest_bytes, manifest_path, mark_proved
     from etcdpilot.backups.interface import StoreFailed
     from etcdpilot.files.atomic_writes import write_private
-    from etcdpilot.workflows.backup.backups import record_verdict
+    from etcdpilot.workflows.backup.backups import record_sound
 
     if is_path(name):
         path = Path(name)
@@ -134,7 +134,7 @@ async def record_success(finder: Finder, name: str, manifest: Manifest) -> None:
             await mark_proved(where.store, manifest)
         except StoreFailed as error:  # such as a store that can only be read
             click.echo(f"! The result was not recorded in {where.store.url}: {error.why}", err=True)
-        record_verdict(where.chosen.state, where.store, manifest, sound=True)
+        record_sound(where.chosen.state, where.store, manifest)
 
 
 def as_document(found: Drilled, at: datetime) -> dict[str, object]:

@@ -141,9 +141,10 @@ def failures(cluster: WatchedCluster) -> KeyFigure:
 
 def last_backup(cluster: WatchedCluster) -> datetime | None:
     known = cluster.status.backups if cluster.status else None
-    if known is not None and known.newest is not None:
+    damage = cluster.backups.damage if cluster.backups else {}
+    if known is not None and known.newest is not None and known.newest.name not in damage:
         return known.newest.taken_at
-    stored = cluster.backups.backups if cluster.backups else ()
+    stored = cluster.backups.sound if cluster.backups else ()
     return stored[-1].taken_at if stored else None
 
 

@@ -194,7 +194,7 @@ async def known_backups(
         newest = context.state.read(LAST_BACKUP)
         return KnownBackups(newest.taken_at, None) if newest else None
     where = find_where(file, str(context.state.root), None)
-    stored = (await backups(where.store, where.cluster)).backups
+    stored = (await backups(where.store, where.cluster)).sound
     tests = [each.proved_at for each in stored if each.proved_at is not None]
     now = context.clock.now()
     taken = [each.taken_at for each in stored if each.taken_at <= now]  # not from a wrong clock

@@ -272,6 +272,7 @@ class FaultKind(Enum):
     UNREADABLE = "unreadable"  # it could not be opened or read
     NOT_A_SNAPSHOT = "not a snapshot"  # no database page in it
     NO_CHECKSUM = "no checksum"  # a copied member/snap/db, or a snapshot whose trailer was cut off
+    MISSING = "missing"  # from a store that should have it
     TRUNCATED = "truncated"
     CHANGED = "changed"  # the SHA-256 at its end is not that of its content
     BROKEN = "broken"  # the checksum fits, but the database inside does not hang together

@@ -58,4 +58,10 @@ STORE_CODES: dict[str, Explanation] = {
         "The newest backup or recording may have the keys of another cluster.",
         Command("backup list") + " shows the lineages. Name a backup, or add --lineage ID.",
     ),
+    "BAK-011": Explanation(
+        "A backup store has damaged or missing files",
+        "A check on this machine has found them, or the first store could not take a backup. The store is not asked.",
+        "Unless the other store has these files, they cannot be restored.",
+        "Take a new backup, and run " + Command("backup verify --repair") + ".",
+    ),
 }

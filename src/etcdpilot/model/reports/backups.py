@@ -36,6 +36,7 @@ class Backups:
     signers: tuple[str, ...] = ()  # what `signed-by` should be, if it lacks this machine's key
     recording: Recording | None = None  # None: the cluster file does not ask for `backup stream`
     by_operator: bool = False  # the operator for Kubernetes takes them, not a timer
+    damage: tuple[tuple[str, str], ...] = ()  # the URL of each damaged copy, and what is wrong
 
     @property
     def command(self) -> str:
@@ -48,3 +49,11 @@ class Backups:
         if self.wanted_every is None:
             return False
         return self.age is None or self.age > 2 * self.wanted_every
+
+
+def repair_advice(store: str | None = None, *options: str) -> Remedy:
+    return Remedy(
+        "Take a new backup. Then replace damaged files from the other store, or give them up:",
+        Command("backup save").option("--store", store),
+        Command("backup verify --repair").option("--store", store).plus("{}", list(options)),
+    )

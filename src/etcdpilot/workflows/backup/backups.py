@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import platform
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -17,7 +17,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import EtcdpilotError, Outdated, SpecError
+from etcdpilot.model.errors import EtcdpilotError, HostFailed, Outdated, SpecError
 from etcdpilot.model.etcd.releases import OLDEST_LINE
 from etcdpilot.model.etcd.v2_api import REMOVED, V2Store
 from etcdpilot.model.etcd.versions import PATTERN, Version
@@ -25,7 +25,7 @@ from etcdpilot.model.spec.backups import LastBackup, StreamSpec
 from etcdpilot.model.spec.cluster import Automatic, ClusterSpec
 from etcdpilot.model.state.restore_record import V2_ELSEWHERE, V2_IS_MISSING, V2_IS_NOT_SAVED
 from etcdpilot.state.directory import StateFolder, state_home
-from etcdpilot.state.last_backup import forget_backup, note_backup
+from etcdpilot.state.last_backup import forget_backup, note_backup, note_damage
 from etcdpilot.state.records import SAVED_CLUSTER
 from etcdpilot.state.schedules import note_scheduled_run
 from etcdpilot.workflows.context.backup_stores import LOCAL_STORE as LOCAL_STORE
@@ -35,7 +35,6 @@ from etcdpilot.workflows.context.backup_stores import store_of as store_of
 from etcdpilot.workflows.context.backup_stores import stores_of as stores_of
 
 if TYPE_CHECKING:
-    from etcdpilot.backups.catalogue import StoredBackups
     from etcdpilot.backups.interface import SnapshotStore
     from etcdpilot.backups.save import Saved
     from etcdpilot.libs.snapshot.values import Manifest
@@ -45,7 +44,7 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster_context import ClusterContext
     from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
-IN_USE = "in use"
+IN_USE, IS_DAMAGED = "in use", "damaged"
 UNATTRIBUTED = (
     "Nothing is deleted, because this machine cannot tell which backups are of this cluster. "
     "Take a backup here first, or add --lineage ID."
@@ -59,7 +58,12 @@ def is_first_store(store: SnapshotStore, wanted: ClusterSpec, root: Path) -> boo
     return store.url == (named or (root / LOCAL_STORE).absolute().as_uri()).rstrip("/")
 
 
-async def completed(saved: Saved, context: ClusterContext, store: SnapshotStore) -> Saved:
+async def completed(
+    saved: Saved,
+    context: ClusterContext,
+    store: SnapshotStore,
+    outdated: Outdatedness | None = None,
+) -> Saved:
     """Add the copy of the state directory to a new backup, and copy both to the second store."""
     from etcdpilot.workflows.backup.backup_copies import with_copy
     from etcdpilot.workflows.change.state_in_backups import keep_state_copy
@@ -70,7 +74,12 @@ async def completed(saved: Saved, context: ClusterContext, store: SnapshotStore)
     if await follows_foreign(store, saved.manifest):
         warning = f"Another cluster named {wanted.name} has backups in {store.url}. This one neither uses nor deletes them."
         saved = replace(saved, warnings=(*saved.warnings, warning))
-    if note := await keep_state_copy(wanted, root, store, saved.manifest):
+    if outdated:  # its state may lack the present CA keys, so it is not copied
+        warning = (
+            f"{outdated.what} This backup may be in a former store, or encrypted for former keys."
+        )
+        saved = replace(saved, warnings=(*saved.warnings, warning))
+    elif note := await keep_state_copy(wanted, root, store, saved.manifest):
         saved = replace(saved, notes=(*saved.notes, note))
     if context.state.places.is_shared and store.url == context.state.backups.absolute().as_uri():
         warning = "Only this machine or pod has this backup. To share backups, set backup.store in the cluster file."
@@ -129,6 +138,7 @@ async def save(
     The cluster file's `keep` applies only to `scheduled` ones."""
     from etcdpilot.backups.save import save_to_file, save_to_store
     from etcdpilot.backups.source import choose_source
+    from etcdpilot.backups.store_pair import StorePair
     from etcdpilot.backups.v2_keys import v2_exporter
     from etcdpilot.model.errors import Busy
     from etcdpilot.workflows.context.cluster_context import keep_assumed
@@ -145,18 +155,28 @@ async def save(
             connection, source, cluster, place, context.clock, v2=v2, keyring=keyring
         )
         return with_signer(saved, context.wanted)
+
+    async def save_in(store: SnapshotStore) -> Saved:
+        saved = await save_to_store(
+            connection, source, cluster, store, context.clock, scheduled=scheduled, v2=v2
+        )
+        return await completed(saved, context, store, await checking if checking else None)
+
+    first, *others = StorePair.of(place).stores
     checking = asyncio.create_task(outdated_settings(context)) if context.wanted.backup else None
     try:
-        saved = await save_to_store(
-            connection, source, cluster, place, context.clock, scheduled=scheduled, v2=v2
-        )
-        if checking and (outdated := await checking):
-            warning = f"{outdated.what} This backup may be in a former store, or encrypted for former keys."
-            saved = replace(saved, warnings=(*saved.warnings, warning))
+        saved = await save_in(first)
+    except HostFailed as error:
+        if not others:
+            raise
+        saved = await save_in(others[0])
+        note_damage(context.state, {f"{first.url}/{saved.manifest.name}": error.summary})
+        warning = f"Only the second store has this backup. {error.summary}"
+        saved = replace(saved, warnings=(*saved.warnings, warning))
     finally:
         if checking:
             checking.cancel()
-    return with_signer(await completed(saved, context, place), context.wanted)
+    return with_signer(saved, context.wanted)
 
 
 async def with_warnings(saved: Saved, context: ClusterContext) -> Saved:
@@ -218,12 +238,14 @@ async def prune(
     delete: bool,
     every: bool = False,
     stream: StreamSpec | None = None,
+    copy_state: Callable[[SnapshotStore, Manifest], Awaitable[str]] | None = None,
 ) -> Pruned:
     """The backups that the policy keeps, and the others, which are deleted if `delete`. It applies
     only to those that a schedule has taken, unless `every`. Those stay that a command reads, that
     an interrupted restore or recorded changes need, or that the store has locked. Changes are
     kept as long as `stream` says, and are deleted before the snapshots that they need."""
-    from etcdpilot.backups.catalogue import finish_deletions
+    from etcdpilot.backups.catalogue import GIVEN_UP
+    from etcdpilot.backups.interface import Protection
     from etcdpilot.backups.lineage import timeline_of
     from etcdpilot.backups.stream.chain_retention import delete_segments, expired_segments
     from etcdpilot.backups.verification import backups
@@ -237,22 +259,31 @@ async def prune(
     if lineages and not stored.attribution.is_certain and (len(lineages) > 1 or not every):
         return Pruned((), (), url=store.url, warnings=(UNATTRIBUTED,))
     rules = partial(kept, policy=policy, now=now, every=every)
-    staying = await kept_after_checks(store, stored, rules, marks=delete)
+    own = [x for x in stored.own if x in stored.backups or x.name in stored.damage]
+    staying = await kept_after_checks(store, own, stored.damage, rules, marks=delete)
+    states = {each for each in stored.files if each.endswith(".state")}
+    holder = next((x for x in reversed(own) if any(y.startswith(x.name) for y in states)), None)
     kept_names = {each.manifest.name for each in staying}
+    if delete and copy_state and len(staying) < len(own) and not stored.attribution.requested:
+        with suppress(HostFailed):  # a full store must still be pruned
+            await copy_state(store, own[-1])  # only the recovery key could check the copy there
     gone, only_hidden, chains = [], False, chains_in(store, cluster, root)
-    expired = await expired_segments(chains, now - (stream or StreamSpec()).keep, stored)
+    expired = await expired_segments(chains, now - (stream or StreamSpec()).keep)
     if delete and not await delete_segments(chains, expired.segments):
         expired = replace(
             await expired_segments(chains, datetime.min.replace(tzinfo=UTC)), segments=()
         )
-    if delete:
-        await finish_deletions(store, stored)
-    for manifest in (each for each in stored.backups if each.name not in kept_names):
-        protection = await store.protection(manifest.snapshot_name)
+    for name in (x.manifest.name for x in staying if delete and x.reasons == (IS_DAMAGED,)):
+        if name + GIVEN_UP not in stored.files and not stored.attribution.requested:
+            note_damage(StateFolder(root), {f"{store.url}/{name}": "it differs from its manifest"})
+    for manifest in (each for each in own if each.name not in kept_names):
+        is_there = manifest.snapshot_name in stored.files
+        protection = await store.protection(manifest.snapshot_name) if is_there else Protection()
         is_needed = restore and not restore.started and restore.is_of(manifest.sha256)
         reason = IN_USE if is_needed else protection.lock
         reason = reason or ("recorded changes need it" if expired.needs(manifest) else "")
-        if not every and is_ahead(manifest, stored.backups[-1]):
+        reason = reason or ("has the newest copy of the state" if manifest is holder else "")
+        if not every and is_ahead(manifest, own[-1]):
             reason = reason or "has a higher revision than the newest"
         if delete and not reason:
             reason = await discard(store, manifest, root)
@@ -274,34 +305,35 @@ def is_ahead(manifest: Manifest, newest: Manifest) -> bool:
 
 async def kept_after_checks(
     store: SnapshotStore,
-    stored: StoredBackups,
+    own: Sequence[Manifest],
+    damaged: Iterable[str],
     rules: Callable[[Sequence[Manifest]], Sequence[Kept]],
     *,
     marks: bool,
 ) -> list[Kept]:
     """Apply the rules so that a backup goes only if the next one that stays was read, and is
     intact. A damaged one fills no place, and stays as long as a sound one would."""
-    from etcdpilot.backups.catalogue import mark_verdict
+    from etcdpilot.backups.catalogue import is_foreign, mark_verdict
     from etcdpilot.backups.verification import is_as_saved
     from etcdpilot.planning.commands.retention import Kept, displacing
 
-    verdicts: dict[str, bool | None] = dict.fromkeys(stored.damaged, False)
+    verdicts: dict[str, bool | None] = dict.fromkeys(damaged, False)
     while True:
-        usable = [each for each in stored.backups if verdicts.get(each.name, True)]
+        usable = [each for each in own if verdicts.get(each.name, True)]
         staying = list(rules(usable))
-        unread = [x for x in displacing(stored.backups, staying) if x.name not in verdicts]
+        unread = [x for x in displacing(own, staying) if x.name not in verdicts]
         if not unread:
             break
         for manifest in unread:
             verdicts[manifest.name] = await is_as_saved(store, manifest)
-            if marks and verdicts[manifest.name] is False:
+            if marks and verdicts[manifest.name] is False and not is_foreign(store, manifest):
                 await mark_verdict(store, manifest.name, is_damaged=True)
-    due = {each.manifest.name for each in rules(stored.backups)}
-    for manifest in stored.backups:
+    due = {each.manifest.name for each in rules(own)}
+    for manifest in own:
         verdict = verdicts.get(manifest.name, True)
         is_displaced = bool(usable) and manifest.taken_at < usable[-1].taken_at
         if not verdict and (manifest.name in due or not is_displaced):
-            staying.append(Kept(manifest, ("unreadable" if verdict is None else "damaged",)))
+            staying.append(Kept(manifest, ("unreadable" if verdict is None else IS_DAMAGED,)))
     return staying
 
 
@@ -317,6 +349,7 @@ async def discard(store: SnapshotStore, manifest: Manifest, root: Path) -> str:
     except FileLocked:
         return "locked by the store"
     forget_backup(StateFolder(root), manifest.name)
+    note_damage(StateFolder(root), {f"{store.url}/{manifest.name}": ""})
     return ""
 
 
@@ -420,6 +453,8 @@ async def prune_both(
     """With the first store, the second one is pruned too. Each is judged by the backups that it
     has, so one that lags behind loses none that it needs. An outdated machine deletes nothing: if
     the user has asked for `every` backup, that raises Outdated."""
+    from etcdpilot.backups.store_pair import StorePair
+    from etcdpilot.workflows.change.state_in_backups import keep_state_copy
     from etcdpilot.workflows.context.cluster_context import open_cluster
 
     if wanted.has_hosts and StateFolder(root).identity() is not None:
@@ -430,16 +465,14 @@ async def prune_both(
         if outdated:
             return Pruned((), (), warnings=(f"{outdated.what} So no backup is deleted.",))
     stream = wanted.backup.stream if wanted.backup else None
-    pruned = await prune(
-        store, wanted.name, policy, root, delete=delete, every=every, stream=stream
-    )
+    copy_state = partial(keep_state_copy, wanted, root)
+    pruning = partial(prune, delete=delete, every=every, stream=stream, copy_state=copy_state)
+    pruned = await pruning(StorePair.of(store).stores[0], wanted.name, policy, root)
     if not (wanted.backup and wanted.backup.copy and is_first_store(store, wanted, root)):
         return pruned
     try:
         second = open_with_login(wanted.backup.copy, wanted, root)
-        copy = await prune(
-            second, wanted.name, policy, root, delete=delete, every=every, stream=stream
-        )
+        copy = await pruning(second, wanted.name, policy, root)
     except EtcdpilotError as error:
         warning = f"The second store was not pruned. {error.what} {error.why}".strip()
         return replace(pruned, warnings=(warning,))
@@ -468,15 +501,8 @@ async def take_backup(
     return saved
 
 
-def record_verdict(root: Path, store: SnapshotStore, manifest: Manifest, *, sound: bool) -> None:
-    """For `status`: the backup is the newest verified one, or it does not count any more."""
+def record_sound(root: Path, store: SnapshotStore, manifest: Manifest) -> None:
     from etcdpilot.backups.catalogue import is_foreign
 
-    if sound and not is_foreign(store, manifest):
+    if not is_foreign(store, manifest):
         note_verified(root, manifest, f"{store.url}/{manifest.snapshot_name}")
-    else:
-        record_damage(root, manifest.name)
-
-
-def record_damage(root: Path, name: str) -> None:
-    forget_backup(StateFolder(root), name)

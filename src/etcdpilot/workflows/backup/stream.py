@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.backups.interface import NoBucket, StoreFailed
 from etcdpilot.backups.lineage import Lineage
 from etcdpilot.backups.source import statuses_of
+from etcdpilot.backups.store_pair import StorePair
 from etcdpilot.backups.stream.chain_retention import delete_segments, expired_segments
 from etcdpilot.backups.stream.chains import Chains
 from etcdpilot.backups.stream.change_feed import OtherCluster
@@ -93,7 +94,9 @@ class StreamNotes:
         why = " ".join(f"{error.what} {error.why}".split()) if error else ""
         since = datetime.now(UTC) if error else None
         if error:
-            self.report(f"! The second store lags behind. {why} Trying again.")
+            self.report(
+                f"! One store lags behind, and only the other gets the changes. {why} Trying again."
+            )
         self._amend(lambda noted: replace(noted, uncopied_since=since, copy_trouble=why))
 
     def save_if_due(self) -> None:
@@ -221,8 +224,10 @@ async def record_once(
     noted = StateFolder(notes.root).read(RECORDING) if notes.root else None
     quota = min((member.quota for member in context.wanted.members), default=0)
     chains = replace(chains, noted=noted)
-    second = replace(notes.mirror.second) if notes.mirror else None
-    await Recorder(chains, context.connection, snapshot, notes, pace, quota, second).run()
+    if notes.mirror is not None:
+        stores = (chains.store, notes.mirror.second.store)
+        chains.store = StorePair(stores, for_recorder=True).as_store()
+    await Recorder(chains, context.connection, snapshot, notes, pace, quota).run()
 
 
 async def warn_of_release(context: ClusterContext, notes: StreamNotes) -> bool:

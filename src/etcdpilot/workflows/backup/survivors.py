@@ -203,7 +203,7 @@ class SurvivorCollector:
             if self.open_store is None:
                 return None
             store = self.open_store()
-            stored = (await backups(store, self.wanted.name)).backups
+            stored = (await backups(store, self.wanted.name)).sound
             own = [x for x in stored if x.cluster_id and as_hex(x.cluster_id) == self.old.id]
             if not own:
                 return None

@@ -25,7 +25,13 @@ from etcdpilot.observing.members.signs import with_processes
 from etcdpilot.observing.members.status import look_at_status
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.records import BACKUP_SIGNING, LAST_BACKUP, LAST_COPY, RECORDING
+from etcdpilot.state.records import (
+    BACKUP_SIGNING,
+    DAMAGED_COPIES,
+    LAST_BACKUP,
+    LAST_COPY,
+    RECORDING,
+)
 from etcdpilot.state.schedules import missing_schedules, only_members_back_up
 from etcdpilot.workflows.change.returned_members import HOST_SECONDS, answering_on_left_hosts
 
@@ -114,8 +120,9 @@ def known_backups(context: ClusterContext) -> Backups:
     newest, backup = context.state.read(LAST_BACKUP), context.wanted.backup
     age = context.clock.now() - newest.taken_at if newest else None
     missing = tuple(missing_schedules(context.wanted, context.state))
+    damage = tuple(context.state.read(DAMAGED_COPIES).items())
     if backup is None:
-        return Backups(newest, age, None, missing)
+        return Backups(newest, age, None, missing, damage=damage)
     on_members = only_members_back_up(context.wanted, context.state)
     every = interval_of(backup.on_members.schedule if on_members else backup.schedule)
     copy = None
@@ -130,9 +137,10 @@ def known_backups(context: ClusterContext) -> Backups:
     signers = (*signers, own.public) if own is not None and is_unknown else ()
     recording = context.state.read(RECORDING) if backup.stream else None
     by_operator = context.wanted.pods is not None and bool(context.wanted.pods.resource)
-    return Backups(
+    known = Backups(
         newest, age, every, missing, on_members, copy, unencrypted, signers, recording, by_operator
     )
+    return replace(known, damage=damage)
 
 
 async def health_of_cluster(context: ClusterContext) -> Health:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.spec.backups import StoreSpec
 from etcdpilot.state.directory import StateFolder
 
@@ -23,8 +24,22 @@ def keyring_of(wanted: ClusterSpec, root: Path) -> Keyring:
 
 
 def store_of(wanted: ClusterSpec, root: Path, url: str | None = None) -> SnapshotStore:
-    """The store of the cluster file, or the directory for backups in the state directory, with the
-    cluster's keys. `url`: another one, which has the settings that the cluster file gives it."""
+    """Open the store at `url` alone. Without one, open the cluster's store, which then carries the
+    second one."""
+    from etcdpilot.backups.store_pair import StorePair
+
+    first, copy = single_store(wanted, root, url), wanted.backup.copy if wanted.backup else None
+    if url is not None or copy is None:
+        return first
+    try:
+        return StorePair((first, open_with_login(copy, wanted, root))).as_store()
+    except EtcdpilotError as error:
+        return StorePair((first,), failures={copy.store: error.summary}).as_store()
+
+
+def single_store(wanted: ClusterSpec, root: Path, url: str | None = None) -> SnapshotStore:
+    """Open a store with the cluster's keys, and the settings that the cluster file gives it. The
+    default is that of the cluster file, or the directory for backups in the state directory."""
     known = wanted.backup.stores if wanted.backup else ()
     if url is None:
         url = (known[0].store if known else "") or str(root / LOCAL_STORE)
@@ -46,4 +61,4 @@ def open_with_login(store: StoreSpec, wanted: ClusterSpec, root: Path) -> Snapsh
 def stores_of(wanted: ClusterSpec, root: Path) -> tuple[SnapshotStore, ...]:
     """With the second store, if there is one."""
     copy = wanted.backup.copy if wanted.backup else None
-    return (store_of(wanted, root), *((open_with_login(copy, wanted, root),) if copy else ()))
+    return (single_store(wanted, root), *((open_with_login(copy, wanted, root),) if copy else ()))

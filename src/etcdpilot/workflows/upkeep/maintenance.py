@@ -9,10 +9,12 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import UTC, datetime
+from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge
+from etcdpilot.model.reports.backups import repair_advice
 from etcdpilot.model.reports.health import ProofOf
 from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
 from etcdpilot.model.sentences import listed
@@ -168,27 +170,55 @@ async def compare_data(cluster: MaintainedCluster) -> TaskResult:
 
 
 async def restore_a_backup(cluster: MaintainedCluster) -> TaskResult:
-    """The newest one, into a temporary cluster on this machine."""
+    """Verify the stores, and then restore the newest data into a temporary cluster."""
+    from etcdpilot.backups.verification import judge
+    from etcdpilot.libs.snapshot.values import Expected
+    from etcdpilot.workflows.backup.backups import store_of
+    from etcdpilot.workflows.backup.store_checks import StoreCheck
+
+    store, examine = store_of(cluster.wanted, cluster.root), partial(judge, expected=Expected())
+    copies = await StoreCheck(store, cluster.wanted, cluster.root, examine).everything()
+    if damaged := [each for each in copies if each.needs_repair]:
+        what = "Backups or recorded changes are damaged or missing in a store."
+        why = "\n".join(f"{each.where}: {each.verdict.faults[0].what}" for each in damaged)
+        trouble = Trouble(Task.TEST_RESTORE.value, what, why, repair_advice())
+        return TaskResult(Task.TEST_RESTORE, Outcome.FAILED, what, (trouble,))
+    has_chain = any(each.kind == "chain" for each in copies)
+    return await drill(cluster, has_chain=has_chain)
+
+
+async def drill(cluster: MaintainedCluster, *, has_chain: bool) -> TaskResult:
     from etcdpilot.backups.catalogue import mark_proved
-    from etcdpilot.backups.interface import FileLocked
+    from etcdpilot.backups.interface import StoreFailed
+    from etcdpilot.backups.stream.moments import locate
+    from etcdpilot.backups.stream.point_in_time import rebuilt
     from etcdpilot.backups.verification import snapshot_named
+    from etcdpilot.model.moments import PastMoment
     from etcdpilot.workflows.backup.backups import restore_as_test, store_of
+    from etcdpilot.workflows.context.recorded_changes import chains_in
 
     store = store_of(cluster.wanted, cluster.root)
     if store.keyring.settings.encrypt_to and not store.keyring.identities():
         by_hand = Command("backup drill --decrypt-with FILE")
         skipped = "This machine has no key to decrypt a backup. Test one by hand: " + by_hand
         return TaskResult(Task.TEST_RESTORE, Outcome.WAITING, skipped)
-    async with snapshot_named("latest", store, cluster.wanted.name) as backup:
-        manifest, place = backup.manifest, (cluster.wanted, cluster.root)
-        assert manifest is not None
-        found = await restore_as_test(backup.path, manifest.name, manifest, place)
-        if found.holds:
-            with suppress(FileLocked):
-                await mark_proved(store, manifest.proved(now()))
-            text = f"{manifest.name} was restored in {found.seconds:.1f} s, with all its keys"
-            return done(Task.TEST_RESTORE, text)
-    what = f"The backup {manifest.name} was restored in a test, but the restored data differs from the snapshot."
+    sources, texts = [snapshot_named("latest", store, cluster.wanted.name)], []
+    if has_chain and cluster.wanted.backup and cluster.wanted.backup.stream:
+        chains = chains_in(store, cluster.wanted.name, cluster.root)
+        sources.append(rebuilt(chains, await locate(chains, PastMoment())))
+    for source in sources:
+        async with source as backup:
+            place = (cluster.wanted, cluster.root)
+            found = await restore_as_test(backup.path, backup.name, backup.manifest, place)
+        if not found.holds:
+            break
+        if backup.manifest:
+            with suppress(StoreFailed):  # it may be full, or have locked the file
+                await mark_proved(store, backup.manifest.proved(now()))
+        texts.append(f"{backup.name} was restored in {found.seconds:.1f} s, with all its keys")
+    else:
+        return done(Task.TEST_RESTORE, "; ".join(texts))
+    what = f"The backup {backup.name} was restored in a test, but the restored data differs from the snapshot."
     why = "\n".join(found.found.differences)
     remedy = Remedy(
         "Take a new backup, and test it:", Command("backup save"), Command("backup drill")

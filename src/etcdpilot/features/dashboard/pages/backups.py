@@ -7,7 +7,9 @@ from collections.abc import Sequence
 from datetime import UTC, date, datetime, timedelta
 from typing import TYPE_CHECKING
 
-from etcdpilot.console.backups import backups_document
+from etcdpilot.backups.stream.periods import periods_of
+from etcdpilot.console.backups import backups_document, troubles_of
+from etcdpilot.console.moments import periods_document
 from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import Page, Visit, address, link_to, plan_address
@@ -27,12 +29,11 @@ from etcdpilot.features.dashboard.pieces import (
     whole,
 )
 from etcdpilot.model.advice import Command
-from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.units import plural, size
 
 if TYPE_CHECKING:
-    from etcdpilot.backups.stream.periods import Period
+    from etcdpilot.backups.stream.chains import Chain
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.libs.snapshot.values import Manifest
 
@@ -44,7 +45,7 @@ HEAD = ("Taken", "Revision", "Keys", "Size", "State", "Actions")
 async def backups_page(visit: Visit) -> Page:
     cluster = visit.cluster
     await cluster.list_backups(is_update=visit.is_update)
-    periods = await recorded_periods(visit)
+    chains = await recorded_chains(visit)
     stored, error = cluster.backups, cluster.no_backups
     page = Page("Backups", [], None, Command("backup list"))
     save = tag(
@@ -67,12 +68,13 @@ async def backups_page(visit: Visit) -> Page:
                 [error_view(error, cluster), old] if error else None,
                 [notice("warn", each) for each in cluster.backup_warnings],
                 notice("warn", FOREIGN) if stored.foreign else None,
+                [notice("warn", each) for each in troubles_of(stored)],
                 list_view(visit, tuple(reversed(stored.backups))),
             ]
         )
-        known = encode(periods, tagged=False) if isinstance(periods, list) else None
-        page.document = backups_document(stored) | {"listed_at": listed, "periods": known}
-    page.parts = [("backups", body), ("periods", periods_view(cluster, periods))]
+        known = periods_document(chains) if isinstance(chains, list) else {"periods": None}
+        page.document = backups_document(stored) | {"listed_at": listed, **known}
+    page.parts = [("backups", body), ("periods", periods_view(cluster, chains))]
     return page
 
 
@@ -99,7 +101,7 @@ def cells(cluster: WatchedCluster, backup: Manifest, *, changes: bool) -> list[C
     page = link_to(cluster, "backup", name=name)
     restore = plan_address(cluster, DashboardAction("restore", backup=name))
     tested = f", restored in a test on {backup.proved_at:%Y-%m-%d}" if backup.proved_at else ""
-    is_damaged = cluster.backups is not None and backup.name in cluster.backups.damaged
+    is_damaged = cluster.backups is not None and backup.name in cluster.backups.damage
     return [
         tag("a", when(backup.taken_at), href=page),
         whole(backup.revision),
@@ -140,39 +142,37 @@ def calendar(backups: Sequence[Manifest]) -> Html:
     return card(f"Backups of each of the last {number} days", tag("ol", boxes, class_="calendar"))
 
 
-async def recorded_periods(visit: Visit) -> list[Period] | EtcdpilotError | None:
+async def recorded_chains(visit: Visit) -> list[Chain] | EtcdpilotError | None:
     cluster = visit.cluster
 
-    async def find_out() -> list[Period]:
-        from etcdpilot.backups.stream.periods import periods_of
-        from etcdpilot.backups.verification import backups
+    async def find_out() -> list[Chain]:
         from etcdpilot.workflows.context.recorded_changes import chains_in
 
-        chains = await chains_in(cluster.store(), cluster.name, cluster.root).all()
-        stored = cluster.backups or await backups(cluster.store(), cluster.name)
-        return periods_of([each for each in chains if each.is_selected(stored.attribution)])
+        _, chains = await chains_in(cluster.store(), cluster.name, cluster.root).own()
+        return chains
 
     if cluster.root is None:
         return None
     return await cluster.questions.ask("periods", find_out, is_update=visit.is_update, kept=30)
 
 
-def periods_view(cluster: WatchedCluster, periods: list[Period] | EtcdpilotError | None) -> Html:
-    if isinstance(periods, EtcdpilotError) and cluster.no_backups is None:
-        return error_view(periods, cluster)
-    if not isinstance(periods, list) or not periods:
+def periods_view(cluster: WatchedCluster, chains: list[Chain] | EtcdpilotError | None) -> Html:
+    if isinstance(chains, EtcdpilotError) and cluster.no_backups is None:
+        return error_view(chains, cluster)
+    if not isinstance(chains, list) or not chains:
         return NOTHING
     rows: list[list[Content]] = [
         [
             when(each.first_second),
             when(each.until),
-            f"{each.first:,} to {each.last:,}",
+            f"{each.first:,} to {each.last:,}" + (", before a restore" if each.abandoned else ""),
             label("warn", each.gap.why) if each.gap else "–",
         ]
-        for each in reversed(periods[-SHOWN:])
+        for each in reversed(periods_of(chains)[-SHOWN:])
     ]
     caption = "Recorded changes: keys can be brought back from any moment in these periods"
-    return table(caption, ("From", "Until", "Revisions", "Gap before it"), rows)
+    problems = [notice("bad", each) for chain in chains for each in chain.problems]
+    return joined([problems, table(caption, ("From", "Until", "Revisions", "Gap before it"), rows)])
 
 
 async def save_backup(cluster: WatchedCluster) -> str:

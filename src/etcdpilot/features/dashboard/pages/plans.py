@@ -242,10 +242,10 @@ async def loss_view(visit: Visit, name: str) -> Html:
 
     await visit.cluster.list_backups(is_update=visit.is_update)
     now = await visit.ask_etcd("count", count, kept=10)
-    stored = visit.cluster.backups.backups if visit.cluster.backups else ()
-    backup = next(
-        (x for x in reversed(stored) if name in ("latest", x.name, x.name.partition("/")[2])), None
-    )
+    stored, backup = visit.cluster.backups, None
+    if stored and stored.latest:
+        whole_name = f"{visit.cluster.name}/{name.rpartition('/')[2]}"
+        backup = stored.manifest(stored.latest if name == "latest" else whole_name)
     lost = "Everything written after this backup will be missing from the cluster."
     if backup is None:
         return notice("bad", tag("strong", lost))

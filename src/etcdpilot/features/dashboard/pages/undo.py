@@ -84,7 +84,7 @@ async def undo_page(visit: Visit) -> Page:
 
 
 def wish_form(visit: Visit, wish: UndoWish) -> Html:
-    stored = visit.cluster.backups.backups if visit.cluster.backups else ()
+    stored = visit.cluster.backups.sound if visit.cluster.backups else ()
     names = {
         each.name.partition("/")[2]: time_text(each.taken_at, local=True)
         for each in reversed(stored)

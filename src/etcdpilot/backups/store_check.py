@@ -1,0 +1,126 @@
+"""Reads every copy of a cluster's backups and chains, and leaves marks on the damaged ones, so that
+a listing comes to the same judgement."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable, Collection
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+
+from etcdpilot.backups.catalogue import GIVEN_UP, StoredBackups, is_foreign, mark_verdict
+from etcdpilot.backups.interface import SnapshotStore, StoreFailed
+from etcdpilot.backups.plain_snapshot import BackupInput, NoSnapshot
+from etcdpilot.backups.stream.chains import MOST_DAMAGED, Chain, Chains
+from etcdpilot.backups.stream.segments import folder_of_chains, segment_name
+from etcdpilot.backups.v2_keys import with_v2_keys
+from etcdpilot.backups.verification import opened_backup
+from etcdpilot.libs.snapshot.values import Fault, FaultKind, Verdict
+from etcdpilot.model.advice import Advice
+
+Examiner = Callable[[BackupInput], Awaitable[Verdict]]
+NO_DAMAGE = (FaultKind.WRONG_CLUSTER, FaultKind.KEYS_DIFFER, FaultKind.NO_KEY)
+COPIED_WITHIN = timedelta(seconds=5)  # by a recorder that runs
+UNSIGNED = "Some segments are not signed. To restore from them, add --without-signature."
+
+
+@dataclass(frozen=True, slots=True)
+class CheckedCopy:
+    """A backup or a chain in one store, or a file. `damaged` names backups and segments."""
+
+    name: str
+    verdict: Verdict
+    store: SnapshotStore | None = None
+    kind: str = "snapshot"
+    damaged: tuple[str, ...] = ()
+    given_up: bool = False
+    advice: Advice = ""
+
+    @property
+    def where(self) -> str:
+        return f"{self.store.url}/{self.name}" if self.store else self.name
+
+    @property
+    def needs_repair(self) -> bool:
+        return bool(self.damaged) and not self.given_up
+
+
+async def check_backup(
+    store: SnapshotStore, stored: StoredBackups, name: str, examine: Examiner, *, is_named: bool
+) -> CheckedCopy:
+    """Verify the copy in this store. Without a key, only its SHA-256 is compared."""
+    manifest, fault = stored.manifest(name), stored.damage.get(name)
+    advice: Advice = ""
+    if manifest is None or manifest.manifest_name in stored.without_snapshot:
+        verdict = Verdict((fault or Fault(FaultKind.MISSING, "this store has no complete copy"),))
+    else:
+        try:
+            async with opened_backup(manifest, store, is_named=is_named, is_judged=True) as plain:
+                verdict = await with_v2_keys(await examine(plain), plain, store)
+        except NoSnapshot as error:
+            verdict = error.verdict
+            advice = "" if verdict.was_read else error.advice
+        except StoreFailed as error:
+            verdict = Verdict((Fault(FaultKind.UNREADABLE, error.summary),), was_read=False)
+        if (verdict.was_read or not is_damage(verdict)) and not is_foreign(store, manifest):
+            await mark_verdict(store, name, is_damaged=is_damage(verdict))
+    if not is_damage(verdict):
+        return CheckedCopy(name, verdict, store, advice=advice)
+    given_up = name + GIVEN_UP in stored.files
+    return CheckedCopy(name, verdict, store, damaged=(name,), given_up=given_up, advice=advice)
+
+
+def is_damage(verdict: Verdict) -> bool:
+    return any(each.kind not in NO_DAMAGE for each in verdict.faults)
+
+
+@dataclass
+class ChainCopy:
+    """What `chains`, of one store, must have of a chain that both stores show together. What ends
+    before `keep_since` may have been pruned there."""
+
+    chains: Chains
+    chain: Chain
+    keep_since: datetime
+
+    def __post_init__(self) -> None:
+        self.present = set(self.chains.sizes.get(self.chain.cluster_id, ()))
+        lowest = min(self.present, default=math.inf)
+        ends = (*self.chain.cut_beginning, *(each.last for each in self.chain.stretches))
+        self.bases = [
+            end.base
+            for end in ends
+            if end.until >= self.keep_since or end.base.needs_from >= lowest
+        ]
+
+    async def check(self, backups: Collection[CheckedCopy], *, marks: bool) -> CheckedCopy:
+        """Read all segments, which needs no key. `backups` includes the bases."""
+        chains, timeline = self.chains, self.chain.cluster_id
+        await self._read()
+        broken = {x: why for (chain, x), why in sorted(chains.broken.items()) if chain == timeline}
+        names = {number: segment_name(chains.cluster, timeline, number) for number in broken}
+        for number in broken if marks else ():
+            if number - 1 not in broken:
+                await mark_verdict(chains.store, names[number], is_damaged=True)
+        needed = {base.name for base in self.bases}
+        bases = [each for each in backups if each.damaged and each.name in needed]
+        reasons = [chains.missing_base(each.name) for each in bases]
+        reasons += list(dict.fromkeys(broken.values()))[:MOST_DAMAGED]
+        faults = tuple(Fault(FaultKind.BROKEN, each) for each in reasons)
+        verdict = Verdict(faults, notes=(UNSIGNED,) if chains.unsigned else ())
+        damaged = (*(each.name for each in bases), *names.values())
+        accepted = [each.given_up for each in bases]
+        accepted += [name + GIVEN_UP in chains.marks for name in names.values()]
+        name, given_up = folder_of_chains(chains.cluster) + timeline, all(accepted or [False])
+        return CheckedCopy(name, verdict, chains.store, "chain", damaged, given_up)
+
+    async def _read(self) -> None:
+        chain, timeline = self.chain, self.chain.cluster_id
+        if chain.stretches and chain.length not in self.present:
+            age = datetime.now(UTC) - chain.stretches[-1].last.until
+            await asyncio.sleep((COPIED_WITHIN - abs(age)).total_seconds())
+        first = min((base.needs_from for base in self.bases), default=chain.length + 1)
+        await self.chains.check(timeline, self.present.union(range(first, chain.length + 1)))
+        if why := await self.chains.cut_off(timeline):
+            self.chains.broken[timeline, chain.length] = why

@@ -1,0 +1,153 @@
+"""Verifies both stores of a cluster, notes the result for `doctor`, and repairs them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from pathlib import Path
+
+from etcdpilot.backups.catalogue import GIVEN_UP, StoredBackups, backups, stem_of
+from etcdpilot.backups.interface import AlreadyThere, SnapshotStore
+from etcdpilot.backups.lineage import REQUESTED
+from etcdpilot.backups.second_store import repair_backup
+from etcdpilot.backups.store_check import ChainCopy, CheckedCopy, Examiner, check_backup
+from etcdpilot.backups.store_pair import StorePair
+from etcdpilot.backups.stream.mirror import repair_segment
+from etcdpilot.backups.verification import backup_named, require_own
+from etcdpilot.libs.snapshot.values import Fault, FaultKind, Manifest, Verdict
+from etcdpilot.model.spec.backups import StreamSpec
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.planning.commands.retention import kept
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.last_backup import forget_backup, note_damage
+from etcdpilot.state.records import DAMAGED_COPIES
+from etcdpilot.workflows.backup.backups import record_sound
+from etcdpilot.workflows.context.recorded_changes import chains_in
+
+
+@dataclass
+class StoreCheck:
+    store: SnapshotStore
+    wanted: ClusterSpec
+    root: Path
+    examine: Examiner
+
+    async def one(self, word: str) -> list[CheckedCopy]:
+        """Verify the copies of the backup with this name, or of `latest`."""
+        name, _ = await backup_named(word, self.store, self.wanted.name)
+        stored = await backups(self.store, name.partition("/")[0])
+        copies = [
+            await check_backup(store, alone, name, self.examine, is_named=word != "latest")
+            for store, alone in stored.by_store.items()
+            if name in self._expected(stored, store) or alone.manifest(name)
+        ]
+        self._note(stored, [each for each in copies if name in stored.names])
+        return [*(replace(each, name=word) for each in copies), *self._failed_stores()]
+
+    async def everything(self) -> list[CheckedCopy]:
+        cluster, settings = self.wanted.name, self.wanted.backup
+        stored, chains = await chains_in(self.store, cluster, self.root).own()
+        if not stored.names and not chains:
+            require_own(stored, self.store.url)
+        stream = (settings.stream if settings else None) or StreamSpec()
+        keep_since = datetime.now(UTC) - stream.keep
+        if chains and chains[-1].stretches:  # the newest stretch is never pruned
+            keep_since = min(keep_since, chains[-1].stretches[-1].last.until)
+        copies: list[CheckedCopy] = []
+        for store, alone in stored.by_store.items():
+            segments = chains_in(store, cluster, self.root)
+            await segments.look()
+            recorded = [ChainCopy(segments, each, keep_since) for each in chains]
+            bases = {base.name for each in recorded for base in each.bases}
+            snapshots = [
+                await check_backup(store, alone, name, self.examine, is_named=True)
+                for name in sorted(self._expected(stored, store) | bases)
+            ]
+            copies += snapshots
+            copies += [await each.check(snapshots, marks=not REQUESTED.get()) for each in recorded]
+        self._note(stored, copies, is_complete=True)
+        return [*copies, *self._failed_stores()]
+
+    async def repair(self) -> list[CheckedCopy]:
+        before = await self.everything()
+        damaged = {each.where for each in before if each.damaged}
+        if not damaged:
+            return before
+        await self._replace_damaged(before)
+        after = await self._give_up(await self.everything())
+        repaired = damaged - {each.where for each in after if each.damaged}
+        return [replace(x, advice="It was repaired.") if x.where in repaired else x for x in after]
+
+    async def _replace_damaged(self, copies: Sequence[CheckedCopy]) -> None:
+        stored = await backups(self.store, self.wanted.name)
+        chains = {each: chains_in(each, self.wanted.name, self.root) for each in stored.by_store}
+        damaged = {(each.store, name) for each in copies if each.store for name in each.damaged}
+        for target, name in damaged:
+            for source in chains.keys() - {target}:
+                is_sound = (source, name) not in damaged
+                if manifest := stored.manifest(name):
+                    if manifest in stored.backups:
+                        await repair_backup(manifest, source, target, with_v2=is_sound)
+                elif is_sound:
+                    await repair_segment(name, chains[source], target)
+
+    async def _give_up(self, copies: Sequence[CheckedCopy]) -> list[CheckedCopy]:
+        """Accept the loss of what is still damaged, unless it is the newest data. Files stay."""
+        stored, chains = await chains_in(self.store, self.wanted.name, self.root).own()
+        newest = next((each for each in stored.sound if each.name == stored.latest), None)
+        if newest is None or (chains and chains[-1].has_loss_after(newest.taken_at)):
+            return list(copies)
+        for copy in copies:
+            for name in copy.damaged if copy.needs_repair else ():
+                assert copy.store is not None
+                with suppress(AlreadyThere):
+                    await copy.store.put(name + GIVEN_UP, b"No store has a sound copy.\n")
+        accepted = [replace(each, given_up=bool(each.damaged)) for each in copies]
+        self._note(stored, accepted)
+        return accepted
+
+    def _expected(self, stored: StoredBackups, store: SnapshotStore) -> set[str]:
+        """Name the backups that a store must have. It may lack what `keep` deletes, what is older
+        than all it has, and plain ones once backups are encrypted."""
+        alone, settings = stored.by_store[store], self.wanted.backup
+        lasting: Sequence[Manifest] = stored.backups
+        if settings and settings.keep:
+            lasting = [each.manifest for each in kept(lasting, settings.keep, datetime.now(UTC))]
+        if store.keyring.settings.encrypt_to:
+            lasting = [each for each in lasting if each.encryption]
+        oldest = alone.own[0].name if alone.own else ""
+        noted = StateFolder(self.root).read(DAMAGED_COPIES)
+        due = {x.name for x in lasting if x.name > oldest or f"{store.url}/{x.name}" in noted}
+        begun = {stem_of(name) for name in alone.without_manifest}
+        return stored.names & (alone.names | begun | due)
+
+    def _failed_stores(self) -> list[CheckedCopy]:
+        return [
+            CheckedCopy(
+                url, Verdict((Fault(FaultKind.UNREADABLE, why),), was_read=False), kind="store"
+            )
+            for url, why in StorePair.of(self.store).failures.items()
+        ]
+
+    def _note(
+        self, stored: StoredBackups, copies: Sequence[CheckedCopy], *, is_complete: bool = False
+    ) -> None:
+        if REQUESTED.get():
+            return
+        state, findings = StateFolder(self.root), {}
+        if is_complete:  # of the store that it was not asked to read, this says nothing
+            known = (
+                {each.store for each in self.wanted.backup.stores} if self.wanted.backup else set()
+            )
+            unread = tuple(f"{url}/" for url in known - {each.url for each in stored.by_store})
+            findings = {x: "" for x in state.read(DAMAGED_COPIES) if not x.startswith(unread)}
+        findings |= {x.where: x.verdict.faults[0].what if x.needs_repair else "" for x in copies}
+        note_damage(state, findings)
+        sound = {each.name: each.store for each in reversed(copies) if each.verdict.sound}
+        for manifest in stored.backups:
+            if store := sound.get(manifest.name):
+                record_sound(self.root, store, manifest)
+        for name in {x.name for x in copies} - {x.name for x in copies if not x.damaged}:
+            forget_backup(state, name)
