@@ -171,7 +171,6 @@ def new_key(call: Invocation, target: str | None) -> None:
     "key",
     cls=RenamedOption,
     metavar="FILE",
-    default=None,
     help="The private recovery key.",
 )
 @click.option(

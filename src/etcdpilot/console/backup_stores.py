@@ -35,7 +35,6 @@ with_store = click.option(
     "url",
     cls=RenamedOption,
     envvar="ETCDPILOT_BACKUPS",
-    default=None,
     metavar="PLACE",
     help="Where backups are: a directory, or a URL with s3://, gs:// or az://.  [default: the store in the cluster "
     "file, or the state directory]",

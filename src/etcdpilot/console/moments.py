@@ -51,7 +51,7 @@ def at_option(doing: str, *names: str) -> Callable[[Callback], Callback]:
 
 def revision_option(doing: str) -> Callable[[Callback], Callback]:
     text = f"{doing} this revision, which `backup stream` has recorded."
-    return click.option("--revision", default=None, type=click.IntRange(1), help=text)
+    return click.option("--revision", type=click.IntRange(1), help=text)
 
 
 def one_moment(

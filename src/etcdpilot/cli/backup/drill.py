@@ -49,7 +49,6 @@ if TYPE_CHECKING:
     "--etcd",
     "etcd",
     cls=RenamedOption,
-    default=None,
     help="Directory that contains etcd.  [default: that of the cluster file]",
 )
 @click.option(

@@ -29,9 +29,7 @@ if TYPE_CHECKING:
 @click.argument(
     "target", metavar="[FILE]", required=False, type=click.Path(dir_okay=False, path_type=Path)
 )
-@click.option(
-    "--member", default=None, help="Member to take the snapshot from.  [default: the healthiest]"
-)
+@click.option("--member", help="Member to take the snapshot from.  [default: the healthiest]")
 @click.option(
     "--scheduled",
     "--prune",

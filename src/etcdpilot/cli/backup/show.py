@@ -31,12 +31,11 @@ from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 @click.option("--sizes", is_flag=True, help="Show how much space each prefix takes.")
 @click.option(
     "--depth",
-    default=None,
     type=click.IntRange(1, 20),
     help="How many parts of a key make up a prefix. By default, large prefixes are divided further than small ones.",
 )
-@click.option("--revision", "at", default=None, type=int, help="Show the keys as of this revision.")
-@click.option("--limit", default=None, type=click.IntRange(1), help="Show at most this many keys.")
+@click.option("--revision", "at", type=int, help="Show the keys as of this revision.")
+@click.option("--limit", type=click.IntRange(1), help="Show at most this many keys.")
 def show(
     call: Invocation,
     url: str | None,

@@ -38,9 +38,7 @@ if TYPE_CHECKING:
     help="Compare the keys with those of the running cluster at the snapshot's revision.",
 )
 @click.option(
-    "--cluster-id",
-    default=None,
-    help="Expected cluster ID, in hex. A snapshot of another cluster is an error.",
+    "--cluster-id", help="Expected cluster ID, in hex. A snapshot of another cluster is an error."
 )
 @click.option(
     "--repair",

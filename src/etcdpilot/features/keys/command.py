@@ -147,12 +147,9 @@ async def show_keys(
 @kv.command()
 @of_cluster
 @click.argument("words", metavar="KEY [VALUE]", nargs=-1, type=click.UNPROCESSED)
-@click.option(
-    "--lease", default=None, help="Attach the key to this lease (in hex, as etcdctl prints it)."
-)
+@click.option("--lease", help="Attach the key to this lease (in hex, as etcdctl prints it).")
 @click.option(
     "--if-revision",
-    default=None,
     type=click.IntRange(0),
     help="Write only if the key was last changed at this revision; 0: only if it does not exist.",
 )

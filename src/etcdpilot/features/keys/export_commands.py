@@ -41,7 +41,6 @@ def api_option(text: str) -> Callable[[Callback], Callback]:
 @click.option(
     "--backup",
     metavar="NAME|FILE|latest",
-    default=None,
     help="Read the keys from this backup, not from the cluster.",
     shell_complete=complete_backups,
 )

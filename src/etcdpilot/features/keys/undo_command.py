@@ -34,11 +34,10 @@ EFFECTS = {"added": "to bring back", "changed": "to change back", "removed": "to
 @of_cluster
 @click.argument("names", metavar="PREFIX", nargs=-1, type=click.UNPROCESSED)
 @at_option("Undo the changes after", "--since", "--at")
-@click.option("--revision", default=None, type=click.IntRange(1), help="Go back to this revision.")
+@click.option("--revision", type=click.IntRange(1), help="Go back to this revision.")
 @click.option(
     "--backup",
     metavar="NAME|FILE|latest",
-    default=None,
     help="Go back to the keys of this backup.",
     shell_complete=complete_backups,
 )
