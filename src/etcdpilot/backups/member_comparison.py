@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.backups.source import ANSWER_SECONDS
+from etcdpilot.etcd.errors import Compacted
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.arrival import Arrival
 from etcdpilot.libs.snapshot.bbolt import BoltFile
@@ -109,8 +110,6 @@ async def present_keys(member: CoreClient, path: Path, revision: int) -> str:
 async def sampled_keys(member: CoreClient, path: Path) -> str:
     """The first difference; empty if there is none. Records that the member has compacted since
     are left out, but Compacted is raised if that leaves none."""
-    from etcdpilot.etcd.errors import Compacted
-
     compacted: Compacted | None = None
     agreed = 0
     with BoltFile.open(path) as database:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING
 
 import click
 
@@ -19,10 +18,8 @@ from etcdpilot.console.invocation import (
     Invocation,
     shared,
 )
+from etcdpilot.model.reports.status import Status
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
-
-if TYPE_CHECKING:
-    from etcdpilot.model.reports.status import Status
 
 
 @click.command(cls=HostListCommand)

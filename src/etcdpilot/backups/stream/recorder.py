@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from itertools import product
 from time import monotonic
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from etcdpilot.backups.lineage import Lineage
 from etcdpilot.backups.member_comparison import hash_of_member
@@ -39,15 +39,13 @@ from etcdpilot.backups.stream.periods import gaps_with, periods_in
 from etcdpilot.backups.stream.protection import recipients_digest
 from etcdpilot.backups.stream.segments import ChainBase, SegmentHead, TimeMark, body_of
 from etcdpilot.backups.verification import is_as_saved
+from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.libs.snapshot.continuation import NOT_KNOWN
 from etcdpilot.libs.snapshot.values import KeysHash, Manifest
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.comparison import is_quick_to_hash
 from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
-
-if TYPE_CHECKING:
-    from etcdpilot.etcd.cluster_connection import ClusterConnection
 
 TTL_PATIENCE = 0.5
 

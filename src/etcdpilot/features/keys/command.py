@@ -29,6 +29,7 @@ from etcdpilot.features.keys.arguments import (
 )
 from etcdpilot.features.keys.export_commands import diff, export, import_
 from etcdpilot.features.keys.undo_command import undo
+from etcdpilot.files.user_files import STANDARD_INPUT, read_bytes, read_text
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.inputs import FLANNEL_NETWORK, KEY_VALUE
@@ -386,7 +387,6 @@ def history(
 def flannel(where: KeyCluster, output: str, source: Path, prefix: str) -> None:
     """Check flannel's network configuration in a file, and write it to the key PREFIX/config."""
     from etcdpilot.features.keys.flannel import read_network
-    from etcdpilot.files.user_files import read_text
 
     raw = read_text(source, FLANNEL_NETWORK).encode()
     network = read_network(raw, str(source))
@@ -417,8 +417,6 @@ async def put_network(where: KeyCluster, key: str, raw: bytes) -> tuple[int, boo
 
 
 def standard_input() -> bytes:
-    from etcdpilot.files.user_files import STANDARD_INPUT, read_bytes
-
     if sys.stdin.isatty():
         click.echo("Type the value, then press Ctrl-D.", err=True)
     return read_bytes(STANDARD_INPUT, KEY_VALUE)

@@ -11,7 +11,7 @@ import sys
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import Generic, TypeVar
 
 from etcdpilot.backups.verification import backups
 from etcdpilot.console.backup_stores import find_where
@@ -26,9 +26,13 @@ from etcdpilot.features.monitor.metrics import ClusterLook, KnownBackups
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort, comparable
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.reports.certificate_rows import CertificateRow
+from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.state.records import LAST_BACKUP
 from etcdpilot.state.sizes import record_size
 from etcdpilot.workflows.context import cluster_context
+from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import (
     diagnose_cluster,
@@ -36,12 +40,6 @@ from etcdpilot.workflows.doctor.diagnose import (
     diagnose_members,
 )
 from etcdpilot.workflows.pki import certificates
-
-if TYPE_CHECKING:
-    from etcdpilot.model.findings import Finding
-    from etcdpilot.model.reports.certificate_rows import CertificateRow
-    from etcdpilot.model.reports.diagnosis import Diagnosis
-    from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 Value = TypeVar("Value")
 DIFFERENT_DATA = "DATA-002"

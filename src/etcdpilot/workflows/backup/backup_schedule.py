@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.clusterfile.edit import remove_schedule, set_backup, set_value
 from etcdpilot.files.user_files import read_text
-from etcdpilot.libs.yaml_text import read_document
+from etcdpilot.libs.yaml_text import Setting, read_document
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed, SpecError
 from etcdpilot.model.plans.plans import Plan
@@ -20,7 +20,7 @@ from etcdpilot.state.records import FORMER, SCHEDULES
 from etcdpilot.state.schedules import has_timer, note_members
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.change.edited_file import replace_text
-from etcdpilot.workflows.change.interface import Change, CurrentFile, Edit, Goal
+from etcdpilot.workflows.change.interface import Change, ChangeOutcome, CurrentFile, Edit, Goal
 from etcdpilot.workflows.context import cluster_file
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 
@@ -28,10 +28,8 @@ if TYPE_CHECKING:
     from etcdpilot.backups.host_snapshots import NotKept
     from etcdpilot.backups.interface import SnapshotStore
     from etcdpilot.backups.save import Saved
-    from etcdpilot.libs.yaml_text import Setting
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.state.directory import LockedState
-    from etcdpilot.workflows.change.interface import ChangeOutcome
     from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 

@@ -6,12 +6,13 @@ import asyncio
 from contextlib import suppress
 from itertools import count
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from etcdpilot.backups.catalogue import state_copies_of
 from etcdpilot.backups.interface import NAME, AlreadyThere, SnapshotStore, StoredFile
 from etcdpilot.backups.verification import backups
+from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.errors import Busy, EtcdpilotError
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.store_errors import StateUnavailable
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.directory import StateFolder
@@ -19,10 +20,6 @@ from etcdpilot.state.lock import locked
 from etcdpilot.state.sealed_copy import seal_state
 from etcdpilot.workflows.change.cluster_lock import tell_on_stderr
 from etcdpilot.workflows.context.backup_stores import open_with_login
-
-if TYPE_CHECKING:
-    from etcdpilot.libs.snapshot.values import Manifest
-    from etcdpilot.model.spec.cluster import ClusterSpec
 
 LARGEST = 64 * 2**20
 STORE_SECONDS = 20.0

@@ -5,18 +5,15 @@ from __future__ import annotations
 import os
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.abilities import LockPlace
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.places import LAST_COPY_FILE
-from etcdpilot.state.records import IDENTITY
+from etcdpilot.state.records import CLIENT_CA, IDENTITY, OPERATOR
 from etcdpilot.state.store import keep_elsewhere, keep_here, store_at
-
-if TYPE_CHECKING:
-    from etcdpilot.model.spec.cluster import ClusterSpec
 
 
 def state_of(wanted: ClusterSpec, root: Path) -> StateFolder:
@@ -56,7 +53,6 @@ def keep_in_secret(wanted: ClusterSpec, root: Path) -> None:
     from etcdpilot.rendering.pods import labels_of, pods_of
     from etcdpilot.state.lease import ClusterLease
     from etcdpilot.state.named_object import NamedObject
-    from etcdpilot.state.records import CLIENT_CA, OPERATOR
     from etcdpilot.state.secret_store import RecordSecret
 
     require_no_records(wanted, root)

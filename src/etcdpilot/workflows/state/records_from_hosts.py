@@ -8,34 +8,31 @@ import asyncio
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed, Outdated, Refused, SpecError
 from etcdpilot.model.sentences import listed, quoted
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.users import ROOT, operator_user
 from etcdpilot.model.state.generations import LOGINS as LOGINS_PART
+from etcdpilot.model.state.generations import Generation
+from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.observing.generations import read_generations
 from etcdpilot.observing.lost_state import identity_of_hosts, marker
 from etcdpilot.observing.recorded_state import open_connection, remember_identity
 from etcdpilot.planning.checks.outdated import outdated_file
 from etcdpilot.state import records
+from etcdpilot.state.directory import LockedState
 from etcdpilot.state.export import move_records
 from etcdpilot.state.generations import digests_of_parts
 from etcdpilot.state.restores import note_former
 from etcdpilot.state.users import digest_of, note_login, password_of, password_record
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.change.outdated_copies import cluster_ids_of, latest, needed_edits
+from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.machines import document_of
-
-if TYPE_CHECKING:
-    from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-    from etcdpilot.model.state.generations import Generation
-    from etcdpilot.model.state.observation import Observation
-    from etcdpilot.state.directory import LockedState
-    from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 # Of those in an outdated copy, a later change has finished these.
 PASSING = (OperationKind.FIRST_START, OperationKind.REPLACEMENT, OperationKind.RESTORE)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.user_files import read_bytes, read_password, read_text
@@ -16,10 +15,7 @@ from etcdpilot.state import sealed_copy
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import export_state, import_state, opened_export
 from etcdpilot.state.lock import locked
-from etcdpilot.workflows.context.selected_cluster import need_credentials
-
-if TYPE_CHECKING:
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster, need_credentials
 
 SHORTEST = 16
 

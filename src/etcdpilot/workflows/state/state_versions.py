@@ -20,11 +20,10 @@ from etcdpilot.state.record_types import file_record
 from etcdpilot.state.records import NEVER_REVERTED
 from etcdpilot.state.shared_document import SharedDocument, records_in
 from etcdpilot.state.shared_problems import StateFault
-from etcdpilot.state.vault import name_of
+from etcdpilot.state.vault import Vault, VaultSight, name_of
 from etcdpilot.workflows.state.share import shared_records, with_entry
 
 if TYPE_CHECKING:
-    from etcdpilot.state.vault import Vault, VaultSight
     from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 REPAIRED = (

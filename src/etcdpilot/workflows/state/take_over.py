@@ -7,13 +7,14 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from etcdpilot.backups.catalogue import list_backups
-from etcdpilot.backups.interface import read_all
+from etcdpilot.backups.interface import SnapshotStore, read_all
 from etcdpilot.backups.lineage import REQUESTED, Attribution, Lineage, timeline_of
+from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.observing.clock import SystemClock
@@ -42,11 +43,6 @@ from etcdpilot.workflows.change.state_in_backups import LARGEST, may_be_a_copy, 
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
 from etcdpilot.workflows.state.records_from_hosts import catch_up, trusted_by_members
 from etcdpilot.workflows.state.share import share, shared_records
-
-if TYPE_CHECKING:
-    from etcdpilot.backups.interface import SnapshotStore
-    from etcdpilot.libs.snapshot.values import Manifest
-    from etcdpilot.model.spec.cluster import ClusterSpec
 
 COMMAND = "state take-over"
 CLAIM = OpenOperation(OperationKind.TAKE_OVER, ("state", "take-over", "--this-copy"))

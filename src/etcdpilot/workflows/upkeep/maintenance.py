@@ -10,7 +10,6 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge
@@ -24,6 +23,8 @@ from etcdpilot.planning.commands.maintenance import due_tasks, intervals
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.schedules import note_scheduled_run
 from etcdpilot.state.upkeep import TASKS, only_run
+from etcdpilot.workflows.change.interface import ChangeOutcome
+from etcdpilot.workflows.change.status import health_of_cluster
 from etcdpilot.workflows.upkeep.expiry import certificates_result
 from etcdpilot.workflows.upkeep.notifications import notify
 from etcdpilot.workflows.upkeep.repairs import repair_problems
@@ -33,9 +34,6 @@ from etcdpilot.workflows.upkeep.unattended import (
     Proposed,
     change_unattended,
 )
-
-if TYPE_CHECKING:
-    from etcdpilot.workflows.change.interface import ChangeOutcome
 
 
 async def run(
@@ -152,8 +150,6 @@ async def defragment(cluster: MaintainedCluster) -> TaskResult:
 
 async def compare_data(cluster: MaintainedCluster) -> TaskResult:
     """Members that do not answer are for `doctor` to report."""
-    from etcdpilot.workflows.change.status import health_of_cluster
-
     async with cluster.opened() as context:
         health = await health_of_cluster(context)
     found = next((each for each in health.proofs if each.what is ProofOf.SAME_DATA), None)
