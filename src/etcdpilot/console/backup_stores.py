@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
-from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import replace
 from functools import partial
@@ -21,7 +21,7 @@ from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
-    from etcdpilot.backups.interface import SnapshotStore
+    from etcdpilot.backups.interface import SnapshotStore, StoredFile
     from etcdpilot.backups.keyring import Keyring
     from etcdpilot.backups.plain_snapshot import BackupInput
     from etcdpilot.libs.snapshot.bbolt import BoltFile
@@ -159,10 +159,13 @@ def names_in(store: SnapshotStore) -> list[str]:
     import asyncio
     from concurrent.futures import ThreadPoolExecutor
 
-    with ThreadPoolExecutor(1) as thread:
+    from etcdpilot.backups.interface import NAME, NotThere
+
+    files: tuple[StoredFile, ...] = ()
+    with ThreadPoolExecutor(1) as thread, suppress(NotThere):
         files = thread.submit(asyncio.run, store.list()).result()
     manifests = (x.name for x in files if x.name.endswith(".json") and x.name.count("/") == 1)
-    return sorted({name.partition("/")[0] for name in manifests})
+    return sorted({name.partition("/")[0] for name in manifests if NAME.fullmatch(name)})
 
 
 def only_name_in(url: str) -> str:

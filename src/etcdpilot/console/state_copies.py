@@ -5,12 +5,15 @@ from __future__ import annotations
 import os
 import sys
 from contextlib import suppress
+from pathlib import Path
 
 import click
 
 from etcdpilot.console.dialog import ask
 from etcdpilot.console.text import wrapped
+from etcdpilot.files.user_files import read_text
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.inputs import DECRYPTION_KEY
 
 PASSPHRASE = "ETCDPILOT_PASSPHRASE"
 TRUST_STATE_COPY = click.option(
@@ -29,7 +32,7 @@ def believes(doubt: str, *, is_trusted: bool) -> bool:
 
 def given_recovery_key(public: str) -> str:
     """Return the private key if the user has given it. The keys may be only for the backups."""
-    from etcdpilot.state.sealed_copy import needs_passphrase
+    from etcdpilot.state.sealed_copy import is_for_age, needs_passphrase
     from etcdpilot.workflows.context.shared_places import key_files
     from etcdpilot.workflows.state.state_copies import recovery_key
 
@@ -37,7 +40,10 @@ def given_recovery_key(public: str) -> str:
         return recovery_key(public, None, passphrase)
     for file in key_files():
         with suppress(SpecError):
-            return recovery_key(public, file, passphrase)
+            private = recovery_key(public, file, passphrase)
+            # The copies may be for an earlier recovery key.
+            texts = (read_text(Path(each), DECRYPTION_KEY) for each in key_files())
+            return "\n".join(texts) if is_for_age(public) else private
     return ""
 
 

@@ -32,6 +32,20 @@ START = datetime(2024, 1, 1, tzinfo=UTC)
 ACTIONS = ("save",) * 5 + ("prune", "prune", "restore", "lose", "damage", "renew")
 
 
+@pytest.mark.parametrize("lineage", ["", "2"])
+def test_a_successor_is_told_from_a_restore_although_older_backups_name_no_lineage(lineage):
+    def require_one(revision):
+        lost = replace(MANIFEST, cluster_id=1, lineage="", taken_at=START)
+        later = replace(
+            lost, cluster_id=2, lineage=lineage, revision=revision, taken_at=START + timedelta(1)
+        )
+        Attribution.of(Lineage(), (lost, later)).require_one({"1", "2"}, (), "store")
+
+    require_one(2_000_000_000)
+    with pytest.raises(UnclearLineage):
+        require_one(1)
+
+
 class Owner:
     """A cluster. `written` has the names of its backups, and `sound` those that are intact."""
 

@@ -11,6 +11,7 @@ from etcdpilot.console import documents
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import (
     Finder,
+    names_in,
     other_folder,
     with_cluster,
     with_lineage,
@@ -49,6 +50,8 @@ def list_(call: Invocation, url: str | None) -> None:
         click.echo(documents.dump(document | periods_document(chains) | {"warnings": warnings}))
         return
     say(views.backups_text(stored, where.store.url))
+    if not stored.manifests and (names := names_in(where.store)):
+        say(f"It has backups of {', '.join(names)}. The cluster file is for {where.cluster}.")
     if chains:
         say(periods_text(chains))
     for warning in warnings:

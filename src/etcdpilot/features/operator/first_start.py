@@ -27,6 +27,7 @@ from etcdpilot.workflows.context.store_survey import survey_stores
 from etcdpilot.workflows.state.lost_site import is_site_lost, recover_state
 from etcdpilot.workflows.state.take_over import StateRequest
 
+STORE_SECONDS = 60.0
 CHOICE = "To let the operator start it, set `spec.start.from` to `latest` or `empty`."
 
 
@@ -35,7 +36,7 @@ async def settle_first_start(report: ResourceReport, cluster: SelectedCluster) -
     start = report.resource["spec"].get("start") or {}
     if start.get("from") == "empty" or not await is_unbuilt(report, StateFolder(cluster.state)):
         return
-    survey = await survey_stores(cluster.wanted, cluster.state)
+    survey = await survey_stores(cluster.wanted, cluster.state, seconds=STORE_SECONDS)
     if source := start.get("from"):
         report.write({"startedFrom": source})
         words = "--at latest" if source == "latest" and survey.has_changes else source

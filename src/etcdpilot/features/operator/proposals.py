@@ -208,7 +208,8 @@ async def restore(request: OperatorRequest, cluster: SelectedCluster, gate: Appr
         if not (gate.wish.state is RUNNING and before is not None and before.started):
             source = await stack.enter_async_context(source_of(request, cluster))
             snapshot = source.snapshot
-            gate.wish = replace(gate.wish, request=source.pinned.text, warnings=source.warnings)
+            warnings = tuple(for_reader(each, gate.report.name) for each in source.warnings)
+            gate.wish = replace(gate.wish, request=source.pinned.text, warnings=warnings)
         restoring = SnapshotRestore(snapshot, options_of(request))
         gate.restore = lambda: restoring.restore
         await execute(cluster.file, cluster.state, restoring.change, gate)

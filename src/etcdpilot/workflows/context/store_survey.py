@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import math
+import re
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from etcdpilot.backups.interface import NotThere, SnapshotStore
+from etcdpilot.backups.keyring import Keyring
+from etcdpilot.backups.stream.chains import Chains
+from etcdpilot.backups.stream.protection import SegmentKeys
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError
@@ -17,6 +22,7 @@ from etcdpilot.state.sealed_copy import needs_passphrase
 from etcdpilot.workflows.context.backup_stores import open_with_login, store_of
 
 GLANCE_SECONDS = 4.0
+MANIFEST = re.compile(r"Z-([0-9]{1,19})-\w+\.json$")
 
 
 @dataclass
@@ -26,7 +32,25 @@ class StoreSurvey:
     wanted: ClusterSpec
     stores: list[SnapshotStore] = field(default_factory=list)
     unknown: list[str] = field(default_factory=list)
-    has_changes: bool = False
+    saved: int = 0  # the revision of the newest snapshot
+    recorded: float = 0  # and of the last recorded change
+
+    @property
+    def has_changes(self) -> bool:
+        """Tell whether the recording reaches the newest snapshot. It may have ended long ago."""
+        return self.recorded >= max(self.saved, 1)
+
+    async def look_into(self, store: SnapshotStore, seconds: float) -> None:
+        files = await asyncio.wait_for(store.list(f"{self.wanted.name}/"), seconds)
+        if not (revisions := [int(x[1]) for file in files if (x := MANIFEST.search(file.name))]):
+            return
+        self.stores.append(store)
+        self.saved = max(self.saved, revisions[-1])
+        before, self.recorded = self.recorded, math.inf  # a long or damaged recording counts
+        chains = Chains(store, self.wanted.name, SegmentKeys(Keyring()))
+        found = await asyncio.wait_for(chains.all(), seconds)
+        if not found or found[-1].stretches:
+            self.recorded = max(before, found[-1].stretches[-1].last.last if found else 0)
 
     @property
     def advice(self) -> Remedy:
@@ -51,17 +75,8 @@ async def survey_stores(
         try:
             with suppress(NotThere):
                 store = store_of(wanted, root, url) if url else open_with_login(place, wanted, root)
-                files = await asyncio.wait_for(store.list(f"{wanted.name}/"), scaled(seconds))
-                if any(each.name.endswith(".json") for each in files):
-                    survey.stores.append(store)
-                    survey.has_changes |= await has_changes(store, wanted.name)
+                await survey.look_into(store, scaled(seconds))
         except (EtcdpilotError, TimeoutError) as error:
             why = error.what if isinstance(error, EtcdpilotError) else "It does not answer."
             survey.unknown.append(f"It is unknown whether {place.store} has backups. {why}")
     return survey
-
-
-async def has_changes(store: SnapshotStore, cluster: str) -> bool:
-    with suppress(TimeoutError):
-        return bool(await asyncio.wait_for(store.list(f"{cluster}.stream/"), GLANCE_SECONDS))
-    return True  # the store has just answered, so the list is long

@@ -23,6 +23,8 @@ from etcdpilot.workflows.context.store_survey import survey_stores
 from etcdpilot.workflows.state import take_over
 from etcdpilot.workflows.state.take_over import NoStateCopy, StateRequest, has_lost_shared_state
 
+AGAIN = Command("restore", again=True)
+
 
 def knows_cluster(state: StateFolder) -> bool:
     if has_lost_shared_state(state) and not (state.root / LAST_COPY_FILE).exists():
@@ -63,7 +65,10 @@ async def recover_state(cluster: SelectedCluster, request: StateRequest, url: st
 
 
 async def check_predecessor(
-    cluster: SelectedCluster, url: str | None, tell: Callable[[Advice], None]
+    cluster: SelectedCluster,
+    url: str | None,
+    tell: Callable[[Advice], None],
+    again: Command = AGAIN,
 ) -> None:
     """Before `latest` is restored, name a cluster that has ended before this one began. Refuse if
     this one is empty: it was probably built by mistake, after the loss of the other."""
@@ -78,10 +83,10 @@ async def check_predecessor(
             continue
         earlier, present = (attribution.lineage_of(timeline_of(x[-1])) for x in (others, own))
         what = f"{store.url} also has backups of an earlier cluster with this name."
-        to_earlier = Command("restore --lineage {}", earlier, again=True)
+        to_earlier = again.option("--lineage", earlier)
         if any(each.keys for each in own):
             return tell(Remedy(f"! {what} To restore that one instead:", to_earlier))
-        to_present = Command("restore --lineage {}", present, again=True)
+        to_present = again.option("--lineage", present)
         raise UnclearLineage(
             f"{what} Nothing was changed.",
             why="The snapshots of the present cluster have no keys.",
