@@ -13,7 +13,7 @@ from lab.kubernetes.cluster import PATIENCE, Kubeadm, use_api_server
 from lab.probes import until
 from lab.site import Site
 from tests.extent import only_long
-from tests.kubernetes.nodes import problems_in
+from tests.kubernetes.nodes import problems_in, wait_for_log
 from tests.kubernetes.repairs import (
     MEANT,
     adopt,
@@ -82,6 +82,24 @@ def test_a_rolling_restart_keeps_the_quorum(cluster: Kubeadm, tmp_path: Path) ->
     assert site.healthy()
 
 
+def test_a_wrong_option_is_corrected_in_the_manifest(cluster: Kubeadm, tmp_path: Path) -> None:
+    nodes = cluster.lab.hosts[:3]
+    node = nodes[1]
+    before = manifests_of(nodes)
+    mistake = f"/--listen-peer-urls/s/{node.address}/{nodes[0].address}/"
+    node.run(f"sed -i '{mistake}' /etc/kubernetes/manifests/etcd.yaml")
+    wait_for_log(node, "cannot assign requested address")
+
+    hosts = ",".join(f"admin@{each.address}" for each in nodes)
+    laptop = Site(cluster.lab, tmp_path)
+    done = laptop.run("repair", "--host", hosts, "--yes", timeout=2 * PATIENCE)
+
+    print(done.stdout, done.stderr)
+    assert "Old files" in done.stdout and "Cluster file" not in done.stdout
+    assert manifests_of(nodes) == before  # the kubelet would also run a copy in this directory
+    cluster.wait_for_api(node)
+
+
 def test_a_rescue_is_finished_after_all_certificates_have_expired(
     cluster: Kubeadm, tmp_path: Path
 ) -> None:
@@ -109,7 +127,11 @@ def test_a_lost_quorum_is_recovered_and_the_nodes_that_return_are_stopped(
         each.power_cut()
         each.unplug()
 
+    words = ("--host", f"admin@{node.address}", "--etcd-dir", str(cluster.etcd), "--yes")
+    asked = Site(cluster.lab, tmp_path).run("repair", *words, code=3, timeout=2 * PATIENCE)
+    print(asked.stdout, asked.stderr)
     lost = ("--lost", "h2", "--lost", "h3")
+    assert "gone for good?" in asked.stderr and " ".join(lost) in asked.stderr
     site, said = repair(cluster, tmp_path, [node], *lost, killed_at="after:11")
 
     assert "last" in config_maps(node)
