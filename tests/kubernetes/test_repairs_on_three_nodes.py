@@ -92,9 +92,10 @@ def test_a_wrong_option_is_corrected_in_the_manifest(cluster: Kubeadm, tmp_path:
 
     hosts = ",".join(f"admin@{each.address}" for each in nodes)
     laptop = Site(cluster.lab, tmp_path)
-    done = laptop.run("repair", "--host", hosts, "--yes", timeout=2 * PATIENCE)
+    done = laptop.run("repair", "--host", hosts, "--yes", code=None, timeout=2 * PATIENCE)
 
-    print(done.stdout, done.stderr)
+    print(done.stdout, done.stderr, node.output_of("journalctl -u kubelet -n 300"))
+    assert done.returncode == 0
     assert "Old files" in done.stdout and "Cluster file" not in done.stdout
     assert manifests_of(nodes) == before  # the kubelet would also run a copy in this directory
     cluster.wait_for_api(node)

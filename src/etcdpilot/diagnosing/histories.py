@@ -7,9 +7,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
+from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.libs.identifiers import as_hex, cluster_id
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.edits import AccessEdit, FileEdit, member_edits
+from etcdpilot.model.edits import AccessEdit, FileEdit, Rejoin, member_edits
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
@@ -50,9 +51,22 @@ def with_histories(found: list[Finding], evidence: ClusterEvidence) -> list[Find
     if len(histories) < 2:
         return [*found, *alone_by_mistake(evidence)]
     split = split_finding(histories, evidence)
+    if not evidence.managed:
+        split = replace(split, remedy=Remedy(split.remedy, edits=unwritten_strays(histories)))
     wait = f"First choose the data to keep: {split.rule}."
     rest = (each for each in found if each.rule not in MISLED)
     return [split, *(replace(each, remedy=wait) if chooses(each) else each for each in rest)]
+
+
+def unwritten_strays(histories: Sequence[History]) -> Iterator[Rejoin]:
+    """Let a member join that has never stored a key, and for whose first start a quorum waits."""
+    (kept, *_), *others = histories
+    awaited = [each for each in kept.members if kept.leader and not each.client_urls]
+    for copy in (each[0] for each in others if len(each) == 1):
+        place = copy.place
+        is_awaited = place and any(each.is_at(place.peer_urls) for each in awaited)
+        if place and is_awaited and copy.revision == 1 and "enable-v2" not in place.options:
+            yield Rejoin(target_of(place))
 
 
 def without_choosing_starts(found: list[Finding], evidence: ClusterEvidence) -> Iterator[Finding]:

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from etcdpilot.diagnosing.cluster_state import is_forming, quorum_of
+from etcdpilot.diagnosing.cluster_state import is_forming, quorum_of, statuses_of
 from etcdpilot.diagnosing.data_remedies import (
     LOOK_AT_ALL,
     adding,
@@ -24,7 +24,7 @@ from etcdpilot.diagnosing.unit_edits import directives, failure_of, set_directiv
 from etcdpilot.diagnosing.unit_faults import files_at_fault
 from etcdpilot.libs.systemd_failures import failures
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.edits import AccessEdit, FileEdit, ServiceEdit, member_edits
+from etcdpilot.model.edits import AccessEdit, BinaryEdit, FileEdit, ServiceEdit, member_edits
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -264,6 +264,9 @@ def repair_of(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> 
         return change
     if files := files_at_fault(crash, member.seen):
         return Remedy(*dict.fromkeys(file_repair(each, member, evidence) for each in files))
+    is_of_binary = crash.failure in ("EXEC", "core-dump") and not suspects(crash, member.seen)
+    if is_of_binary and (binary := new_binary(member, evidence)):
+        return binary
     return (unit_repair if crash.failure else host_repair)(crash, member, evidence)
 
 
@@ -366,6 +369,17 @@ def unit_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
     )
 
 
+def new_binary(member: FailedMember, evidence: ClusterEvidence) -> Remedy | None:
+    """Advise the release that it has last run. A missing directory may be a disk, or a typo."""
+    installed = installed_as(member.asked, evidence)
+    folder, name = posixpath.split(installed.program if installed else "")
+    if name != "etcd" or all(each.path != folder for each in member.seen.used_files):
+        return None
+    of_peers = {each.version for each in statuses_of(evidence).values()}
+    release = member.log.version or (of_peers.pop() if len(of_peers) == 1 else member.data.version)
+    return Remedy(BinaryEdit(target_of(member.asked), f"{folder}/{name}", release))
+
+
 def former_user(member: FailedMember, evidence: ClusterEvidence) -> Remedy | None:
     """Advise the owner of its data as `User`, if the unit has changed later than the data."""
     seen = member.seen
@@ -385,6 +399,8 @@ def file_repair(file: BadFile, member: FailedMember, evidence: ClusterEvidence) 
     target, user = target_of(member.asked), member.asked.user
     if file.barrier and file.barrier.path != file.path:
         is_far = file.barrier.path != posixpath.dirname(file.path)
+        if is_far and file.barrier.path.endswith("/etcd"):  # its own, and opened to nobody else
+            return Remedy(AccessEdit(target, file.barrier.path, user, "u+x"))
         return Remedy(AccessEdit(target, file.barrier.path, mode="a+x", is_guess=is_far))
     if file.barrier and file.role == "ExecStart":
         return Remedy(AccessEdit(target, file.path, mode="a+rx"))
@@ -394,6 +410,8 @@ def file_repair(file: BadFile, member: FailedMember, evidence: ClusterEvidence) 
         return Remedy(AccessEdit(target, file.path, user, "u+rX", is_guess=is_foreign))
     if evidence.managed:
         return ""  # `apply` writes it
+    if file.role == "ExecStart" and (binary := new_binary(member, evidence)):
+        return binary
     if file.role == "WorkingDirectory":  # its data may be on a disk that is not mounted
         is_guess = is_of_data and not member.data.has_wal
         return Remedy(AccessEdit(target, file.path, user, creates=True, is_guess=is_guess))

@@ -5,6 +5,7 @@ Every script can be repeated. Contents go through stdin, because they may hold s
 
 from __future__ import annotations
 
+import asyncio
 import io
 import json
 import posixpath
@@ -15,13 +16,17 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.corrections import MemberCorrection
-from etcdpilot.model.edits import AccessEdit, FileEdit, ServiceEdit
+from etcdpilot.model.edits import AccessEdit, BinaryEdit, FileEdit, ServiceEdit
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.releases.binaries import replacement_for
 
 STARTING = "starting"
 READ = '[ ! -e "$1" ] || cat -- "$1"'
 REMOVE = 'rm -f -- "$1" && sync -f /etc'
+PROCESSOR = '[ "$(head -c 2 -- "$1")" != "#!" ] && uname -m || ! echo "It is a script." >&2'
+# $1 the binary, $2 the name under which it is kept. The new one is there, with the ending .new.
+SWITCH = '[ ! -e "$2.new" ] || { ln -- "$1" "$2"; mv -T -- "$2.new" "$1" && sync -f -- "$1"; }'
 
 # $1 the path, $2 the size of its content, $3 the file whose owner and mode it gets, $4 its mode if
 # there is none. A link stays a link.
@@ -54,7 +59,13 @@ systemctl -q stop -- "$1"
 systemctl -q reset-failed -- "$1" 2>/dev/null
 systemctl start --no-block -- "$1" || :
 """
-RESTART_POD = f"trap '' HUP PIPE\n({STOP_ETCD}) && ({START_ETCD})"
+# The kubelet starts no pod while it waits for an API server that hangs without this member.
+RESTART_POD = rf"""{FUNCTIONS}trap '' HUP PIPE
+ran=$(pod_process)
+({STOP_ETCD}) && ({START_ETCD}) || exit
+[ -n "$ran" ] || ! grep -qs 'etcd-servers=https://127.0.0.1:2379$' "$manifests/kube-apiserver.yaml" ||
+    end 30 $(processes_of kube-apiserver)
+"""
 
 # These print the ID of the process, STARTING, or nothing.
 UNIT_PROCESS = rf"""
@@ -115,6 +126,11 @@ class ForeignMember:
             content = await self.unedited(edit)
             if content is not None and edit.before is not None:
                 await self.write(correction.copy_of(edit.path), content, like=edit.path)
+        for binary in () if self.unfinished() else correction.edits:
+            if isinstance(binary, BinaryEdit):
+                processor = await self.run(f"replacing {binary.path}", PROCESSOR, binary.path)
+                content = await asyncio.to_thread(replacement_for, binary, processor.decode())
+                await self.write(f"{correction.copy_of(binary.path)}.new", content, mode="755")
         await self.write(self.record_path, json.dumps(encode(correction)).encode(), mode="600")
 
     async def finish(self) -> None:
@@ -139,6 +155,8 @@ class ForeignMember:
             match edit:
                 case FileEdit() if (content := await self.unedited(edit)) is not None:
                     await self.write(edit.path, with_hunks(content, edit))
+                case BinaryEdit(path=path):
+                    await self.run(f"replacing {path}", SWITCH, path, correction.copy_of(path))
                 case AccessEdit():
                     for command in edit.commands:
                         await self.run(f"changing {edit.path}", '"$@"', *map(str, command.words))

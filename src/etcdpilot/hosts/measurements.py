@@ -18,6 +18,18 @@ from etcdpilot.model.state.locks import printable
 
 SECONDS = 60.0
 
+# Ends a script whose $4 is the address of the member.
+FIREWALL = r"""
+if command -v firewall-cmd >/dev/null && firewall-cmd --state >/dev/null 2>&1; then
+    device='' zone=''
+    [ -z "$4" ] || device=$(ip -o addr show to "$4" 2>/dev/null | sed -n '1s/^[0-9]*: *\([^ @]*\).*/\1/p')
+    [ -z "$device" ] || zone=$(firewall-cmd --get-zone-of-interface="$device" 2>/dev/null) || zone=''
+    say firewall firewalld zone "$zone"
+elif command -v ufw >/dev/null && ufw status 2>/dev/null | grep -q '^Status: active'; then
+    say firewall ufw
+fi
+exit 0
+"""
 # $1 data directory, $2 addresses to measure the way to, $3 names to look up, $4 its own address.
 MEASURE = r"""
 say() { printf '%s\0' "$@"; }
@@ -41,20 +53,12 @@ for name in $names; do
     command -v getent >/dev/null || break
     getent ahosts "$name" >/dev/null || say unresolved "$name"
 done
-if command -v firewall-cmd >/dev/null && firewall-cmd --state >/dev/null 2>&1; then
-    device='' zone=''
-    [ -z "$4" ] || device=$(ip -o addr show to "$4" 2>/dev/null | sed -n '1s/^[0-9]*: *\([^ @]*\).*/\1/p')
-    [ -z "$device" ] || zone=$(firewall-cmd --get-zone-of-interface="$device" 2>/dev/null) || zone=''
-    say firewall firewalld zone "$zone"
-elif command -v ufw >/dev/null && ufw status 2>/dev/null | grep -q '^Status: active'; then
-    say firewall ufw
-fi
 for address in $addresses; do
     command -v ping >/dev/null || break
     say ping "$address $(ping -n -q -c 20 -i 0.05 -W 1 "$address" 2>&1)"
 done
-exit 0
 """
+MEASURE += FIREWALL
 
 # Accepts connections on these ports until its input ends, if systemd's tool for that exists.
 LISTEN = r"""

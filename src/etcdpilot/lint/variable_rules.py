@@ -72,6 +72,9 @@ def open_quote(fragment: Fragment, line: re.Match[str]) -> Iterator[LintFinding]
     value = line["value"]
     quote = value[:1]
     if quote in ("'", '"') and (value.count(quote) == 1 or re.search(r"\n[ \t]*ETCD_\w+=", value)):
+        first_line = value.partition("\n")[0].rstrip()
+        end = line.start("value") + len(first_line)
+        is_one_word = re.fullmatch(r""".[^\s'"\\]*[\w/]""", first_line)
         yield LintFinding(
             "LINT-005",
             Severity.ERROR,
@@ -80,4 +83,5 @@ def open_quote(fragment: Fragment, line: re.Match[str]) -> Iterator[LintFinding]
             f"has a quote {quote} that is not closed in its line",
             "systemd makes the next lines a part of the value.",
             "Close the quote.",
+            edits=(Edit(fragment.place(end, end), quote),) if is_one_word else (),
         )

@@ -217,7 +217,27 @@ class Rejoin:
         return {"kind": "rejoin", **self.target.document}
 
 
-MemberEdit = FileEdit | AccessEdit | ServiceEdit | Rejoin
+@dataclass(frozen=True, slots=True)
+class BinaryEdit:
+    """Installs etcd in the place of a binary that is missing or cannot run."""
+
+    target: EditTarget
+    path: str
+    release: str  # as far as it is known: 3.5.21, 3.5, or empty
+    folder: str = ""  # of `--etcd-dir`
+    is_guess: bool = False
+
+    @property
+    def wording(self) -> Remedy:
+        program = f"etcd {self.release}".strip()
+        return Remedy(f"Install {program} as {self.path}{self.target.on_host}.")
+
+    @property
+    def document(self) -> dict[str, Any]:
+        return {"kind": "binary", **self.target.document, "path": self.path}
+
+
+MemberEdit = FileEdit | AccessEdit | ServiceEdit | Rejoin | BinaryEdit
 
 
 def member_edits(advice: Advice) -> tuple[MemberEdit, ...]:

@@ -9,13 +9,16 @@ from typing import assert_never
 
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.edits import BinaryEdit
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.spec.cluster import Archive, Automatic, Directory, Package, Source, Wheel
 from etcdpilot.releases.local_binaries import (
+    ARCHITECTURES,
     HERE,
     LocalBinary,
     in_wheel,
+    named,
     require_trusted_programs,
     version_of,
 )
@@ -55,6 +58,21 @@ def provide_now(source: Source, version: Version, architecture: str) -> Path:
             return unpacked_package(source, version, architecture)
         case _:
             assert_never(source)
+
+
+def replacement_for(edit: BinaryEdit, processor: str) -> bytes:
+    """Return a binary of the member's release. `processor` is the output of `uname -m`."""
+    architecture = ARCHITECTURES.get(processor.strip(), processor.strip())
+    if edit.folder and architecture == HERE:
+        given = named(edit.folder)
+        if not edit.release or str(given.version).split(".")[:2] == edit.release.split(".")[:2]:
+            return (given.directory / "etcd").read_bytes()
+    elif PATTERN.fullmatch(edit.release):
+        source = Directory(edit.folder) if edit.folder else Automatic()
+        folder = provide_now(source, Version.parse(edit.release), architecture)
+        return (folder / "etcd").read_bytes()
+    what = f"{edit.target.name} needs the binary of etcd {edit.release or 'in its release'}."
+    raise SpecError(what, remedy="Repeat this with `--etcd-dir` and a directory that has it.")
 
 
 def checked_directory(directory: Path, version: Version, architecture: str) -> Path:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from dataclasses import dataclass
 
 from etcdpilot.console.advice import say
@@ -14,6 +15,9 @@ from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.workflows.backup.backups import save
 from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+KEPT_SNAPSHOTS = 3
+KEPT_SECONDS = 7 * 24 * 3600  # of several attempts, the first has the most valuable one
 
 
 @dataclass(kw_only=True)
@@ -35,6 +39,9 @@ class RepairDialog(Terminal):
             file = context.state.root / f"before-repair-{context.clock.now():%Y%m%dT%H%M%SZ}.db"
             try:
                 self.report.backup = (await save(context, file)).where
+                for old in sorted(file.parent.glob("before-repair-*.db"))[:-KEPT_SNAPSHOTS]:
+                    if time.time() - old.stat().st_mtime > KEPT_SECONDS:
+                        old.unlink()
             except EtcdpilotError as error:
                 say(wrapped("! ", f"Going on without a backup. {error.what}"))
 

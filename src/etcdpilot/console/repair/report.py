@@ -10,12 +10,12 @@ from etcdpilot.console.advice import selection
 from etcdpilot.console.documents import finding_document, plan_document
 from etcdpilot.console.text import clean, marked, wrapped
 from etcdpilot.model.corrections import MemberCorrection
-from etcdpilot.model.edits import AccessEdit, ServiceEdit
+from etcdpilot.model.edits import AccessEdit, BinaryEdit, ServiceEdit
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.steps.correction_steps import CorrectMembers, RecordCorrections
-from etcdpilot.model.steps.steps import MoveDataAside, Step
+from etcdpilot.model.steps.steps import InstallBinaries, MoveDataAside, Step, WriteFiles
 
 
 @dataclass
@@ -33,6 +33,12 @@ class RepairReport:
         match step:
             case MoveDataAside():
                 self.kept.append((step.member, f"{step.path}.aside-*"))
+            case InstallBinaries() if self.cluster_file:
+                self.kept += [(name, "/usr/local/bin/*.before-etcdpilot") for name in step.members]
+            case WriteFiles() if self.cluster_file:
+                paths = ((name, file.path) for name, files in step.files for file in files)
+                units = (each for each in paths if each[1].endswith(".service"))
+                self.kept += [(x, f"{path}{{,.d/*}}.before-etcdpilot") for x, path in units]
             case RecordCorrections():
                 for each in step.corrections:
                     self.kept += [(each.target.host, path) for path in each.old_files]
@@ -76,6 +82,10 @@ def changes_of(correction: MemberCorrection) -> list[str]:
     for edit in correction.edits:
         if isinstance(edit, AccessEdit):
             changes += map(str, edit.commands)
+        elif isinstance(edit, BinaryEdit):
+            changes.append(
+                f"install {edit.path}, and keep any old one as {correction.copy_of(edit.path)}"
+            )
         elif isinstance(edit, ServiceEdit) and edit.unmasks:
             changes.append(f"unmask {edit.unit}")
     return [each + correction.target.on_host for each in changes]

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
-from etcdpilot.diagnosing.start_faults import entries_of
 from etcdpilot.diagnosing.views.member import MemberViews, Mistake
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.etcd.etcd_option_table import OptionKind
@@ -14,7 +13,6 @@ from etcdpilot.model.etcd.etcd_options import BY_NAME
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.installed import FileRole
 from etcdpilot.rendering.process_options import options_that_differ
 
 PEER_URLS = ("initial-advertise-peer-urls", "listen-peer-urls")
@@ -65,7 +63,9 @@ def wrong_urls(member: MemberViews) -> Iterator[Mistake]:
     is_suspect = is_unreached and not member.state.runs_in_vain and not is_served
     theirs = {x for each in member.others for x in each.seen.addresses} - member.seen.addresses
     is_suspect |= not own and any(url.host in theirs for url in advertised)
-    if (is_half_local or is_suspect) and not (is_balanced and own == [] and advertised):
+    if (is_half_local or is_suspect) and not (
+        is_balanced and not own and advertised and not member.crash
+    ):
         yield from other_than(member.client_url, member, *CLIENT_URLS)
 
 
@@ -76,29 +76,6 @@ def lost_address(member: MemberViews) -> Iterator[Mistake]:
         for name in (PEER_URLS[0], CLIENT_URLS[0]):
             right = member.value(name).replace(f"//{old}:", f"//{new}:")
             yield member.differs(name, right, f"its host has the address {new}", is_guess=True)
-
-
-def without_options(member: MemberViews) -> Iterator[Mistake]:
-    """Report a file that is empty or gone, or a drop-in that systemd does not read.
-
-    The unit of a package still gives it a name and a data directory, so it may run, on localhost.
-    """
-    entries = entries_of(member.evidence)
-    peers = [member.peer_url, *urls_in(*(url for each in entries for url in each.peer_urls))]
-    is_expected = any(x.host in member.seen.addresses and not x.is_loopback for x in peers)
-    is_bare = member.options.keys() <= {"name", "data-dir"}
-    if not (is_bare and is_expected) and not (member.crash and not member.options):
-        return
-    file = member.installed.files[-1]
-    is_unread = file.role is FileRole.UNIT and "[Service]" not in file.text
-    state = "lacks the line [Service]" if is_unread else "has no URLs, so a file may be missing"
-    what = f"Its options are missing: {file.path} {state if file.text.strip() else 'is empty'}."
-    why = "It starts with etcd's defaults."
-    if "listen-client-urls" in member.served and not is_unread:
-        why += " Its journal has the options with which it last served."
-        yield Mistake("CLU-070", what, why, member.served)
-    else:
-        yield Mistake("CLU-070", what, why, todo="Put its options back, and restart it.")
 
 
 def other_than(
@@ -175,8 +152,7 @@ def wrong_key_pairs(member: MemberViews) -> Iterator[Mistake]:
         for name, path in zip(names, fitting[0], strict=True) if len(fitting) == 1 else ():
             if path != member.installed.path(name):
                 why = f"the files do not match: the key of {fitting[0][0]} is {fitting[0][1]}"
-                is_misnamed = fitting[0][0].endswith((".key", "-key.pem"))  # better rename them
-                yield member.differs(name, path, why, is_guess=is_misnamed)
+                yield member.differs(name, path, why)
 
 
 def missing_ca(member: MemberViews) -> Iterator[Mistake]:

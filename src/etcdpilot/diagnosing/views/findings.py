@@ -8,7 +8,7 @@ from dataclasses import replace
 from etcdpilot.diagnosing.option_edits import change_options, file_edits, installed_as, target_of
 from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.start_faults import failed_members
-from etcdpilot.diagnosing.views import comparisons, surroundings
+from etcdpilot.diagnosing.views import comparisons, surroundings, whole_files
 from etcdpilot.diagnosing.views.member import MemberViews, Mistake
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import ServiceEdit
@@ -83,7 +83,9 @@ def mistakes_of(member: MemberViews) -> list[Mistake]:
     is_read = member.options and "config-file" not in member.options
     compared = [each for rule in rules for each in rule(member)] if is_read else []
     outdated = list(comparisons.not_in_force(member))
-    for kind in (misread, comparisons.without_options(member), compared, linted, outdated):
+    lost = list(whole_files.without_options(member))
+    mended = [each for each in lost if each.edits]
+    for kind in (mended, misread, lost, compared, whole_files.lost_ca(member), linted, outdated):
         if causes := [each for each in kind if each.is_cause]:
             return causes
     return [*outdated, *(linted or compared)]
@@ -107,6 +109,7 @@ def remedy_for(member: MemberViews, mistakes: Sequence[Mistake]) -> Remedy:
     is_empty = StartFault.LOST_DATA in member.faults and not finds_data
     is_guess = is_empty or any(each.is_guess or not each.is_cause for each in mistakes)
     edits = list(file_edits(installed, changed.files, is_guess=is_guess))
+    edits += (replace(edit, is_guess=is_guess) for each in mistakes for edit in each.edits)
     by_hand = [x.linted.remedy for x in mistakes if x.linted and not (x.changes or x.linted.edits)]
     by_hand += [each.todo for each in mistakes if not edits]
     remedy = Remedy(

@@ -52,7 +52,10 @@ def lint_mistakes(member: MemberViews) -> Iterator[Mistake]:
         is_guess = finding.rule == MISFIT and not finding.correction
         mistake = Mistake(finding.rule, what, finding.why, {}, is_cause, is_guess, finding)
         setting = next((each for each in settings if each.place.touches(place)), None)
-        if setting and (name := nearest(setting.option, releases[-1])):
+        name = setting and nearest(setting.option, releases[-1])
+        if setting and finding.rule == BAD_VALUE and setting.option in BY_NAME:
+            name = setting.option  # it may have a newer name too
+        if setting and name:
             is_ignored = (
                 files.in_force is not files.launch and setting.source is not SettingSource.CONFIG
             )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import field, replace
 from functools import cached_property
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.diagnosing.start_faults import NOT_READ, FailedMember
@@ -13,6 +13,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Advice
+from etcdpilot.model.edits import FileEdit
 from etcdpilot.model.etcd.etcd_options import BY_NAME
 from etcdpilot.model.etcd.etcd_values import why_not_meant
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
@@ -41,6 +42,7 @@ class Mistake:
     is_guess: bool = False
     linted: LintFinding | None = None
     todo: Advice = ""  # if no edit is known
+    edits: tuple[FileEdit, ...] = ()  # of whole files
 
 
 class MemberViews:
@@ -52,7 +54,7 @@ class MemberViews:
         self.data = failed.data if failed else NOT_READ
         self.faults = {each.fault for each in failed.faults} if failed else set()
         self.crash = failed.log.crash if failed and not self.faults & OF_HOST else None
-        self.served = failed.log.served_with if failed and not failed.works else {}
+        self.served = failed.log.served_with if failed else {}
         self.others: list[MemberViews] = []
         self.first_peers = [
             (name, url)
@@ -171,7 +173,7 @@ class MemberViews:
         """Return the value with which it has last served, if its journal has all its options."""
         return self.served.get(option, "" if "listen-client-urls" in self.served else None)
 
-    def differs(self, option: str, right: str | None, why: str, **traits: bool) -> Mistake:
+    def differs(self, option: str, right: str | None, why: str, **traits: Any) -> Mistake:
         value = self.options.get(option) or "not set"
         what = f"`{option}` is {value}, but {why}."
-        return Mistake("CLU-070", what, "", {option: right or None}, linted=None, todo="", **traits)
+        return Mistake("CLU-070", what, "", {option: right or None}, **traits)

@@ -39,7 +39,7 @@ NANOSECONDS = {
     "h": 3600 * 10**9,
 }
 LARGEST = {OptionKind.INT: 2**63 - 1, OptionKind.UINT: 2**64 - 1, OptionKind.BYTES: 2**63 - 1}
-TOO_FEW_BYTES = {"quota-backend-bytes": 16384, "max-request-bytes": 32}
+TOO_FEW_BYTES = {"quota-backend-bytes": 16384, "max-request-bytes": 2048}
 ROTATION_KEYS = {
     "maxsize": int,
     "maxage": int,
@@ -134,7 +134,7 @@ def why_not_meant(name: str, value: str) -> str:
     if name in ("quota-backend-bytes", "max-request-bytes") and 0 < number <= TOO_FEW_BYTES[name]:
         unit = _meant_unit(name, number)
         return (
-            f"is {number} bytes, so etcd refuses every write; "
+            f"is {number} bytes, so etcd refuses writes; "
             f"{number} {unit} are {number * UNITS[unit]} bytes"
         )
     if name == "election-timeout" and 0 < number < 20:
@@ -143,7 +143,8 @@ def why_not_meant(name: str, value: str) -> str:
 
 
 def _meant_unit(name: str, number: int) -> str:
-    return "GiB" if name == "quota-backend-bytes" and number <= 100 else "MiB"
+    larger, smaller = ("GiB", "MiB") if name == "quota-backend-bytes" else ("MiB", "KiB")
+    return larger if number <= 100 else smaller
 
 
 def meant_value(option: Option, text: str) -> str | None:

@@ -90,6 +90,7 @@ class HostView:
     data_folders: frozenset[str] = frozenset()  # those with a WAL, at or near its data directory
     running: Mapping[str, str] | None = field(default=None, repr=False)  # options of its process
     key_pairs: tuple[tuple[str, str], ...] = ()  # certificate and key; read only after a crash
+    right_cas: tuple[tuple[str, str | None, str], ...] = ()  # path, its text, and the right one
     log_files: int = 0  # of its WAL and its raft snapshots
     complaints: tuple[str, ...] = ()  # recent lines of its journal about handshakes and names
 

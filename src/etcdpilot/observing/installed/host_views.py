@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from itertools import product
@@ -60,6 +61,26 @@ async def with_host_view(member: InstalledMember) -> InstalledMember:
         running=options if is_comparable else None,
     )
     return replace(member, seen=view)
+
+
+def with_right_cas(member: InstalledMember, everyone: Sequence[InstalledMember]) -> InstalledMember:
+    """Find the CA files that all others have alike, if only theirs has signed its certificate."""
+    from etcdpilot.pki.certificate_parser import chain
+
+    others = [each for each in everyone if each.machine is not member.machine]
+    right = []
+    for side in ("", "peer-"):
+        with suppress(OSError, EtcdpilotError, ValueError):
+            option = f"{side}trusted-ca-file"
+            (path,) = {each.path(option) for each in everyone}
+            (theirs,) = {each.machine.read(path) for each in others}
+            leaf = member.machine.read(member.path(f"{side}cert-file"))
+            folder, _, name = path.rpartition("/")
+            own = member.machine.read(path) if name in member.machine.names(folder) else None
+            is_public = b"PRIVATE" not in theirs + (own or b"")
+            if is_public and chain(leaf, theirs) and not (own and chain(leaf, own)):
+                right.append((path, None if own is None else own.decode(), theirs.decode()))
+    return replace(member, seen=replace(member.seen, right_cas=tuple(dict.fromkeys(right))))
 
 
 def with_key_pairs(member: InstalledMember) -> InstalledMember:

@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from etcdpilot.libs.systemd_failures import failure_in
+from etcdpilot.model.etcd.etcd_values import why_not_meant
 from etcdpilot.model.reports.starts import LogReport, UnitReport
 from etcdpilot.observing.starts.log_endings import (
     NEXT_RUN,
@@ -20,7 +21,7 @@ from etcdpilot.observing.starts.log_endings import (
 )
 from etcdpilot.rendering.process_options import environment_options, flag_options
 
-VARIABLE = re.compile(r'used environment variable.{1,20}?(ETCD_\w+)(?:=|".{9,20}?:")(.*)"}')
+VARIABLE = re.compile(r'used environment variable.{1,20}?(ETCD_\w+)(?:=|".{9,20}?:")(.*?)(?:"})?$')
 DATA = re.compile(r'(?:embed: data dir = |"starting an etcd server".*"data-dir":")([^"\\]+)')
 CRITICAL = ("0", "1", "2")  # priorities of the journal
 REFUSED_START = re.compile("Failed with result|repeated too quickly")  # no process need have run
@@ -78,7 +79,7 @@ def served_options(lines: list[str]) -> dict[str, str]:
         with suppress(ValueError, KeyError):
             if line == NEXT_RUN:
                 options = {}
-            elif SERVES.search(line):
+            elif SERVES.search(line) and is_meant(options, served):
                 served = options
             elif variable := VARIABLE.search(line):
                 options |= environment_options({variable[1]: json.loads(f'"{variable[2]}"')})
@@ -87,3 +88,9 @@ def served_options(lines: list[str]) -> dict[str, str]:
             elif data := DATA.search(line):
                 options = ({} if "config-file" in options else options) | {"data-dir": data[1]}
     return served
+
+
+def is_meant(options: dict[str, str], earlier: dict[str, str]) -> bool:
+    """Tell whether a run counts. etcd also serves without its file, or with an absurd limit."""
+    is_bare = options.keys() == {"name", "data-dir"} and "listen-client-urls" in earlier
+    return not is_bare and not any(why_not_meant(*each) for each in options.items())

@@ -39,7 +39,7 @@ from etcdpilot.observing.installed.consumers import (
     is_here,
     probes_in,
 )
-from etcdpilot.observing.installed.host_views import with_host_view, with_key_pairs
+from etcdpilot.observing.installed.host_views import with_host_view, with_key_pairs, with_right_cas
 from etcdpilot.observing.members.client_paths import admission_of, try_names
 from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.members.external import require_permission
@@ -75,6 +75,7 @@ CERTIFICATES_EVERY = timedelta(minutes=5)
 # Lines in a member's log about others that called it. They are not the reason why it stopped.
 ABOUT_OTHERS = re.compile("rejected connection|request cluster ID mismatch")
 RETURNED = "CLU-025"  # looked for each time, unlike the findings about certificates
+BLOCKED = "CLU-011"  # likewise
 
 
 async def diagnose_external_cluster(
@@ -84,6 +85,7 @@ async def diagnose_external_cluster(
     *,
     effort: Effort | None = None,
     deep: bool = False,
+    probes_ports: bool = False,
 ) -> Diagnosis:
     """Of a cluster that is known by its endpoints."""
     known = known_before = with_recent_certificates(earlier)
@@ -118,7 +120,7 @@ async def diagnose_external_cluster(
     evidence = replace(
         evidence,
         name=name or evidence.name,
-        findings=known.findings,
+        findings=tuple(each for each in known.findings if each.rule != BLOCKED),
         unseen_certificates=known.unseen_certificates,
         certificates_at=known.certificates_at,
         admission=admission,
@@ -134,6 +136,17 @@ async def diagnose_external_cluster(
     if crashed := {x.asked.host for x in failed_members(evidence) if x.log.crash and not x.works}:
         paired = (with_key_pairs(x) if x.files and x.host in crashed else x for x in installed)
         evidence = replace(evidence, installed=tuple(paired))
+    if failing := {x.asked.host for x in failed_members(evidence) if not x.works}:
+        compared = (
+            with_right_cas(x, installed) if x.host in failing else x for x in evidence.installed
+        )
+        evidence = replace(evidence, installed=tuple(compared))
+    if hosts and (failing or deep or probes_ports):
+        from etcdpilot.workflows.doctor.firewalls import firewall_findings
+
+        evidence = replace(
+            evidence, findings=(*await firewall_findings(installed), *evidence.findings)
+        )
     if is_in_doubt(evidence):
         async with open_endpoints(config) as connection:
             evidence = await with_copies(evidence, connection)

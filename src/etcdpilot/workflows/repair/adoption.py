@@ -35,6 +35,13 @@ async def adopt(evidence: ClusterEvidence, options: AdoptionOptions, home: Path)
     return folder / "cluster.yaml"
 
 
+def discard_if_unused(file: Path) -> bool:
+    """Delete the cluster file unless a change has begun with it, and tell whether it is gone."""
+    if not any(clusters_of(StateFolder(state_root(file.parent, read_file(file)[0].name)))):
+        file.unlink()
+    return not file.exists()
+
+
 def earlier_adoption(evidence: ClusterEvidence) -> Path | None:
     """Return the file with which a repair has changed these hosts, unless they were rebuilt."""
     seen = {x.data.value.cluster_id for x in evidence.starts if isinstance(x.data, Known)} - {""}
