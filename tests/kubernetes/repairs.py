@@ -61,7 +61,7 @@ def manifests_of(nodes: Iterable[Host]) -> dict[tuple[str, str], bytes]:
     return {
         (node.name, file.name): file.read_bytes()
         for node in nodes
-        for file in (node.root / "etc/kubernetes/manifests").iterdir()
+        for file in (node.root / "etc/kubernetes/manifests").glob("[!.]*")  # as the kubelet
     }
 
 

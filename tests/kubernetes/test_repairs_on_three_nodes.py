@@ -92,12 +92,10 @@ def test_a_wrong_option_is_corrected_in_the_manifest(cluster: Kubeadm, tmp_path:
 
     hosts = ",".join(f"admin@{each.address}" for each in nodes)
     laptop = Site(cluster.lab, tmp_path)
-    done = laptop.run("repair", "--host", hosts, "--yes", code=None, timeout=2 * PATIENCE)
+    done = laptop.run("repair", "--host", hosts, "--yes", timeout=2 * PATIENCE)
 
-    print(done.stdout, done.stderr, node.output_of("journalctl -u kubelet -n 300"))
-    assert done.returncode == 0
     assert "Old files" in done.stdout and "Cluster file" not in done.stdout
-    assert manifests_of(nodes) == before  # the kubelet would also run a copy in this directory
+    assert manifests_of(nodes) == before
     cluster.wait_for_api(node)
 
 
@@ -129,8 +127,8 @@ def test_a_lost_quorum_is_recovered_and_the_nodes_that_return_are_stopped(
         each.unplug()
 
     words = ("--host", f"admin@{node.address}", "--etcd-dir", str(cluster.etcd), "--yes")
-    asked = Site(cluster.lab, tmp_path).run("repair", *words, code=3, timeout=2 * PATIENCE)
-    print(asked.stdout, asked.stderr)
+    home = {"XDG_STATE_HOME": str(tmp_path / "state")}  # without the adoptions of other tests
+    asked = Site(cluster.lab, tmp_path).run("repair", *words, code=3, env=home, timeout=PATIENCE)
     lost = ("--lost", "h2", "--lost", "h3")
     assert "gone for good?" in asked.stderr and " ".join(lost) in asked.stderr
     site, said = repair(cluster, tmp_path, [node], *lost, killed_at="after:11")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import replace
 from pathlib import Path
 
@@ -16,11 +17,18 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.starts import BadFile, FileState, ListedFile, UnitReport
 from etcdpilot.model.state.installed import HostView, InstalledMember
-from etcdpilot.observing.installed.host_views import with_key_pairs
+from etcdpilot.observing.installed.host_views import with_key_pairs, with_right_cas
 from etcdpilot.observing.starts.units import journal_report
 from etcdpilot.workflows.change.failed_starts import question_about
-from lab.mistakes.certificates import key_pem, leaf_pem
-from tests.unit.diagnosing.installed_files import CONFIG, START, UNIT, after_edits, install, layouts
+from lab.mistakes.certificates import CA, FORMER_CA, ca_pem, key_pem, leaf_pem
+from tests.unit.diagnosing.installed_files import (
+    CONFIG,
+    START,
+    UNIT,
+    after_edits,
+    install,
+    layouts,
+)
 from tests.unit.doctor_evidence import cluster_evidence, dead
 from tests.unit.start_evidence import EMPTY, SERVES, STOPS, all_down, fatal, seen
 
@@ -243,6 +251,7 @@ def corrected(root: Path, only: InstalledMember, **changes):
         ("quota-backend-bytes", "8", "8"),
         ("election-timeout", "5", "5"),
         ("pre-vote", "enabled", "true"),
+        ("max-request-bytes", "1536", "1536"),
         ("log-level", "infoo", "info"),
         ("grpc-keepalive-timeout", "20", "20s"),
         ("grpc-keepalive-timeout", "3", "3"),
@@ -311,6 +320,58 @@ def test_lost_options_come_back_from_the_journal(tmp_path: Path) -> None:
     only = member(tmp_path, 1, dict.fromkeys(sound(1)))
     assert corrected(tmp_path, only) == {}
     assert corrected(tmp_path, only, log=journal(sound(1))) == sound(1)
+
+
+@pytest.mark.parametrize(
+    ("layout", "old", "new"),
+    [
+        ("variables", "(?s).*", ""),
+        ("drop-in", "(?s).*", ""),
+        ("config", "(?s).*", ""),
+        ("variables", "LISTEN_CLIENT_URLS=", 'LISTEN_CLIENT_URLS="'),
+        ("drop-in", r"\[Service\]", ""),
+        ("config", "listen-client", "\tlisten-client"),
+        ("config", "listen-client", "  listen-client"),
+    ],
+)
+def test_a_file_that_is_empty_or_misread_is_mended(tmp_path: Path, layout, old, new) -> None:
+    files = layouts(sound(2))[layout]
+    *_, path = files
+    files[path] = re.sub(old, new, files[path])
+    second = member(tmp_path, 2, layout=layout)
+    second = replace(install(tmp_path / "h2", files), seen=second.seen)
+    edits = member_edits(with_second(tmp_path, second, ENDS)[0].remedy)
+    assert edits[0].path == path and not any(each.is_guess for each in edits)
+    assert after_edits(tmp_path / "h2", edits).options == sound(2)
+
+
+def test_lost_options_are_not_taken_from_peers_that_disagree(tmp_path: Path) -> None:
+    second = member(tmp_path, 2, dict.fromkeys(sound(2)))
+    installed = (member(tmp_path, 1, {"snapshot-count": "7"}), second, member(tmp_path, 3))
+    starts = (start_of(second, ENDS),)
+    assert not certain_edits(cluster_evidence(dead(2), installed=installed, starts=starts))
+
+
+@pytest.mark.parametrize(
+    ("own", "third", "signer", "is_copied"),
+    [
+        (None, CA, CA, True),
+        ("", CA, CA, True),
+        (FORMER_CA, CA, CA, True),
+        (CA, CA, CA, False),
+        (None, FORMER_CA, CA, False),
+        (None, CA, FORMER_CA, False),
+    ],
+)
+def test_a_ca_is_copied_only_if_all_evidence_agrees(tmp_path: Path, own, third, signer, is_copied):
+    installed = [member(tmp_path, n, {"peer-trusted-ca-file": "/pki/ca.crt"}) for n in (1, 2, 3)]
+    for number, ca in enumerate((CA, own, third), 1):
+        files = {} if ca is None else {"/pki/ca.crt": ca and ca_pem(ca)}
+        install(tmp_path / f"h{number}", files | {"/pki/m2.crt": leaf_pem("m2", ca=signer)})
+    installed[1] = with_right_cas(installed[1], installed)
+    starts = (start_of(installed[1], ENDS),)
+    edits = certain_edits(cluster_evidence(dead(2), installed=tuple(installed), starts=starts))
+    assert [each.after for each in edits[:1]] == ([ca_pem(CA)] if is_copied else [])
 
 
 def test_a_member_that_runs_with_only_the_defaults_of_its_package_is_named(tmp_path: Path) -> None:

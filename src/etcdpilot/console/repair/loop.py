@@ -30,7 +30,7 @@ from etcdpilot.console.repair.report import RepairReport
 from etcdpilot.console.restores import after_text
 from etcdpilot.console.text import indented, wrapped
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.edits import member_edits, spec_edits
+from etcdpilot.model.edits import BinaryEdit, member_edits, spec_edits
 from etcdpilot.model.errors import Busy, EtcdpilotError, LeftUnhealthy, LockLost, Refused
 from etcdpilot.model.next_step import RESTORES, ManualTask, NextStep, Question, Repair, Topic
 from etcdpilot.model.reports.diagnosis import Diagnosis
@@ -40,11 +40,12 @@ from etcdpilot.state.restores import unfinished
 from etcdpilot.workflows.backup import restore
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.commands.table import open_change
+from etcdpilot.workflows.context.cluster_file import read_file
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster, diagnose_external_cluster
 from etcdpilot.workflows.members.adopt import AdoptionOptions
 from etcdpilot.workflows.members.in_place import correct_in_place
 from etcdpilot.workflows.repair import external
-from etcdpilot.workflows.repair.adoption import adopt, earlier_adoption
+from etcdpilot.workflows.repair.adoption import adopt, discard_if_unused, earlier_adoption
 from etcdpilot.workflows.repair.external import REPAIR, next_external_step, question_about_guess
 from etcdpilot.workflows.repair.next_step import next_step
 from etcdpilot.workflows.repair.rebuild import Rebuild
@@ -59,7 +60,8 @@ LATE_TOPICS = {"REF-043": Topic.DATA_LOSS, "CLU-001": Topic.HISTORY, "CLU-002": 
 ADOPTION = (
     "This repair needs an adoption. Under systemd, members that get new files run etcdpilot's unit "
     "and binaries from then on, with the same options. Replaced files are kept as "
-    "*.before-etcdpilot. Manifests of kubeadm are not edited. The cluster file is below {}."
+    "*.before-etcdpilot. Manifests of kubeadm are not edited. It may stop, change and start "
+    "the members on all these hosts, also on those that you have not named: {}."
 )
 
 
@@ -79,6 +81,21 @@ class RepairLoop:
 
     def run(self) -> None:
         """Return when nothing needs a repair. Otherwise raise what is left to do."""
+        try:
+            self.run_rounds()
+        except Refused as refusal:
+            file = self.report.cluster_file
+            is_advised = any(each.selects for each in refusal.advice.commands)
+            if (
+                file
+                and refusal.code in DECLINED
+                and not is_advised
+                and discard_if_unused(Path(file))
+            ):
+                self.report.cluster_file = None
+            raise
+
+    def run_rounds(self) -> None:
         ctx = click.get_current_context()
         for _ in range(MOST_ROUNDS):
             # The files that were read over SSH last as long as their context.
@@ -108,7 +125,9 @@ class RepairLoop:
     async def look(self) -> tuple[Diagnosis, NextStep | None]:
         if isinstance(self.cluster, endpoints.ExternalCluster):
             self.config = self.cluster.config()
-            diagnosis = await diagnose_external_cluster(self.config, self.cluster.name)
+            diagnosis = await diagnose_external_cluster(
+                self.config, self.cluster.name, probes_ports=True
+            )
             return diagnosis, await next_external_step(
                 self.config, diagnosis, self.tried_for(diagnosis)
             )
@@ -223,12 +242,18 @@ class RepairLoop:
         command = repair.command
         if command == REPAIR:
             home = self.scratch or state_home()
-            self.use(asyncio.run(adopt(diagnosis.evidence, self.adoption, home)))
-            say(wrapped("! ", ADOPTION.format(state_home() / "adopted")))
+            file = asyncio.run(adopt(diagnosis.evidence, self.adoption, home))
+            self.use(file)
+            hosts = (f"{each.host} ({each.name})" for each in read_file(file)[0].members)
+            say(wrapped("! ", ADOPTION.format(", ".join(hosts))))
             return
         dialog = self.dialog(saves=not (command and command.verb in RESTORES))
         if command is None:
-            asyncio.run(correct_in_place(self.config, member_edits(repair.remedy), dialog))
+            edits = [
+                replace(x, folder=self.adoption.etcd_dir) if isinstance(x, BinaryEdit) else x
+                for x in member_edits(repair.remedy)
+            ]
+            asyncio.run(correct_in_place(self.config, edits, dialog))
         elif command.verb in RECOVERIES:
             self.recover(repair, command, dialog)
         else:
