@@ -16,7 +16,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.corrections import MemberCorrection
-from etcdpilot.model.edits import AccessEdit, BinaryEdit, FileEdit, ServiceEdit
+from etcdpilot.model.edits import AccessEdit, BinaryEdit, FileEdit, ServiceEdit, SwapEdit
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.releases.binaries import replacement_for
@@ -25,7 +25,8 @@ STARTING = "starting"
 READ = '[ ! -e "$1" ] || cat -- "$1"'
 REMOVE = 'rm -f -- "$1" && sync -f /etc'
 PROCESSOR = '[ "$(head -c 2 -- "$1")" != "#!" ] && uname -m || ! echo "It is a script." >&2'
-# $1 the binary, $2 the name under which it is kept. The new one is there, with the ending .new.
+# $1 a file, $2 the name under which it is kept. The new one is there, with the ending .new.
+STAGE = '[ -e "$2" ] || cp -aLT -- "$1" "$2.new" && sync -f -- "$1"'
 SWITCH = '[ ! -e "$2.new" ] || { ln -- "$1" "$2"; mv -T -- "$2.new" "$1" && sync -f -- "$1"; }'
 
 # $1 the path, $2 the size of its content, $3 the file whose owner and mode it gets, $4 its mode if
@@ -126,12 +127,20 @@ class ForeignMember:
             content = await self.unedited(edit)
             if content is not None and edit.before is not None:
                 await self.write(correction.copy_of(edit.path), content, like=edit.path)
-        for binary in () if self.unfinished() else correction.edits:
-            if isinstance(binary, BinaryEdit):
-                processor = await self.run(f"replacing {binary.path}", PROCESSOR, binary.path)
-                content = await asyncio.to_thread(replacement_for, binary, processor.decode())
-                await self.write(f"{correction.copy_of(binary.path)}.new", content, mode="755")
+        if self.unfinished() is None:
+            await self.stage(correction)
         await self.write(self.record_path, json.dumps(encode(correction)).encode(), mode="600")
+
+    async def stage(self, correction: MemberCorrection) -> None:
+        """Put whole files beside those that they replace, so that only a rename is left."""
+        for edit in correction.edits:
+            if isinstance(edit, BinaryEdit):
+                processor = await self.run(f"replacing {edit.path}", PROCESSOR, edit.path)
+                content = await asyncio.to_thread(replacement_for, edit, processor.decode())
+                await self.write(f"{correction.copy_of(edit.path)}.new", content, mode="755")
+            elif isinstance(edit, SwapEdit):
+                for path, other in (edit.paths, edit.paths[::-1]):
+                    await self.run(f"copying {other}", STAGE, other, correction.copy_of(path))
 
     async def finish(self) -> None:
         await self.run("closing the repair", REMOVE, self.record_path)
@@ -151,12 +160,12 @@ class ForeignMember:
         return content
 
     async def make_edits(self, correction: MemberCorrection) -> None:
+        for path in correction.replaced:
+            await self.run(f"replacing {path}", SWITCH, path, correction.copy_of(path))
         for edit in correction.edits:
             match edit:
                 case FileEdit() if (content := await self.unedited(edit)) is not None:
                     await self.write(edit.path, with_hunks(content, edit))
-                case BinaryEdit(path=path):
-                    await self.run(f"replacing {path}", SWITCH, path, correction.copy_of(path))
                 case AccessEdit():
                     for command in edit.commands:
                         await self.run(f"changing {edit.path}", '"$@"', *map(str, command.words))

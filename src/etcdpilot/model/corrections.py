@@ -9,11 +9,13 @@ from dataclasses import replace
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.edits import (
+    BinaryEdit,
     EditTarget,
     FileEdit,
     Hunk,
     MemberEdit,
     Rejoin,
+    SwapEdit,
     hunks_between,
 )
 
@@ -39,6 +41,11 @@ class MemberCorrection:
     @property
     def files(self) -> tuple[FileEdit, ...]:
         return tuple(each for each in self.edits if isinstance(each, FileEdit))
+
+    @property
+    def replaced(self) -> tuple[str, ...]:
+        swapped = (path for each in self.edits if isinstance(each, SwapEdit) for path in each.paths)
+        return (*swapped, *(each.path for each in self.edits if isinstance(each, BinaryEdit)))
 
     @property
     def rejoins(self) -> bool:

@@ -237,7 +237,24 @@ class BinaryEdit:
         return {"kind": "binary", **self.target.document, "path": self.path}
 
 
-MemberEdit = FileEdit | AccessEdit | ServiceEdit | Rejoin | BinaryEdit
+@dataclass(frozen=True, slots=True)
+class SwapEdit:
+    """Exchanges two files, which keep their owners and modes."""
+
+    target: EditTarget
+    paths: tuple[str, ...]
+    is_guess: bool = False
+
+    @property
+    def wording(self) -> Remedy:
+        return Remedy(f"Swap {' and '.join(self.paths)}{self.target.on_host}.")
+
+    @property
+    def document(self) -> dict[str, Any]:
+        return {"kind": "swap", **self.target.document, "paths": list(self.paths)}
+
+
+MemberEdit = FileEdit | AccessEdit | ServiceEdit | Rejoin | BinaryEdit | SwapEdit
 
 
 def member_edits(advice: Advice) -> tuple[MemberEdit, ...]:

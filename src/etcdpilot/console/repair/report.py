@@ -10,7 +10,7 @@ from etcdpilot.console.advice import selection
 from etcdpilot.console.documents import finding_document, plan_document
 from etcdpilot.console.text import clean, marked, wrapped
 from etcdpilot.model.corrections import MemberCorrection
-from etcdpilot.model.edits import AccessEdit, BinaryEdit, ServiceEdit
+from etcdpilot.model.edits import AccessEdit, ServiceEdit
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.plans.plans import Plan
@@ -79,13 +79,10 @@ class RepairReport:
 
 def changes_of(correction: MemberCorrection) -> list[str]:
     changes = [f"write {each.path}" for each in correction.files]
+    changes += (f"replace {x} (any old one: {correction.copy_of(x)})" for x in correction.replaced)
     for edit in correction.edits:
         if isinstance(edit, AccessEdit):
             changes += map(str, edit.commands)
-        elif isinstance(edit, BinaryEdit):
-            changes.append(
-                f"install {edit.path}, and keep any old one as {correction.copy_of(edit.path)}"
-            )
         elif isinstance(edit, ServiceEdit) and edit.unmasks:
             changes.append(f"unmask {edit.unit}")
     return [each + correction.target.on_host for each in changes]

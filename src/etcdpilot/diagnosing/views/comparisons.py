@@ -6,8 +6,10 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
+from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.diagnosing.views.member import MemberViews, Mistake
 from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.edits import SwapEdit
 from etcdpilot.model.etcd.etcd_option_table import OptionKind
 from etcdpilot.model.etcd.etcd_options import BY_NAME
 from etcdpilot.model.etcd.peer_urls import urls_in
@@ -148,11 +150,16 @@ def wrong_key_pairs(member: MemberViews) -> Iterator[Mistake]:
     pairs = member.seen.key_pairs
     for names in (("cert-file", "key-file"), ("peer-cert-file", "peer-key-file")):
         own = tuple(map(member.installed.path, names))
+        if own[::-1] in pairs and own not in pairs and own[1].endswith((".key", "-key.pem")):
+            what = f"Its files are swapped: {own[0]} has the key of the certificate in {own[1]}."
+            yield Mistake("CLU-070", what, "", edits=(SwapEdit(target_of(member.installed), own),))
+            continue
         fitting = [x for x in pairs if x[0] in own] or [x for x in pairs if x[1] in own]
         for name, path in zip(names, fitting[0], strict=True) if len(fitting) == 1 else ():
             if path != member.installed.path(name):
                 why = f"the files do not match: the key of {fitting[0][0]} is {fitting[0][1]}"
-                yield member.differs(name, path, why)
+                is_misnamed = fitting[0][0].endswith((".key", "-key.pem"))  # better rename them
+                yield member.differs(name, path, why, is_guess=is_misnamed)
 
 
 def missing_ca(member: MemberViews) -> Iterator[Mistake]:

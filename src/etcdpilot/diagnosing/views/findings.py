@@ -11,7 +11,7 @@ from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.diagnosing.views import comparisons, surroundings, whole_files
 from etcdpilot.diagnosing.views.member import MemberViews, Mistake
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.edits import ServiceEdit
+from etcdpilot.model.edits import MemberEdit, ServiceEdit
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import StartFault
@@ -108,7 +108,7 @@ def remedy_for(member: MemberViews, mistakes: Sequence[Mistake]) -> Remedy:
     finds_data = changed.in_force and changed.in_force.value("data-dir") in member.seen.data_folders
     is_empty = StartFault.LOST_DATA in member.faults and not finds_data
     is_guess = is_empty or any(each.is_guess or not each.is_cause for each in mistakes)
-    edits = list(file_edits(installed, changed.files, is_guess=is_guess))
+    edits: list[MemberEdit] = list(file_edits(installed, changed.files, is_guess=is_guess))
     edits += (replace(edit, is_guess=is_guess) for each in mistakes for edit in each.edits)
     by_hand = [x.linted.remedy for x in mistakes if x.linted and not (x.changes or x.linted.edits)]
     by_hand += [each.todo for each in mistakes if not edits]

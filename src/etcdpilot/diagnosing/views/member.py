@@ -13,7 +13,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Advice
-from etcdpilot.model.edits import FileEdit
+from etcdpilot.model.edits import MemberEdit
 from etcdpilot.model.etcd.etcd_options import BY_NAME
 from etcdpilot.model.etcd.etcd_values import why_not_meant
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
@@ -42,7 +42,7 @@ class Mistake:
     is_guess: bool = False
     linted: LintFinding | None = None
     todo: Advice = ""  # if no edit is known
-    edits: tuple[FileEdit, ...] = ()  # of whole files
+    edits: tuple[MemberEdit, ...] = ()  # of whole files
 
 
 class MemberViews:
