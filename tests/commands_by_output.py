@@ -37,6 +37,7 @@ SIMULATED = {
     "backup prune": ("backup save", "backup prune --keep-last 1 --yes"),
     "backup save": ("backup save",),
     "backup schedule": ("backup schedule daily --on-members",),
+    "backup sign": ("!encrypt", "backup sign {signer}"),
     "defrag": ("defrag --all",),
     "destroy": ("destroy",),
     "doctor": ("doctor",),

@@ -62,6 +62,7 @@ LEFT_OUT = {
         *("backup show", "backup diff", "backup verify", "confd", "discovery"),
         *("pki bundle", "pki check", "pki gencert", "pki info", "pki print-defaults", "pki sign"),
     ),
+    "it changes only signatures in the stores": ("backup sign",),
     "it reads and writes keys like any client": ("kv", "ctl", "check perf"),
     "it runs programs on this machine or measures real hosts": (
         *("backup drill", "upkeep install", "check hosts"),

@@ -6,6 +6,7 @@ from itertools import chain
 import click
 import pytest
 
+from etcdpilot.libs.envelope.signatures import new_signing_key
 from tests.commands_by_output import (
     IN_KUBERNETES,
     LOCAL,
@@ -27,6 +28,9 @@ def prepare(user, step):
             user.world.run_timers()
         case "!name_store":
             edit_keys(user, 0)
+        case "!encrypt":
+            with user.site.editing() as document:
+                document["backup"]["encrypt-to"] = [document["backup"]["recovery-key"]]
         case "!sign":
             user.site.sign_requests()
         case "!lose_state":
@@ -54,6 +58,7 @@ def test_a_command_that_succeeds_prints_json(begin, name):
     site = user.site
     places = {
         "home": site.home,
+        "signer": new_signing_key()[1],
         "etcd": site.root / "etcd",
         "signed": shlex.join(site.signed_files),
     }

@@ -41,7 +41,8 @@ def test_the_ca_keys_leave_the_state_only_for_a_signer_that_has_them(begin):
     assert "was not signed by" in must(user, "apply", 2)
     assert len(ca_keys(user)) == 2
     site.new_signer("peers", peers)
-    assert "delete them from the state" in must(user, "apply")
+    said = must(user, "apply")
+    assert "delete them from the state" in said and "keep the CA keys" in said
     assert ca_keys(user) == [] and user.world.processes == processes
     must(user, "pki renew")
     must(user, "plan --exit-code")

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
 from etcdpilot.applying.host_lock import HeldLock
+from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.drivers.interface import Driver
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd.cluster_connection import ClusterConnection
@@ -12,6 +14,7 @@ from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.spec.backups import StoreSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.model.state.installed import InstalledMember
@@ -44,6 +47,8 @@ class StepContext:
     clock: Clock
     connection: ClusterConnection
     recorded: RecordedState
+    open_store: Callable[[StoreSpec], SnapshotStore] = field(init=False)
+    tell: Callable[[str], None] = field(init=False)  # shows a warning
     # By member, for a rollback. They include keys, so they are never recorded.
     previous_certificates: dict[str, dict[str, FileToWrite]] = field(default_factory=dict)
     to_start: list[str] = field(default_factory=list)  # by the rest of a rolling plan

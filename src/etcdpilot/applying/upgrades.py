@@ -4,32 +4,31 @@ from __future__ import annotations
 
 import asyncio
 import posixpath
-import tempfile
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.applying.next_release import cluster_version_reached
 from etcdpilot.applying.v2_data import require_no_v2_data
-from etcdpilot.backups.directory import DirectoryStore
-from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.save import save_to_store
+from etcdpilot.backups.second_store import with_copy
 from etcdpilot.backups.source import choose_source
 from etcdpilot.backups.v2_keys import v2_exporter
 from etcdpilot.etcd.errors import Rejected
 from etcdpilot.files.atomic_writes import writing
+from etcdpilot.files.scratch import scratch_folder
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.model.advice import Command, Placeholder, Remedy
-from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.errors import ClusterFailed, HostFailed, SpecError
 from etcdpilot.model.etcd.answers import MemberEntry, MemberStatus
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.backups import LastBackup
+from etcdpilot.model.spec.backups import LastBackup, StoreSpec
 from etcdpilot.model.spec.cluster import Directory
 from etcdpilot.model.steps.release_steps import (
     CheckStoredMembership,
@@ -43,7 +42,6 @@ from etcdpilot.state.last_backup import note_backup
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
-    from etcdpilot.backups.interface import SnapshotStore
 
 PATIENCE = 60.0
 SETTLED_SECONDS = 15.0  # etcd checks the releases of all members every five seconds
@@ -54,31 +52,30 @@ async def save_snapshot(step: SaveSnapshot, context: StepContext) -> AsyncIterat
     async for on in cluster_version_reached(context):
         yield on
     name = await choose_source(context.connection)
-    saved = await save_to_store(
-        context.connection,
-        name,
-        context.wanted.name,
-        store_for_snapshot(context),
-        context.clock,
-        v2=v2_exporter(context.connection, context.wanted, context.hosts),
-    )
+    connection, wanted = context.connection, context.wanted
+    v2 = v2_exporter(connection, wanted, context.hosts)
+    stores = list(wanted.backup.stores if wanted.backup else ())
+    # With a shared state, the local folder may end with a pod or a job of CI.
+    may_stay_local = step.is_urgent or not context.state.places.is_shared or not stores
+    fallback = [StoreSpec(str(context.state.backups))] if may_stay_local else []
+    while True:
+        try:
+            store = context.open_store((stores or fallback).pop(0))
+            saved = await save_to_store(connection, name, wanted.name, store, context.clock, v2=v2)
+            break
+        except (HostFailed, SpecError) as error:
+            if not (stores or fallback):
+                raise
+            context.tell(f"! {error.summary}\n  Saving in {(stores or fallback)[0].store} instead.")
+    if stores:
+        saved = await with_copy(saved, wanted, context.state, store, context.open_store)
     made = saved.manifest
     note_backup(
         context.state,
         LastBackup(made.name, saved.where, made.revision, made.taken_at, context.clock.now()),
     )
     for warning in saved.warnings:
-        yield warning
-
-
-def store_for_snapshot(context: StepContext) -> SnapshotStore:
-    """With a shared state, the local folder may end with a job of CI."""
-    backup, keyring = context.wanted.backup, Keyring.of(context.wanted, context.state)
-    if context.wanted.state is None or backup is None or not backup.store:
-        return DirectoryStore(context.state.backups, keyring)
-    from etcdpilot.backups.store_urls import open_store
-
-    return open_store(backup.store, dict(backup.options), keyring)
+        context.tell(warning)
 
 
 async def require_no_alarm(context: StepContext) -> None:
@@ -103,8 +100,8 @@ async def check_member_tables(step: CheckStoredMembership, context: StepContext)
     listed = (await context.connection.client().cluster.list()).members
     for name in step.members:
         # /tmp is often too small for a database.
-        with tempfile.TemporaryDirectory(prefix="etcdpilot-", dir=context.state.root) as scratch:
-            stored = await stored_members(name, Path(scratch) / "snapshot.db", context)
+        with scratch_folder(context.state.root) as scratch:
+            stored = await stored_members(name, scratch / "snapshot.db", context)
         if wrong := differences(listed, stored):
             raise ClusterFailed(
                 f"The disk of {name} has a different list of members than the cluster.",

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import replace
+from datetime import UTC, datetime
 
 from etcdpilot.backups.catalogue import (
     keep_backup,
@@ -15,10 +17,15 @@ from etcdpilot.backups.catalogue import (
 )
 from etcdpilot.backups.interface import AlreadyThere, NotThere, SnapshotStore, StoreFailed, read_all
 from etcdpilot.backups.object_store import ObjectStore
+from etcdpilot.backups.save import Saved
 from etcdpilot.backups.verification import backups, digest_of, is_as_saved, stored_file
 from etcdpilot.libs.snapshot.values import Manifest
-from etcdpilot.model.errors import SpecError
+from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.inputs import STATE_EXPORT
+from etcdpilot.model.spec.backups import LastCopy, StoreSpec
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import LAST_COPY
 
 
 class DamagedOriginal(StoreFailed):
@@ -94,3 +101,37 @@ async def repair_backup(
         await target.replace(manifest.v2_name, export)
     if (await backups(target, manifest.cluster, manifest.name)).manifests != (manifest,):
         await target.replace(manifest.manifest_name, manifest_bytes(manifest))
+
+
+async def with_copy(
+    saved: Saved,
+    wanted: ClusterSpec,
+    state: StateFolder,
+    first: SnapshotStore,
+    open_store: Callable[[StoreSpec], SnapshotStore],
+) -> Saved:
+    """A failure is a warning, because the backup exists. It is noted before the copy begins, so
+    that `doctor` also reports a copy that was interrupted."""
+    if wanted.backup is None or wanted.backup.copy is None:
+        return saved
+    url = wanted.backup.copy.store
+
+    def note(problem: str) -> None:
+        def behind(before: LastCopy | None) -> LastCopy:
+            since = before.behind_since if before and before.store == url else None
+            return LastCopy(url, since or datetime.now(UTC), problem)
+
+        state.amend(LAST_COPY, behind)
+
+    note("")
+    try:
+        second = open_store(wanted.backup.copy)
+        warnings = await catch_up(saved.manifest, first, second)
+    except EtcdpilotError as error:
+        problem = f"{error.what} {error.why}".strip()
+        note(problem)
+        warning = f"The second store has no copy yet; the next backup tries again. {problem}"
+        return replace(saved, warnings=(*saved.warnings, warning))
+    state.amend(LAST_COPY, lambda _: LastCopy(url))
+    copy = f"{second.url}/{saved.manifest.snapshot_name}"
+    return replace(saved, copy=copy, warnings=(*saved.warnings, *warnings))

@@ -20,6 +20,7 @@ from etcdpilot.model.sentences import clean
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.interfaces import unread, with_addresses
 from etcdpilot.state.directory import state_root
+from etcdpilot.state.places import PLAIN_COPIES
 from etcdpilot.state.records import ADDRESSES, IDENTITY
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.state_places import state_of
@@ -81,6 +82,7 @@ def select_cluster(
     keep_owner(root)
     try:
         records = state_of(wanted, root)
+        sweep_plain_copies(root)
         if unread(wanted):
             wanted = with_addresses(wanted, records.read(ADDRESSES))
     except EtcdpilotError:
@@ -88,6 +90,13 @@ def select_cluster(
         if running is None or running.info_name != "doctor":  # which makes a finding of it
             raise
     return remembered(SelectedCluster(path, wanted, root, warnings))
+
+
+def sweep_plain_copies(root: Path) -> None:
+    if any(os.path.lexists(root / name) for name in PLAIN_COPIES):
+        from etcdpilot.workflows.backup.leftovers import delete_leftovers
+
+        delete_leftovers(root)
 
 
 def remembered(cluster: SelectedCluster) -> SelectedCluster:

@@ -225,7 +225,13 @@ def backup_stores(evidence: ClusterEvidence) -> Iterator[Finding]:
             CLUSTER,
             "The key that signs the backups is not in the cluster file.",
             "If this machine is lost, no other can tell them from forged ones.",
-            f"Add this below `backup`: signed-by: [{', '.join(found.signers)}]",
+            Remedy(
+                f"Add this below `backup`: signed-by: [{', '.join(found.signers)}]",
+                "If an earlier key was exposed, leave it out, and run:"
+                if found.signers[1:]
+                else "",
+                *(Command("backup sign {}", each) for each in found.signers[:-1]),
+            ),
         )
 
 

@@ -17,11 +17,11 @@ DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
 @contextmanager
-def scratch_folder() -> Iterator[Path]:
-    """An empty directory in $TMPDIR that is deleted afterwards. If the process is killed, the next
-    call deletes it."""
-    delete_abandoned()
-    folder = Path(tempfile.mkdtemp(prefix=PREFIX))
+def scratch_folder(parent: Path | None = None) -> Iterator[Path]:
+    """An empty directory in `parent` or $TMPDIR that is deleted afterwards. If the process is
+    killed, the next call deletes it."""
+    delete_abandoned(parent)
+    folder = Path(tempfile.mkdtemp(prefix=PREFIX, dir=parent))
     lock = os.open(folder, DIRECTORY)
     try:
         wait_for_lock(lock)
@@ -32,8 +32,8 @@ def scratch_folder() -> Iterator[Path]:
         os.close(lock)
 
 
-def delete_abandoned() -> None:
-    for mark in Path(tempfile.gettempdir()).glob(f"{PREFIX}*/{IN_USE}"):
+def delete_abandoned(parent: Path | None = None) -> None:
+    for mark in Path(parent or tempfile.gettempdir()).glob(f"{PREFIX}*/{IN_USE}"):
         with suppress(OSError), open_handle(mark.parent, DIRECTORY) as lock:
             if os.fstat(lock).st_uid == os.geteuid() and try_lock(lock):
                 shutil.rmtree(mark.parent)

@@ -7,7 +7,7 @@ import ssl
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import datetime
 from functools import partial
 from pathlib import Path
 from types import MappingProxyType
@@ -25,7 +25,6 @@ from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.state.recorded_state import AuthorityKept, RecordedState
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.passphrases import is_sealed
-from etcdpilot.state.places import LAST_COPY_FILE
 from etcdpilot.state.record_types import PairRecords
 from etcdpilot.state.records import (
     CLIENT_CA,
@@ -121,14 +120,8 @@ def operator(state: StateFolder) -> CertificateFacts | None:
 
 
 def newest_backup(state: StateFolder) -> datetime | None:
-    """By the names of the manifests in the state directory. They are written after the snapshot was
-    checked, and again by a restore drill. With a state in a store, any machine may have it."""
-    noted = state.read(LAST_BACKUP) if (state.root / LAST_COPY_FILE).exists() else None
-    times = [noted.taken_at] if noted else []
-    for path in state.backups.glob("*/*.json"):
-        with suppress(ValueError):
-            times.append(datetime.strptime(path.name[:16], "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC))
-    return max(times, default=None)
+    noted = state.read(LAST_BACKUP)
+    return noted.taken_at if noted else None
 
 
 def trust_digest(state: StateFolder) -> str:

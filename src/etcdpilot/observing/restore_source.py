@@ -28,7 +28,7 @@ from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.spec.users import AuthObservation, RoleSpec
 from etcdpilot.model.state.restore_record import Programs, RestoreSource
 from etcdpilot.observing.members.users import grant_of
-from etcdpilot.state.restores import FETCHED
+from etcdpilot.state.places import FETCHED
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,6 +6,11 @@ from pathlib import Path
 
 from etcdpilot.model.advice import Command
 
+DRILL = "drill"  # the folder and the name of the cluster in which a backup is tested
+RECOVERY = "recovery"
+FETCHED = "restoring.db"  # a snapshot from a store, until its restore is complete
+FETCHING = "restoring.new"
+PLAIN_COPIES = (f"{DRILL}/cluster.yaml", RECOVERY, FETCHED, FETCHING)
 LAST_COPY_FILE = "shared-state.age"  # in the local folder of a state that is in a store
 
 

@@ -14,10 +14,8 @@ from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.restore_record import Former, Restore
 from etcdpilot.state.directory import LockedState, StateFolder
+from etcdpilot.state.places import FETCHED, FETCHING, RECOVERY
 from etcdpilot.state.records import FORMER, RESTORE, REVISION, HighestRevision, Identity
-
-RECOVERY = "recovery"
-FETCHED = "restoring.db"  # a snapshot from a store, until its restore is complete
 
 
 def unfinished(state: StateFolder) -> Restore | None:
@@ -49,7 +47,7 @@ def note_kept(state: LockedState, member: str, path: str) -> None:
 def keep_fetched(state: LockedState, fetched: Path) -> Path:
     """Keep a downloaded snapshot until its restore is complete."""
     kept = state.root / FETCHED
-    temporary = kept.with_suffix(".new")
+    temporary = state.root / FETCHING
     temporary.unlink(missing_ok=True)
     try:
         os.link(fetched, temporary)
@@ -65,6 +63,7 @@ def delete_copies(state: LockedState) -> None:
     """After a restore: the snapshot that was fetched for it, and the copies of survivors' data. The
     hosts keep the original data under a new name."""
     (state.root / FETCHED).unlink(missing_ok=True)
+    (state.root / FETCHING).unlink(missing_ok=True)
     shutil.rmtree(state.root / RECOVERY, ignore_errors=True)
 
 

@@ -10,6 +10,7 @@ from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.reports.shared_state import StateVersion
 from etcdpilot.model.spec.shared_state import KEYS_VARIABLE
 from etcdpilot.model.store_errors import StateUnavailable
+from etcdpilot.model.units import time_text
 
 PULL = "If the repository has a newer cluster file, pull it."
 REVERT = Remedy(
@@ -36,7 +37,7 @@ class StateProblem(StateUnavailable):
 
 
 def described(version: StateVersion) -> str:
-    return f"version {version.number} ({version.command}, by {version.by}, {version.at:%Y-%m-%d %H:%M} UTC)"
+    return f"version {version.number} ({version.command}, by {version.by}, {time_text(version.at)})"
 
 
 def unreachable(error: EtcdpilotError) -> StateProblem:

@@ -27,8 +27,8 @@ def test_the_journal_shows_each_step_once_with_its_result(tmp_path: Path) -> Non
         journal_line(*step) for step in ClusterHistory(tuple(entries(StateFolder(tmp_path)))).steps
     ]
     assert [click.unstyle(line) for line in shown] == [
-        "2026-12-23 12:00:00  ann  ✗ unfinished  start etcd-0",
-        "2026-12-23 12:00:01  ann  ✗ stale       stop etcd-1: the leader changed",
-        "2026-12-23 12:00:02  ann  ✓ 2.0 s       start etcd-0",
-        "2026-12-23 12:00:05  ann  ✗ failed      stop etcd-1: no answer",
+        "2026-12-23 12:00:00 UTC  ann  ✗ unfinished  start etcd-0",
+        "2026-12-23 12:00:01 UTC  ann  ✗ stale       stop etcd-1: the leader changed",
+        "2026-12-23 12:00:02 UTC  ann  ✓ 2.0 s       start etcd-0",
+        "2026-12-23 12:00:05 UTC  ann  ✗ failed      stop etcd-1: no answer",
     ]

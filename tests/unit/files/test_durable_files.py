@@ -21,6 +21,7 @@ TEMPORARY_FILES_CACHES_AND_LOCKS = (
     "applying/upgrades.py",
     "backups/catalogue.py",
     "backups/decryption.py",
+    "backups/plain_snapshot.py",
     "backups/stream/point_in_time.py",
     "drivers/pod_data.py",
     "features/confd/resource_update.py",

@@ -14,6 +14,7 @@ from etcdpilot.cli.backup import (
     save,
     schedule,
     show,
+    sign,
     stream,
     verify,
 )
@@ -31,6 +32,7 @@ from etcdpilot.console.groups import Verbs
         save.save,
         schedule.schedule,
         show.show,
+        sign.sign,
         stream.stream,
         verify.verify,
     ],

@@ -81,7 +81,7 @@ class RecordedState:
     given: GivenObservation = NOTHING_GIVEN  # certificates that the user provides
     rotation: Rotation | None = None  # an unfinished rotation of authorities
     rotated: datetime | None = None  # when the last one ended
-    backed_up: datetime | None = None  # when the newest backup in the state directory was taken
+    backed_up: datetime | None = None  # when the newest verified backup was taken
     beside: tuple[AuthorityKept, ...] = ()  # during a rotation: authorities that are also trusted
     operator: CertificateFacts | None = None
     operator_trust: str = ""  # SHA-256 of the file of authorities that the operator trusts

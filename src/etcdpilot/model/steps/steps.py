@@ -307,9 +307,10 @@ class MoveData(OfMember, HasReason):
 
 @dataclass(frozen=True, slots=True)
 class SaveSnapshot(KeepsMembership, HasReason):
-    """Saves a verified snapshot in the state directory, before a step that cannot be undone."""
+    """Saves a verified snapshot in the stores, before a step that cannot be undone."""
 
     because: str
+    is_urgent: bool = False  # the plan goes on even if no store takes it
 
     traits = Trait.HARMLESS
     signs = False

@@ -26,6 +26,7 @@ from etcdpilot.model.spec.cluster import Automatic, ClusterSpec
 from etcdpilot.model.state.restore_record import V2_ELSEWHERE, V2_IS_MISSING, V2_IS_NOT_SAVED
 from etcdpilot.state.directory import StateFolder, state_home
 from etcdpilot.state.last_backup import forget_backup, note_backup, note_damage
+from etcdpilot.state.places import DRILL
 from etcdpilot.state.records import SAVED_CLUSTER
 from etcdpilot.state.schedules import note_scheduled_run
 from etcdpilot.workflows.context.backup_stores import LOCAL_STORE as LOCAL_STORE
@@ -49,7 +50,6 @@ UNATTRIBUTED = (
     "Nothing is deleted, because this machine cannot tell which backups are of this cluster. "
     "Take a backup here first, or add --lineage ID."
 )
-TEMPORARY = "drill"  # the folder and the name of the cluster in which a backup is tested
 
 
 def is_first_store(store: SnapshotStore, wanted: ClusterSpec, root: Path) -> bool:
@@ -65,7 +65,7 @@ async def completed(
     outdated: Outdatedness | None = None,
 ) -> Saved:
     """Add the copy of the state directory to a new backup, and copy both to the second store."""
-    from etcdpilot.workflows.backup.backup_copies import with_copy
+    from etcdpilot.backups.second_store import with_copy
     from etcdpilot.workflows.change.state_in_backups import keep_state_copy
 
     wanted, root = context.wanted, context.state.root
@@ -377,9 +377,7 @@ async def restore_as_test(
 
         return await drill_in_pod(wanted, snapshot, name, terms)
     binary = etcd or await etcd_of(wanted)
-    options = LocalClusterOptions(
-        TEMPORARY, members, binary, None, "127.0.0.1", "loopback", tls=True
-    )
+    options = LocalClusterOptions(DRILL, members, binary, None, "127.0.0.1", "loopback", tls=True)
     return await restore_plans.drill(snapshot, name, terms, folder_for(root), options)
 
 
@@ -389,8 +387,8 @@ def folder_for(root: Path | None) -> Path:
     Never in /tmp: it contains the keys of the snapshot, and programs that are run.
     """
     if root is not None and root.is_dir():
-        return root.absolute() / TEMPORARY
-    folder = state_home() / TEMPORARY
+        return root.absolute() / DRILL
+    folder = state_home() / DRILL
     try:
         make_private_directory(folder, "The directory for restore drills")
     except OSError as error:

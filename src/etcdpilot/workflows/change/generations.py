@@ -23,6 +23,7 @@ from etcdpilot.model.state.generations import (
     Authorship,
     Generation,
 )
+from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.observing.generations import ANSWER_SECONDS, HostGenerations
 from etcdpilot.rendering.marker import generation_path
 from etcdpilot.state.generations import digests_of_parts, note_had
@@ -67,7 +68,9 @@ class StageGenerations:
             await self._record(self.applied_files, is_finished=False)
 
     async def after_step(self) -> None:
-        """A new CA is in the backups before a member depends on it."""
+        """A new CA is in the backups before a member depends on it. A snapshot gets a copy too."""
+        if isinstance(self.context.done[-1], SaveSnapshot):
+            self.copied = self.copied | {CAS: ""}
         await self._copy_state(CAS)
 
     async def finish(self, file: FileText | None) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Command, Remedy
@@ -147,6 +148,8 @@ def load_records(context: LockedContext, agreed: Plan) -> RecordedState:
 def make_executor(context: LockedContext, recorded: RecordedState) -> StepExecutor:
     """Return an executor that works on this cluster, under its lock."""
     from etcdpilot.applying.executor import StepExecutor
+    from etcdpilot.workflows.change.cluster_lock import tell_on_stderr
+    from etcdpilot.workflows.context.backup_stores import open_with_login
 
     executor = StepExecutor(
         context.wanted,
@@ -157,6 +160,8 @@ def make_executor(context: LockedContext, recorded: RecordedState) -> StepExecut
         context.connection,
         recorded,
     )
+    executor.open_store = partial(open_with_login, wanted=context.wanted, root=context.state.root)
+    executor.tell = tell_on_stderr
     executor.lock = context.lock
     executor.installed = context.installed
     return executor

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import json
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
@@ -260,11 +261,13 @@ def exposed_secrets(document: SharedDocument, wanted: ClusterSpec) -> Iterator[E
     if AUTHORITIES.folder in by_kind:
         by_kind[AUTHORITIES.folder] += by_kind.pop(OPERATOR_KEY.name, [])
     for kind, names in by_kind.items():
-        what, remedy = replacement_of(kind, names, wanted)
+        what, remedy = replacement_of(kind, names, wanted, document)
         yield ExposedSecret(what, tuple(names), remedy)
 
 
-def replacement_of(kind: str, names: list[str], wanted: ClusterSpec) -> tuple[str, Remedy]:
+def replacement_of(
+    kind: str, names: list[str], wanted: ClusterSpec, document: SharedDocument
+) -> tuple[str, Remedy]:
     removal = Command("state remove {}", names)
     match kind:
         case AUTHORITIES.folder:
@@ -287,8 +290,9 @@ def replacement_of(kind: str, names: list[str], wanted: ClusterSpec) -> tuple[st
             )
         case BACKUP_SIGNING.name:
             return "The key that signs backups", Remedy(
-                "The next backup makes a new one. Write that into `backup.signed-by`, in place of the old one.",
+                "Replace it, and sign the backups again. Then edit `backup.signed-by` as printed.",
                 removal,
+                Command("backup sign {}", json.loads(document.contents[kind])["public"]),
             )
         case OPERATOR_KEY.name:
             return "The key of etcdpilot's client certificate", Remedy(

@@ -1,0 +1,32 @@
+"""`backup sign`: signs backups again after a change of the signing key."""
+
+from __future__ import annotations
+
+import asyncio
+
+import click
+
+from etcdpilot.console.cluster_selection import select_cluster
+from etcdpilot.console.dialog import confirm
+from etcdpilot.console.invocation import FILE, OUTPUT, YES, Invocation, shared
+from etcdpilot.model.units import plural
+
+
+@click.command()
+@shared(FILE, OUTPUT, YES)
+@click.argument("words", metavar="OLD-KEY", nargs=-1, required=True)
+def sign(call: Invocation, words: tuple[str, ...]) -> None:
+    """Sign again what OLD-KEY has signed, so that it can leave `backup.signed-by`."""
+    from etcdpilot.libs.envelope.signatures import plain_signer
+    from etcdpilot.workflows.backup.new_signer import sign_again
+
+    try:
+        former = plain_signer(" ".join(words))
+    except ValueError as error:
+        raise click.BadParameter(str(error), param_hint="OLD-KEY") from None
+    cluster = select_cluster(call.file, call.state, needs_hosts=False)
+    if not call.yes:
+        confirm("Backups that somebody has forged with the old key stay trusted too. Sign all?")
+    count, signer = asyncio.run(sign_again(cluster, former))
+    text = f"Signed {plural(count, 'file')}. In `backup.signed-by`, replace the old key with:"
+    call.print_result({"files": count, "signer": signer}, f"{text}\n    {signer}")
