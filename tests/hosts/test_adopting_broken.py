@@ -1,5 +1,5 @@
 """Two commands lead from nothing to a repair: `adopt` reads a broken cluster that was built by
-hand, and ends with the command that these tests then run."""
+hand, and these tests then run its next step."""
 
 from __future__ import annotations
 
@@ -54,9 +54,8 @@ def test_a_stopped_cluster_is_started_and_its_damaged_member_replaced(
     site = Tutorial(three_hosts, tmp_path, KUBESPRAY)
     site.stop()
     site.damage_database(site.hosts[2])
-    (replacement,) = site.adopt()
-    assert replacement == ["member", "replace", "etcd3"]
-    site.follow(replacement)
+    site.adopt()
+    site.follow(["repair"])
     assert site.is_repaired()
 
 
@@ -104,7 +103,7 @@ def test_a_lost_quorum_is_recovered_from_one_host_and_the_others_rejoin_when_the
     survivor, *gone = site.hosts
     for host in gone:
         host.power_cut()
-    recovery, _ = site.adopt(hosts=[survivor])
+    (recovery,) = site.adopt(hosts=[survivor])
     assert recovery == ["recover", "quorum", "--lost", site.named(2), "--lost", site.named(3)]
     site.follow(recovery)
     assert site.has_its_keys()
@@ -133,9 +132,8 @@ def test_a_backup_is_restored_if_no_member_has_sound_data(
         site.damage_database(host) if fault == "database" else host.run(
             "rm -r /var/lib/etcd/member"
         )
-    *_, restore = site.adopt()
-    assert restore == ["restore", "FILE"]
-    site.follow(restore)
+    site.adopt()
+    site.follow(["repair", "--backup", "FILE", "--rebuild", "--accept-data-loss"])
     assert site.is_repaired()
 
 
@@ -145,7 +143,7 @@ def test_the_only_sound_member_recovers_the_others(three_hosts: Lab, tmp_path: P
     site.stop()
     site.damage_database(site.hosts[0])
     site.hosts[1].run(f"rm -r {DEBIAN.data}")
-    recovery, _ = site.adopt()
+    (recovery,) = site.adopt()
     assert recovery == ["recover", "data"]
     site.follow(recovery)
     site.apply()
@@ -183,7 +181,6 @@ def test_a_lost_quorum_is_recovered_although_the_certificates_have_expired(
     for host in site.hosts[1:]:
         host.power_cut()
     site.follow(site.adopt()[0])
-    assert ("new CA" in site.said) is ca_too
     assert site.has_its_keys()
 
 
@@ -197,7 +194,7 @@ def test_hosts_with_the_data_of_different_clusters_are_refused(
     stray.run(f"rm -r {DEBIAN.data}/member; sed -i '/^ETCD_INITIAL_CLUSTER=/d' /etc/default/etcd")
     stray.run("systemctl start etcd")  # as a cluster of its own
     site.stop()
-    assert site.adopt() == [["recover", "quorum"]]
+    assert site.adopt()[0][:2] == ["recover", "quorum"]
     for host in site.hosts:  # now nothing says that they belong together
         host.run("sed -i '/^ETCD_INITIAL_CLUSTER=/d' /etc/default/etcd")
     ours = max(site.adopt(code=3), key=len)

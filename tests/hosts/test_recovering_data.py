@@ -41,7 +41,7 @@ def test_the_data_of_all_members_is_fetched_salvaged_and_only_renamed(three_host
     binaries = ("--etcd-dir", str(ETCD.directory))
     assert "--rebuild" in site.run(*advised[1:], *binaries, "--dry-run", code=3).stderr
     adopted = site.run("adopt", *(each.address for each in hosts), *binaries)
-    assert "etcdpilot recover data\n" in adopted.stderr
+    assert "etcdpilot repair\n" in adopted.stderr
     site.write(adopted.stdout)
     words = ("recover", "data", "--accept-data-loss", "--yes-i-mean", site.name)  # one WAL is gone
     assert site.run_and_kill("before:5", *words).returncode in (-9, 137)

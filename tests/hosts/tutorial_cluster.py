@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import shlex
 from collections.abc import Sequence
@@ -84,7 +85,7 @@ class Tutorial(Site):
         return state_of(host) + host.output_of(data)
 
     def adopt(self, *more: str, hosts: Sequence[Host] = (), code: int = 0) -> list[list[str]]:
-        """Returns the commands that it suggests."""
+        """Return the commands that it suggests, with the next step in place of `repair`."""
         on = [each for each in self.hosts if each.on]
         before = [self.fingerprint(each) for each in on]
         addresses = [each.address for each in hosts or self.hosts]
@@ -94,10 +95,11 @@ class Tutorial(Site):
         self.said = done.stderr
         print(self.said)
         self.write(done.stdout)
-        return [
-            shlex.split(x)
-            for x in re.findall(r"(?:^ +|: )etcdpilot (.*)$", self.said, re.MULTILINE)
-        ]
+        lines = re.findall(r"(?:^ +|: )etcdpilot (.*)$", self.said, re.MULTILINE)
+        if "repair" not in lines:
+            return [shlex.split(each) for each in lines]
+        step = json.loads(self.run("doctor", "-o", "json", code=1).stdout)["next_step"]
+        return [each["argv"][1:] for each in step["commands"][:1]]
 
     def follow(self, command: Sequence[str], **more: object) -> None:
         is_restore = command[0] in ("restore", "recover") or "--new-ca" in command

@@ -23,7 +23,6 @@ from tests.kubernetes.nodes import (
     follow,
     install_etcdutl,
     output_on,
-    printed,
     problems_in,
     problems_on,
     wait_for_log,
@@ -250,7 +249,8 @@ def test_an_expired_ca_is_rescued_together_with_the_certificate_of_the_api_serve
     let_all_expire([node], "etcd/ca.crt")
 
     site, advice = adopt(cluster, tmp_path, [node])
-    kill_and_repeat(site, "after:6", *printed(advice, "rescue").split()[1:], "--yes")
+    assert "etcdpilot repair" in advice
+    kill_and_repeat(site, "after:6", "pki", "rescue", "--yes")
 
     assert "kube-root-ca.crt" in config_maps(node) and (pki / "etcd/ca.key").read_bytes() == key
     assert "<invalid>" not in node.output_of("kubeadm certs check-expiration")

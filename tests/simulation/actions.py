@@ -87,7 +87,7 @@ def arguments_of(user, command, pick):
             lost = (each for each in members if not user.world.machines[each["host"]].is_on)
             return " ".join(f"--lost {each['name']}" for each in lost)
         case "pki rotate-ca":
-            if site.variant.tls == "signer" and not StateFolder(site.state).rotation():
+            if site.variant.tls == "signer" and not sharing.rotation(StateFolder(site.state)):
                 user.say("writes another outside signer into the cluster file")
                 with site.editing() as document:
                     document["tls"]["signer"] = site.new_signer(f"vault-{user.world.number()}")
@@ -217,6 +217,8 @@ def encrypt(user, pick):
 def fault(user, name, pick):
     world, member = user.world, one_of(user.members, pick)
     machine, who = world.machines[member["host"]], f"{member['name']} ({member['host']})"
+    if name == "forget":
+        user.notes.add("password lost")
     match name:
         case _ if world.kubernetes and in_pods.fault(user, name, member["name"]):
             world.settle()

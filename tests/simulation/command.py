@@ -51,6 +51,7 @@ def run_share(draw, seeds):
             counts["ending", run.ending] += 1
             if run.ending == FAILED:
                 failures[run.kind].append(seed)
+                print(f"seed {seed}: {run.problem}", flush=True)
     return counts, failures, time.process_time() - began
 
 

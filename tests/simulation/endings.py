@@ -41,6 +41,13 @@ def lost_hosts(user):
     return [each for each in user.members if not user.world.machines[each["host"]].is_on]
 
 
+def has_outside_ca(user):
+    """Tell whether etcdpilot lacks the key of the CA, as after an adoption without its host."""
+    adopted = user.site.read().get("adopted") if user.site.variant.origin == "adopted" else None
+    is_key_lost = adopted and ("ca-key" not in adopted or lost_hosts(user))
+    return user.site.variant.has_outside_ca or bool(is_key_lost and user.site.variant.tls != "off")
+
+
 def has_data_left(user):
     return any(any(each.data.values()) for each in user.world.machines.values() if each.is_on)
 
@@ -92,6 +99,22 @@ QUESTIONS = (
         "The key of the CA was lost with a host. Who issues the certificates for its successor?",
         lambda user, end: (
             user.site.variant.origin == "adopted" and lost_hosts(user) and reported(end, "REF-025")
+        ),
+    ),
+    Ending(
+        "adopted-without-ca-key",
+        "Who renews the certificates, or signs one for root?",
+        lambda user, end: (
+            (user.site.variant.origin, user.site.variant.tls) == ("adopted", "own")
+            and "ca-key" not in user.site.read()["adopted"]
+            and (reported(end, "TLS-001") or code_of(end.last) in ("REF-025", "REF-028"))
+        ),
+    ),
+    Ending(
+        "password-of-damaged-data",
+        "Without TLS, recovered data is verified with the password of root. Where is it?",
+        lambda user, end: (
+            "password lost" in user.notes and not user.world.leader and reported(end, "REF-028")
         ),
     ),
     Ending(

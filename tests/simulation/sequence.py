@@ -1,6 +1,7 @@
 """Lives through a sequence, and then follows etcdpilot's advice until the cluster is healthy."""
 
 import re
+import traceback
 from collections import Counter
 from dataclasses import dataclass, replace
 from functools import partial
@@ -12,19 +13,14 @@ from tests.simulation.drawing import simpler
 from tests.simulation.editing import edit_as_advised, edit_for
 from tests.simulation.endings import EXCLUSIONS, QUESTIONS
 from tests.simulation.health import why_unhealthy
-from tests.simulation.repairs import repair
+from tests.simulation.questions import is_question
+from tests.simulation.repairs import judge, repair
 from tests.simulation.user import Failure, User
 
 MOST_COMMANDS = 25  # of the advice, at the end
 HEALTHY, FAILED = "healthy", "FAILED"
 # If one of these succeeds, it has achieved something without any step.
 WITHOUT_STEPS = ("pki import", "state import", "destroy")
-# These refusals ask whether a host is lost, a member shall leave, a loss is accepted, or which
-# history is right.
-ASKING = ("I18", "REF-003", "REF-043", "CLU-001", "CLU-002")
-FOR_NEW_HOST = ("REF-025", "REF-026")  # Who signs the certificates for the host that was named?
-# Where is the password of a backup, or an intact state?
-FOR_WHAT_IS_LOST = (("restore", "REF-028"), ("state revert", "TOOL-006"))
 VARYING = re.compile(r"etcd-\d+|\b[0-9a-f]{12,}\b|\d[\d.]*")
 
 
@@ -64,6 +60,9 @@ def live(site, sequence):
         problem = str(failure)
         allowed = (*QUESTIONS, *EXCLUSIONS) if isinstance(failure, DeadEnd) else ()
         ending = next((each.code for each in allowed if each.applies(user, failure)), FAILED)
+    except Exception as error:
+        user.transcript.append(traceback.format_exc())
+        ending, problem = FAILED, f"The simulation raises {type(error).__name__}."
     transcript = "\n".join(user.transcript).replace(str(site.root), "")
     return Run(ending, problem, transcript, user.counts)
 
@@ -88,7 +87,7 @@ def act(user, action):
         is_adopted = user.site.variant.origin == "adopted"  # a simpler sequence may not be
         if is_adopted and (result := adopt_broken(user, action.pick)) and action.then:
             for words in followable(user, result)[:1]:
-                user.type_literally((*words, *user.site.selection))
+                follow(user, (*words, *user.site.selection), result)
         return
     command = actions.prepare(user, action)
     user.check_promises()
@@ -111,19 +110,20 @@ def act(user, action):
 
 def follow(user, words, adviser):
     """Type a command. As the first suggestion of `adviser`, it may be refused only to ask."""
+    if words[0] == "repair":
+        result = user.type_literally(words)
+        judge(user, result)
+        return result
     first = advice.first_suggestion(adviser) if adviser else ()
     if not first or filled_in(user, first) != words or advice.parse(words)[0] in LOOKING:
         return user.type_literally(words)
     shown = [x for x in adviser.documents.problems if "Next step:" in x["remedy"]]
-    for step in adviser.documents.steps or shown:
+    for step in adviser.documents.steps or shown or [adviser.error]:
         edit_for(user, step)
     result = user.type_literally(words)
     is_refused = result.code in (2, 3) and result.error and not result.events("planned")
     user.counts["first suggestion", "refused" if is_refused else "accepted"] += 1
-    code = result.error.get("code")
-    asks_for_certificates = "HOST" in first and code in FOR_NEW_HOST
-    asks_for_secret = (advice.parse(words)[0], code) in FOR_WHAT_IS_LOST
-    if is_refused and not (code in ASKING or asks_for_certificates or asks_for_secret):
+    if is_refused and not is_question(user, result):
         names = [advice.parse(each.words)[0] for each in (adviser, result)]
         raise Failure(
             "`{}` suggests `{}`, which is refused: ".format(*names) + result.error["what"]
@@ -138,7 +138,7 @@ def followable(user, result):
     return [
         words
         for words in complete
-        if advice.parse(words)[0] in (*CHANGING, *LOOKING, *WHEN_SHARED)
+        if advice.parse(words)[0] in (*CHANGING, *LOOKING, *WHEN_SHARED, "repair")
         or advice.removed_by_etcdctl(words)
     ]
 
@@ -146,6 +146,8 @@ def followable(user, result):
 def filled_in(user, words):
     """The user only fills in a spare host, the newest backup, or the signed certificates."""
     match words:
+        case ("repair", *rest) if "--yes" not in rest:
+            return (*words, "--yes")
         case ("restore", "FILE", *rest):
             return ("restore", "latest", *rest)
         case ("state", "take-over", *_) if needs_recovery_key(user):

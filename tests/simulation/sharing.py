@@ -38,6 +38,11 @@ def begun(state):
         return restores.begun(state)
 
 
+def rotation(state):
+    with suppress(StateUnavailable):
+        return state.rotation()
+
+
 def store_of(site):
     return site.home / "team"
 
@@ -50,6 +55,8 @@ def arguments_of(user, command, pick):
     site = user.site
     if command == "state share":
         edit_keys(user, pick)
+        if (site.home / "team-away").exists():  # the mount will hide what this writes
+            user.notes.add("store changed")
         return ""
     if not is_shared(site):
         return None

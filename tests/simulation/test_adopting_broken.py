@@ -27,12 +27,13 @@ STATES = {
 
 @pytest.mark.parametrize("hosts_return", [False, True])
 @pytest.mark.parametrize("state", STATES)
-def test_the_first_command_that_adopt_suggests_brings_the_quorum_back(begin, state, hosts_return):
+def test_the_next_step_after_an_adoption_brings_the_quorum_back(begin, state, hosts_return):
     faults, command = STATES[state]
     user = begin(origin="adopted")
     for name, pick in faults:
         fault(user, name, pick)
-    words = followable(user, adopt_broken(user, hosts_return))[0]
+    assert followable(user, adopt_broken(user, hosts_return))[0] == ("repair", "--yes")
+    words = followable(user, user.type("doctor"))[0]
     assert " ".join(words).startswith(command)
     assert user.type_literally(words).code in (0, 1), user.transcript[-1]
     assert user.world.leader

@@ -13,12 +13,13 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import NotYet, Rejected, Unavailable, UnknownOutcome
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import ClusterFailed, HostFailed, Refused
+from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.etcd.answers import MemberEntry, MemberStatus
 from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import plain_name
+from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.state.member_state import described
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.steps.member_steps import (
@@ -71,17 +72,10 @@ async def require_voters(step: AddLearner, context: StepContext) -> None:
         return
     name = plain_name(next(iter(down)))
     remedy = Remedy(f"Start {name}, or else remove it:", Command("member remove {}", name))
-    if context.wanted.has_hosts:
-        replace = Command("member replace {}", name)
-        try:
-            await context.hosts.reach(name)
-        except HostFailed:
-            replace = replace.plus("HOST")
-        remedy = Remedy(f"If {name} cannot be started, replace it too. Then both join:", replace)
     raise Refused(
         f"{step.member} cannot join while {described(down)}.",
         why="etcd accepts no new member until the failed voters run again, or are removed.",
-        remedy=remedy,
+        remedy=USE_REPAIR if context.wanted.has_hosts else remedy,
         code="I5",
     )
 

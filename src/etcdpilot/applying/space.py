@@ -21,6 +21,7 @@ from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
 from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.etcd.space import FULL, NEARLY_FULL
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.state.membership import LAGGING
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.model.steps.space_steps import (
@@ -217,17 +218,16 @@ async def require_no_new_alarm(context: StepContext) -> None:
 
 
 async def prove_write(step: ProveWrite, context: StepContext) -> None:
-    found = await prove(
-        context.connection, nonce=secrets.token_hex(8), former=context.wanted.former_names
-    )
+    membership = await context.membership()
+    absent = context.wanted.former_names | (context.wanted.names - membership.names)
+    found = await prove(context.connection, nonce=secrets.token_hex(8), former=absent)
     if failed := [proof for proof in found.proofs if not proof.holds]:
         await require_no_new_alarm(context)
-        is_complete = (await context.membership()).quorum.is_complete
         raise ClusterFailed(
             "The cluster is not healthy yet.",
             remedy=Remedy(
                 *(f"{proof.title}: " + proof.why for proof in failed),
                 "Solve this, then run this again.",
-                "" if is_complete else Remedy("To start members that are down:", Command("up")),
+                "" if membership.quorum.is_complete else USE_REPAIR,
             ),
         )

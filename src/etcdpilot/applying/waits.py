@@ -13,13 +13,14 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.members.member_status import ask, ask_only, require_login
 from etcdpilot.observing.members.membership import membership
-from etcdpilot.observing.starts.causes import FoundCause, Outlook
+from etcdpilot.observing.starts.causes import FoundCause, Outlook, for_member
 from etcdpilot.observing.starts.peer_rejection import diagnose_peer_rejection
-from etcdpilot.observing.starts.services import todos_of, why_not_running
+from etcdpilot.observing.starts.services import why_not_running
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
@@ -168,7 +169,10 @@ class CauseFinder:
         kept_out = await kept_out_causes(unexplained, self._context)
         self.causes = {name: each.sentence for name, each in causes.items()} | kept_out
         own = {name: each for name, each in causes.items() if name not in kept_out}
-        self.todos = todos_of(own, len(self._context.wanted.members))
+        self.todos = [
+            USE_REPAIR if x.fault.spoils_data else for_member(x.todo, name)
+            for name, x in own.items()
+        ]
         self.lasting = {name for name in causes if causes[name].outlook is not Outlook.PASSES}
         self.lasting.update(kept_out)
         if kept_out:
@@ -235,6 +239,8 @@ def did_not_start(
         f"If {', '.join(leaving)} cannot be repaired, and the others have no quorum, continue with those:",
         Command("recover quorum").option("--lost", *leaving),
     )
+    if len(leaving) == len(causes):
+        todos = ["etcdpilot changes no member that leaves, so correct this where it runs."]
     return ClusterFailed(
         f"{', '.join(causes)} did not start in time.",
         why="\n".join(f"{name}: {why}." for name, why in causes.items()),

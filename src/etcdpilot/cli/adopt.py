@@ -54,7 +54,7 @@ def adopt(
     member. Its options stay the same.
 
     The cluster may be broken, and hosts may be missing. Then it is read from its units,
-    certificates and data, and the command that repairs it is named.
+    certificates and data, and `repair` can use the file.
     """
     from etcdpilot.console.adoption import adoption_text
     from etcdpilot.console.advice import repeat_only_options, say

@@ -4,30 +4,33 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from etcdpilot.console.text import columns
 from etcdpilot.libs import pem
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import clean, listed
 from etcdpilot.model.spec.users import ROOT
+from etcdpilot.planning.commands.after_adoption import works
 from etcdpilot.workflows.members.adopt import Adoption
 
 
 def adoption_text(adoption: Adoption) -> Remedy:
     """Empty for a cluster that works, and needs no password."""
-    if not adoption.next_steps:
+    if not adoption.advice:
         return Remedy(login(adoption))
-    rows = [(each.name, each.host, clean(each.sentence)) for each in adoption.members]
     return Remedy(
-        columns(("member", "host", "state"), rows) + "\n",
         *(f"! {clean(each)}" for each in warnings(adoption)),
         "Nothing was changed. The commands below need the output as cluster.yaml.\n",
         login(adoption),
-        adoption.next_steps,
+        adoption.advice,
     )
 
 
 def warnings(adoption: Adoption) -> Iterator[str]:
+    for each in adoption.members:
+        if each.reading is None:
+            yield f"{each.member.name}: {each.why or 'its host was not named'}."
+        elif not works(each):
+            yield f"{each.member.name} does not serve clients."
     ended: dict[str, dict[str, None]] = {}
     for file in adoption.expired:
         if isinstance(file.content, Known):

@@ -16,7 +16,7 @@ from etcdpilot.console.text import clean, indented, more_about, wrapped
 from etcdpilot.files.atomic_writes import NO_ROOM, no_room
 from etcdpilot.model.advice import Command, Remedy, remedy_fields
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, InternalError, Refused, SpecError
-from etcdpilot.model.next_step import PURPOSES, first_repair
+from etcdpilot.model.next_step import DISCARDING, PURPOSES, first_repair
 from etcdpilot.model.selection import Selection
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ def add_next_step(error: EtcdpilotError, call: dict[str, object]) -> None:
     if isinstance(error, SpecError) or not (advised or is_failed_repair):
         return
     is_variant = bool(advised and advised.verb == failed.verb and advised.arguments)
-    is_variant = is_variant and failed.verb != "member replace"  # that depends on the others
+    is_variant = is_variant and failed.verb not in DISCARDING  # these depend on the others
     if advised and is_variant and not cluster.wanted.names <= set(advised.values_of("--lost")):
         return  # it asks for a decision about the command that the user has chosen
     import asyncio

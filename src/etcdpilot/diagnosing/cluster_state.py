@@ -12,6 +12,7 @@ from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.etcd.learners import without_learners
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence, MemberMetrics
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.upgrade_first import UpgradeFirst, workable
@@ -77,17 +78,16 @@ def quorum_of(evidence: ClusterEvidence) -> Quorum:
 
 def lost_data_finding(name: str, what: str, quorum: Quorum) -> Finding:
     """For a stopped member whose data is missing or old."""
+    replacement = "Replace it; it copies the data from the others: " + Command(
+        "member replace {}", name
+    )
     return Finding(
         "DATA-001",
         Severity.CRITICAL,
         name,
         f"The member is down, and its data is {what}.",
         "If it started like this, it could help elect a leader that lacks acknowledged writes, and they would be lost.",
-        "Do not start it. Replace it; it copies the data from the others: "
-        + Command("member replace {}", name)
-        if quorum.holds
-        else "Do not start it. Start the other members first, and replace it when they work. If they cannot be "
-        "started: " + Command("recover quorum"),
+        Remedy(f"Do not start {name}.", replacement if quorum.holds else USE_REPAIR),
     )
 
 

@@ -17,12 +17,12 @@ from etcdpilot.diagnosing.start_faults import FailedMember, entries_of
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.edits import Rejoin, ServiceEdit
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
 
 MOUNT_FIRST = "If its disk is not mounted, or `data-dir` has changed, correct that and start it. That loses nothing."
-NOT_ITS_OWN = (StartFault.FOREIGN_DATA, StartFault.REMOVED)
 DAMAGES = (StartFault.DATABASE, StartFault.WAL, StartFault.SNAPSHOT)
 LOOK_AGAIN = Command("doctor")
 LOOK_AT_ALL = Command("doctor --host HOST…")
@@ -45,12 +45,14 @@ def data_remedy(
         )
     if member.is_supported:
         return Remedy(first, replacement(member, evidence))
-    if fault is StartFault.REMOVED and not evidence.managed:
+    if evidence.managed:
+        return Remedy(first, f"Keep the data of {member.name}.", USE_REPAIR)
+    if fault is StartFault.REMOVED:
         return Remedy(
             "Do not start it with this data. Ask the remaining members how it can join again:",
             LOOK_AT_ALL,
         )
-    voting = tuple(x for x in failed if evidence.managed or may_vote(x))
+    voting = tuple(x for x in failed if may_vote(x))
     spoiled = tuple(x for x in voting if x.is_spoiled and not can_be_rebuilt(x, evidence))
     voters = max(voters_of(member, evidence), len(voting))
     if voters - len(spoiled) > voters // 2:
@@ -101,8 +103,6 @@ def still_needed(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
 
 def voters_of(member: FailedMember, evidence: ClusterEvidence) -> int:
     """The first node of kubeadm names only itself in its options, so those count last."""
-    if evidence.managed:
-        return quorum_of(evidence).voters or len(evidence.members)
     listed_voters = quorum_of(evidence).voters if member.entry else 0
     return listed_voters or member.data.voters or len(member.first_peers) or 1
 
@@ -267,7 +267,7 @@ def waiting(
         x.name for x in others if x.faults and (not x.is_spoiled or can_be_rebuilt(x, evidence))
     )
     stopped = tuple(x for x in others if not x.faults and x.seen.runs is False)
-    if not others and not evidence.managed:
+    if not others:
         return Remedy(
             f"{keep} The other members can form a quorum without it, but show none from here. Start those that "
             "are down. Then look at all hosts, which says how to replace this member:",
@@ -288,8 +288,6 @@ def last_resort(
 ) -> Advice:
     """Too few members have their data for a quorum."""
     damaged = [x for x in spoiled if x.faults[-1].fault in DAMAGES]
-    if evidence.managed:
-        return with_cluster_file(spoiled, bool(damaged), voters)
     manager = evidence.manager_of(member.asked.name)
     has_others = len(spoiled) < voters
     if manager.allows_repair and (damaged or has_others) and (voters > 1 or member.asked.host):
@@ -314,21 +312,6 @@ def last_resort(
     else:
         steps = salvaging_by_hand(member, spoiled, evidence)
     return steps if is_sure else Remedy(check, steps)
-
-
-def with_cluster_file(spoiled: tuple[FailedMember, ...], is_damaged: bool, voters: int) -> Remedy:
-    if not is_damaged and len(spoiled) >= voters:
-        return Remedy(
-            "No member has data of its own. Restore the newest backup; later writes are lost:",
-            Command("restore latest"),
-        )
-    foreign = (each.name for each in spoiled if each.faults[-1].fault in NOT_ITS_OWN)
-    recover = Command("recover data") if is_damaged else Command("recover quorum")
-    return Remedy(
-        "Too few members have sound data for a quorum. This examines the data of all members, says what would be "
-        "lost, and asks:",
-        recover.option("--lost", *foreign),
-    )
 
 
 def by_repair(

@@ -13,10 +13,11 @@ from etcdpilot.diagnosing.cluster_state import (
     standing,
     standings_of_voters,
 )
-from etcdpilot.diagnosing.membership import is_hung, obstacle, reason, restart_advice, why_down
+from etcdpilot.diagnosing.membership import is_hung, reason, restart_advice, why_down
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.handshakes import NOT_FOR_US
 from etcdpilot.model.sentences import listed
@@ -147,33 +148,13 @@ def regaining(voters: dict[str, Standing], quorum: Quorum, evidence: ClusterEvid
         elif manager.owns_members:
             last = Remedy(gone, manager.recovery)
         return Remedy(f"{start} That loses nothing. {keep}".strip(), restarts, last)
-    recover = "If most machines are gone for good: " + Command("recover quorum")
-    if len(running) + len(stopped) < quorum.needed:
-        return Remedy(
-            keep, "Too few members have their data. Recover: " + Command("recover quorum")
-        )
-    startable = [
-        each.name
-        for each in evidence.members
-        if each.name in stopped and voters[each.name] is Standing.DOWN
-        if not obstacle(each.name, evidence) and not why_stopped(each.name, evidence)
-        if not any(x.name == each.name and isinstance(x.observed, Unknown) for x in evidence.hosts)
-    ]
-    is_enough = len(running) + len(startable) >= quorum.needed
-    machines = "" if is_enough else "Start the machines that are off. "
-    start = f"{machines}Start {listed(stopped) or 'the others'}, which loses nothing: "
-    return Remedy(start + Command("apply"), keep, "" if is_enough else recover)
+    return Remedy(keep, USE_REPAIR)
 
 
 def has_served(member: MemberEvidence) -> bool:
     """Whether it serves its client port, which it does only if it has had a leader since its
     start."""
     return member.answers or isinstance(member.metrics, Known)
-
-
-def why_stopped(name: str, evidence: ClusterEvidence) -> str:
-    host = evidence.host(name)
-    return host.cause if host else ""
 
 
 def only_member_again(name: str, evidence: ClusterEvidence, *, is_serving: bool) -> Remedy:

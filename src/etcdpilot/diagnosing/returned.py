@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, quorum_of
+from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.member_refs import MemberRole, role_of
+from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.returned import BEFORE
@@ -47,13 +48,7 @@ def remedy(names: tuple[str, ...], evidence: ClusterEvidence) -> Remedy:
     voters = [each.name for each in members_of(evidence) if each.is_voter and each.name in names]
     if not voters:
         return Remedy("Stop the old members and rename their data:", Command("apply"))
-    if not quorum_of(evidence).holds:
-        return Remedy(
-            "Too few members have the data of this cluster. Continue with what is left:",
-            Command("recover quorum"),
-        )
-    commands = (Command("member replace {}", name) for name in voters)
-    return Remedy("Stop the old members, rename their data, and let new members join:", *commands)
+    return USE_REPAIR
 
 
 RULES = (returned_members,)

@@ -41,8 +41,8 @@ from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Absent, Known, Unknown
-from etcdpilot.model.lost_nodes import for_lost_node
 from etcdpilot.model.member_refs import plain_name
+from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import FileSpec, FileToWrite
@@ -172,7 +172,7 @@ class KubernetesDriver(Driver):
             self.name,
             f"The node {pod['spec'].get('nodeName')} of {self.name} does not report to Kubernetes.",
             why="So it is not known whether its etcd runs.",
-            remedy=for_lost_node(plain_name(self.name), is_alone=len(self.wanted.members) == 1),
+            remedy=Remedy("Start the node, if you can.", USE_REPAIR),
         )
 
     async def read(self, path: str) -> bytes:

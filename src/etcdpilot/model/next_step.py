@@ -9,6 +9,10 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.findings import Finding
 
 RESTORES = ("recover quorum", "recover data", "restore")
+DISCARDING = ("member replace", "member remove")
+# Code that knows only one fault advises this. Where the next step is known, it takes its place.
+REPAIR = Command("repair")
+USE_REPAIR = "Repair the cluster, least loss first: " + REPAIR
 # The commands that repair.
 PURPOSES = {
     "recover password": "Set a new password for root",
@@ -82,7 +86,13 @@ NextStep = Repair | Question | ManualTask
 def first_repair(advice: Advice) -> Command | None:
     """Return the first of our commands in this advice, if it is a repair."""
     first = next((each for each in Remedy(advice).commands if each.ours), None)
-    return Command(words=first.words) if first and first.verb in PURPOSES else None
+    return Command(words=first.words) if first and first.verb in (*PURPOSES, "repair") else None
+
+
+def cautions_in(advice: Advice) -> Remedy:
+    """Return what this advice says beside USE_REPAIR. That holds for every next step."""
+    lines = Remedy(advice).lines() if REPAIR in Remedy(advice).commands else []
+    return Remedy(*(line for line in lines if REPAIR not in line))
 
 
 def agrees(advice: Advice, step: NextStep) -> bool:

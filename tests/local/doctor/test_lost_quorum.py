@@ -69,7 +69,7 @@ async def test_status_does_not_advise_to_start_a_member_without_its_data(folder)
     first = (await findings(folder))[0]
     assert (status["worst"]["rule"], status["worst"]["remedy"]) == ("DATA-001", first["remedy"])
     said = (await run(folder, "status", code=1)).out
-    assert "Do not start it" in said and "etcdpilot up" not in said
+    assert "Do not start etcd-" in said and "etcdpilot up" not in said
     await run(folder, *first_command(said), "--yes")
     await healthy(folder)
 

@@ -219,7 +219,10 @@ class MemoryHost:
 
     async def start(self, unit, links=""):
         async with self.changing("starting etcd"):
-            self.world.start(self.loaded(unit))
+            service = self.loaded(unit)
+            if service.process is None:  # `systemctl reset-failed`
+                service.restarts = 0
+            self.world.start(service)
 
     async def restart(self, unit, links=""):
         async with self.changing("restarting etcd", stops=True):

@@ -25,7 +25,6 @@ def test_a_lasting_cause_ends_the_wait_early(monkeypatch, in_its_log, from_peers
     monkeypatch.setattr(waits, "own_causes", AsyncMock(return_value=in_its_log))
     monkeypatch.setattr(waits, "kept_out_causes", AsyncMock(return_value=from_peers))
     monkeypatch.setattr(waits, "time_for_data", AsyncMock(return_value=0))
-    monkeypatch.setattr(waits, "todos_of", Mock(return_value=[]))
     clock = VirtualTime()
     wanted = Mock(abilities=OF_SYSTEMD, members=("a", "b", "c"), former_names=())
 

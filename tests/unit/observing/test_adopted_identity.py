@@ -14,11 +14,11 @@ from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import Damage, DataReport, StartEvidence, StartFault
 from etcdpilot.model.spec.logins import HostArgument
-from etcdpilot.model.state.found import AdoptedCluster, FoundMember
+from etcdpilot.model.state.found import FoundMember
 from etcdpilot.observing.installed.adoptable_members import question_of
 from etcdpilot.observing.starts.stored_members import logged_members
 from etcdpilot.planning.commands.adoption import MemberReading, MissingHost, first_members, identify
-from etcdpilot.planning.commands.after_adoption import conditions_of, next_steps
+from etcdpilot.planning.commands.after_adoption import advice_after
 
 FIRST = ",".join(f"n{each}=http://10.0.0.{each}:2380" for each in (1, 2, 3))
 
@@ -103,24 +103,10 @@ def test_data_that_could_not_be_read_does_not_count_as_no_data() -> None:
         identify([unread], [])
 
 
-@pytest.mark.parametrize(
-    ("data", "commands"),
-    [
-        (({}, {}, {}), ["apply"]),
-        (({}, {}), ["apply", "member replace n3 HOST"]),
-        (({}, {}, NO_DATA), ["member replace n3"]),
-        (({}, {}, DAMAGED), ["member replace n3"]),
-        (({},), ["recover quorum --lost n2 --lost n3", "restore FILE --lost n2 --lost n3"]),
-        (({}, NO_DATA, NO_DATA), ["recover quorum", "restore FILE"]),
-        (({}, DAMAGED), ["recover data --lost n3", "restore FILE --lost n3"]),
-        ((NO_DATA, NO_DATA, NO_DATA), ["restore FILE"]),
-    ],
-)
-def test_the_next_commands_fit_the_data(data: tuple[dict, ...], commands: list[str]) -> None:
+@pytest.mark.parametrize("data", [({}, {}, {}), ({}, DAMAGED), (NO_DATA, NO_DATA, NO_DATA)])
+def test_the_choice_of_a_repair_is_left_to_repair(data: tuple[dict, ...]) -> None:
     identity = identify([stopped(number, **each) for number, each in enumerate(data, 1)], [])
-    cluster = AdoptedCluster("prod", CLUSTER, "3.5.30", ())
-    steps = next_steps(cluster, conditions_of(identity), ())
-    assert [each.line().removeprefix("etcdpilot ") for each in steps.commands] == commands
+    assert [each.verb for each in advice_after(identity, ()).commands] == ["repair"]
 
 
 def change(kind: int, number: int, **described: object) -> bytes:

@@ -284,7 +284,7 @@ def test_a_certificate_rescue_does_not_start_a_member_that_has_lost_its_data():
     simulated.hosts["etcd-2"].running, simulated.hosts["etcd-2"].data = False, None
     plan = rescue(simulated)
     assert [each.step for each in plan.steps][-1] == StartMembers(("etcd-0", "etcd-1"))
-    assert any("member replace etcd-2" in str(each) for each in plan.warnings)
+    assert any("repair" in str(each) for each in plan.warnings)
 
 
 @pytest.mark.parametrize("cut", range(5))

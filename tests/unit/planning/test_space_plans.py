@@ -139,7 +139,7 @@ def test_a_refused_defragmentation_suggests_the_command_that_starts_members(
     first = defrag_plan(planning_input(cluster(), observation(*answers), MEMORY), Worth()).refusals[
         0
     ]
-    assert "\n    etcdpilot up" in str(first.remedy)
+    assert "etcdpilot repair" in str(first.remedy)
 
 
 def test_the_former_host_of_a_member_does_not_count_as_a_member_that_is_down() -> None:

@@ -252,7 +252,7 @@ def test_a_stopped_cluster_starts_without_the_member_that_lost_its_data():
     lost(simulated, "etcd-2")
     found = simulated.plan()
     assert [each.step for each in found.steps] == [StartMembers(("etcd-0", "etcd-1"))]
-    assert "etcdpilot member replace etcd-2" in str(Remedy(*found.warnings))
+    assert "etcdpilot repair" in str(Remedy(*found.warnings))
 
 
 def test_a_member_without_data_is_replaced_in_one_run_in_a_stopped_cluster():

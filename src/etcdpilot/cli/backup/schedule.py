@@ -73,25 +73,26 @@ def schedule(
     keep |= {rule: number for rule, number in numbers.items() if number}
     if removing:
         (remove_from_members if on_members else remove_here)(call, chosen)
-    elif on_members or (not (cron or call.yes) and call.prints_text and asked_for_members(chosen)):
+        return
+    if not (on_members or cron or call.yes) and call.prints_text and lacks_timer(chosen):
+        click.echo(
+            "This machine does not run systemd, so it cannot install a timer for the backups.",
+            err=True,
+        )
+        may_snapshot = chosen.wanted.auth is None or chosen.wanted.tls.has_client_file
+        on_members = may_snapshot and ask("Let the members take the backups instead?")
+        cron = not may_snapshot and ask("Print a line for cron instead?")
+    if on_members:
         install_on_members(call, chosen, when, keep)
     else:
         install_here(call, chosen, when, keep, cron=cron)
 
 
-def asked_for_members(chosen: SelectedCluster) -> bool:
-    """Whether the members take the backups, because this machine cannot. False without a terminal:
-    then the command fails, and names all possibilities."""
+def lacks_timer(chosen: SelectedCluster) -> bool:
+    """Tell whether to offer another way. Without a terminal, the error names all of them."""
     from etcdpilot.workflows.timers.systemd_timer import has_systemd
 
-    if has_systemd() or not chosen.wanted.abilities.has_timers or not sys.stdin.isatty():
-        return False
-    click.echo(
-        "This machine does not run systemd, so it cannot install a timer for the backups. To use cron, answer no, and add "
-        "--cron to your command.",
-        err=True,
-    )
-    return ask("Let the members take the backups instead?")
+    return not has_systemd() and chosen.wanted.abilities.has_timers and sys.stdin.isatty()
 
 
 def install_here(
@@ -145,13 +146,16 @@ def install_on_members(
     maintain(call, chosen, scheduling_members(chosen.wanted, when, keep))
     if not call.prints_text:
         return
-    settings = on_members(read(chosen.file)[0])
+    wanted, _ = read(chosen.file)
+    settings = on_members(wanted)
     say(
         Remedy(
             f"The members now take the backups. Each host keeps the newest {settings.keep} in {settings.directory}.",
-            "They are lost if the host is lost. To copy them to this machine, verify them and delete old copies, run this",
+            "They are lost if the host is lost. To copy them to this machine and verify them, run this",
             "regularly, for example with cron:",
-            Command("backup collect --prune"),
+            Command("backup collect").plus(
+                "--prune" if wanted.backup and wanted.backup.keep else ""
+            ),
         )
     )
     for warning in asyncio.run(v2_left_out_of(chosen)):

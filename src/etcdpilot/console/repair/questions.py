@@ -58,7 +58,8 @@ def answer_to(question: Question, given: Collection[Option], again: Command | No
         return ask_on_terminal(question)
     for command in Remedy(*ways).commands:
         if command.verb == "member replace" and ("--lost", command.arguments[0]) in given:
-            raise LeftUnhealthy("A lost member needs a new host.", remedy=Remedy(command))
+            error = LeftUnhealthy("A lost member needs a new host.", remedy=Remedy(command))
+            raise error.with_facts(topic=question.topic.value)
     refusal = Refused(question.text, remedy=Remedy(*ways), code="REF-001")
     raise refusal.with_facts(topic=question.topic.value)
 

@@ -8,7 +8,6 @@ from enum import Enum
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.lost_nodes import for_lost_node
 from etcdpilot.model.spec.managers import Manager
 
 GROUP = "etcdpilot.invalid"  # of labels, annotations and resources; nobody can own this domain
@@ -52,7 +51,12 @@ class Scheduler(Manager):
     """Kubernetes chooses the node of a member, so no command names a host."""
 
     def for_silent_only_member(self, member: str) -> Remedy:
-        return for_lost_node(member, is_alone=True)
+        return Remedy(
+            "Start the node. If it is gone for good with its volume, add a second member to the "
+            "cluster file, and restore a backup on that one:",
+            Command("restore latest").option("--lost", member),
+            Command("member remove {}", member),
+        )
 
     def corrected(self, advice: Advice) -> Advice:
         return Remedy(advice).replacing(Command.without_host)

@@ -82,7 +82,7 @@ async def look_at_certificates(
         asyncio.gather(*map(of_listed_consumer, consumers)),
     )
     inputs = CertificateInput(wanted, state, recorded, now, shown)
-    collected: list[Collected] = [*collect_controller(inputs)]
+    collected: list[Collected] = [*collect_controller(inputs)] if wanted.encrypted else []
     for name, host in looked:
         if isinstance(host, Known):
             collected += collect_host(wanted.member(name), host.value, inputs)

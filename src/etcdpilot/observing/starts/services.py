@@ -3,23 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Command
 from etcdpilot.model.reports.starts import StartFault
-from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.interfaces import Addresses, address_on
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.observing.starts.causes import (
-    DAMAGES,
     FoundCause,
     Outlook,
     etcds_own,
     explained,
-    for_member,
     words_of,
 )
 from etcdpilot.observing.starts.log_endings import last_run, log_report
@@ -67,24 +64,6 @@ async def why_not_running(member: MemberSpec, hosts: ClusterHosts) -> FoundCause
     return FoundCause(
         f"etcd does not run ({answer.service.result or answer.service.active}); last line of its log: {last}"
     )
-
-
-def todos_of(causes: Mapping[str, FoundCause], voters: int) -> list[Advice]:
-    """A member with damaged data can only be replaced if the others can form a quorum."""
-    damaged = [name for name, cause in causes.items() if cause.fault in DAMAGES]
-    todos = [for_member(cause.todo, name) for name, cause in causes.items() if name not in damaged]
-    if damaged and voters - len(damaged) <= voters // 2:
-        intro = "Too few members have sound data for a quorum. To see what can be salvaged, and restore that:"
-        todos.append(Remedy(intro, Command("recover data")))
-    elif damaged:
-        todos.append(
-            Remedy(
-                f"If the other members have a quorum and your keys, replace {listed(tuple(damaged))}:",
-                *(Command("member replace {}", name) for name in damaged),
-                "If they cannot get one: " + Command("recover data"),
-            )
-        )
-    return todos
 
 
 async def read_addresses(members: tuple[MemberSpec, ...], hosts: ClusterHosts) -> Addresses:

@@ -9,6 +9,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.knowledge import Absent, Known
 from etcdpilot.model.member_refs import plain_name, retired
+from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
@@ -16,7 +17,7 @@ from etcdpilot.model.state.membership import MemberState, Quorum
 from etcdpilot.model.state.observation import HostObservation, Observation
 from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.model.steps.steps import MoveDataAside
-from etcdpilot.planning.checks.last_runs import last_run_of, releases
+from etcdpilot.planning.checks.last_runs import last_run_of
 from etcdpilot.planning.checks.learners import upgrade_first
 from etcdpilot.platforms.registry import platform_of
 
@@ -52,9 +53,7 @@ def data_refusals(
         elif not formed and host.data.has_member and not ours(wanted, host):
             yield of_somebody(wanted, member, host)
         elif member.name in lost and member.name not in elsewhere and not can_wait:
-            refusal = lost_refusal(
-                wanted, member, lost[member.name], observed, going_back=is_downgrade(inputs)
-            )
+            refusal = lost_refusal(wanted, member, lost[member.name], observed)
             if any(old.name == member.name and old.host != member.host for old in wanted.before):
                 what = f"{member.host} is a new host for {member.name}, and has no data yet."
                 refusal = replace(refusal, what=what)
@@ -154,6 +153,15 @@ def lost_data(inputs: PlanningInput) -> dict[str, str]:
     return found
 
 
+def crashing_members(inputs: PlanningInput) -> set[str]:
+    """Name the voters of the cluster file that are down, although their service restarts them."""
+    observed = inputs.observed
+    restarted = {
+        x for x, host in observed.reachable.items() if host.service.restarts and not host.runs
+    }
+    return restarted & inputs.wanted.names & observed.membership.unusable.keys()
+
+
 def expected_index(inputs: PlanningInput, name: str) -> int:
     """The recorded position of its log; 0 if the record belongs to another member with this
     name."""
@@ -193,31 +201,14 @@ def comes_up_without(lost: Collection[str], observed: Observation) -> bool:
     return not observed.membership.quorum.holds and once_others_run(lost, observed).holds
 
 
-def is_downgrade(inputs: PlanningInput) -> bool:
-    """Whether the cluster file has an older minor release than a member."""
-    lines = [version.line for version in releases(inputs).values()]
-    return inputs.wanted.version is not None and any(
-        line > inputs.wanted.version.line for line in lines
-    )
-
-
 def lost_refusal(
-    wanted: ClusterSpec, member: MemberSpec, what: str, observed: Observation, *, going_back: bool
+    wanted: ClusterSpec, member: MemberSpec, what: str, observed: Observation
 ) -> Refusal:
-    """During a downgrade no member can join, so a lost one cannot be replaced at once."""
     remedy = Remedy(
         "Replace the member. It copies the data from the others:",
         Command("member replace {}", member.name),
     )
-    if going_back:
-        remedy = Remedy(
-            "Remove the member. The others keep the data. Add it again after the downgrade:",
-            Command("member remove {}", member.name),
-        )
-    recover = Remedy(
-        "Too few members still have their data. Continue with what is left:",
-        Command("recover quorum"),
-    )
+    recover = Remedy("Too few members have their data. Recover:", Command("recover quorum"))
     return Refusal(
         f"The data of {member.name} in {platform_of(wanted).data_place(member)} is {what}.",
         "If it started without its data, it could help elect a leader that lacks acknowledged writes, and they would be lost.",
@@ -240,12 +231,8 @@ def lost_warnings(inputs: PlanningInput) -> Iterator[Advice]:
     staying = {name: what for name, what in lost.items() if name in inputs.wanted.names}
     if inputs.observed.membership.quorum.holds:
         return
-    enough = comes_up_without(lost, inputs.observed)
     for name, what in staying.items():
-        remedy = Remedy("Replace it:", Command("member replace {}", name))
-        if not enough:
-            remedy = Remedy("If the cluster does not start without it:", Command("recover quorum"))
-        yield f"The data of {name} is {what}, so it is not started. " + remedy
+        yield f"The data of {name} is {what}, so it is not started. " + USE_REPAIR
 
 
 # Data that is in another directory than the cluster file says is moved before the member starts.

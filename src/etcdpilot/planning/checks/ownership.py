@@ -21,19 +21,11 @@ from etcdpilot.platforms.ownership import is_a_strangers
 from etcdpilot.platforms.registry import platform_of
 
 
-def unreachable_refusals(
-    needed: frozenset[str], observed: Observation, *, can_replace: bool = False
-) -> Iterator[Refusal]:
-    """A first start needs all hosts, a change only those of its steps. `can_replace`: the cluster
-    works without this host."""
+def unreachable_refusals(needed: frozenset[str], observed: Observation) -> Iterator[Refusal]:
+    """A first start needs all hosts, a change only those of its steps."""
     for name, host in observed.hosts:
         if name in needed and isinstance(host, Unknown):
             remedy = host.remedy or "Start the host, or correct its address in the cluster file."
-            if can_replace:
-                remedy += Remedy(
-                    "\nIf the machine is gone for good:",
-                    Command("member replace {} HOST", name),
-                )
             yield Refusal(
                 f"The host of {name} cannot be checked.",
                 host.why,

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.member_refs import plain_name
+from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.certificates import Purpose
@@ -210,17 +210,11 @@ def broken_by(each: PlannedStep, known: Membership) -> Refusal | None:
             "I2",
         )
     if leaves_healthy(each) and before.answering < before.voters:
-        down = tuple(known.unusable)
         return Refusal(
             f"Cannot {each.step.title} while {described(known.unusable)}: one more failure "
             f"would stop the cluster.",
             f"{short_of(before)}.",
-            Remedy(
-                f"Start {listed(down)} first:",
-                Command("up"),
-                "If that is not possible, replace it:",
-                Command("member replace {}", plain_name(down[0])),
-            ),
+            USE_REPAIR,
             "I8",
         )
     if before.holds and not (meanwhile.holds and then.holds) and not reduces_redundancy(each):

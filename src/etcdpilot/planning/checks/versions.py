@@ -20,6 +20,7 @@ from etcdpilot.model.etcd.releases import (
 )
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec, Directory
@@ -190,10 +191,7 @@ def out_of_reach_refusals(
         yield Refusal(
             f"The members cannot be changed to {target} while {listed(out_of_reach)} cannot be reached.",
             "The data of every member must be checked or converted first.",
-            Remedy(
-                "Start the host, then run this again. If the machine is gone for good, replace the member first:",
-                Command("member replace {} HOST", out_of_reach[0]),
-            ),
+            USE_REPAIR,
             "I19",
         )
 

@@ -6,10 +6,10 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.reports.survivors import RECOVER_DATA
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.membership import MemberState
 from etcdpilot.planning.checks.data import lost_data
 from etcdpilot.planning.checks.scattered import moved_members
 
@@ -83,7 +83,7 @@ def nothing_to_recover(inputs: PlanningInput) -> Refusal:
     return Refusal(
         f"{inputs.wanted.name} has quorum, so there is nothing to recover.",
         f"{now.answering} of {now.voters} voters answer, {now.needed} are needed.",
-        Remedy("To start or replace members that are down:", Command("apply")),
+        USE_REPAIR,
         "I2",
     )
 
@@ -126,22 +126,14 @@ def quorum_refusals(inputs: PlanningInput, verb: str, lost: tuple[str, ...]) -> 
 
 
 def still_has_quorum(inputs: PlanningInput) -> Refusal:
-    """Advise a replacement, which stops nothing, and is refused for a separate history."""
-    membership = inputs.observed.membership
-    down = (
-        x.name for x in inputs.wanted.members if membership.state_of(x.name) is MemberState.DOWN
-    )
+    if inputs.observed.membership.unusable:
+        return nothing_to_recover(inputs)
     remedy = Remedy(
         "To check the data of the members:",
         Command("doctor --deep"),
         "If the data of most members is damaged although they run, stop them, and run this again:",
         Command("down"),
     )
-    if name := next(down, None):
-        remedy = Remedy(
-            f"If the data of {name} is damaged, replace it. It copies the data from the others:",
-            Command("member replace {}", name),
-        )
     return replace(nothing_to_recover(inputs), remedy=remedy)
 
 
@@ -161,7 +153,6 @@ def majority_refusal(
     # An interrupted change may have removed these already.
     leaving = [name for name in have if name not in inputs.wanted.names]
     recover = again(inputs, verb, lost)
-    replacements = [Command("member replace {}", x) for x in damaged if x in inputs.wanted.names]
     return Refusal(
         f"{listed(tuple(have))} still have their data, and they are a quorum."
         if len(have) > 1
@@ -170,7 +161,6 @@ def majority_refusal(
         Remedy(
             "Start them:",
             Command("apply"),
-            Remedy("Then replace those with damaged data:", *replacements) if replacements else "",
             Remedy(
                 f"If {listed(tuple(leaving))} cannot take part any more, continue with the others:",
                 recover.option("--lost", *leaving),

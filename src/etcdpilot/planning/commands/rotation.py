@@ -14,6 +14,7 @@ from datetime import datetime, timedelta
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -266,13 +267,11 @@ def no_rotation_now(inputs: PlanningInput) -> Refusal | None:
         return Refusal(
             f"The CAs of {wanted.name} cannot be rotated: no member answers.",
             "A rotation restarts one member after the other, and checks each of them.",
-            Remedy(
-                "Start the cluster first. If its certificates have expired:", Command("pki rescue")
-            ),
+            USE_REPAIR,
             "I2",
         )
-    for refusal in unreachable_refusals(wanted.names, inputs.observed, can_replace=True):
-        return refusal
+    for refusal in unreachable_refusals(wanted.names, inputs.observed):
+        return replace(refusal, remedy=USE_REPAIR)
     if refusal := as_found_refusal(inputs):
         return refusal
     return None

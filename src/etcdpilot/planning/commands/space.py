@@ -24,9 +24,10 @@ from etcdpilot.model.etcd.space import (
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name
+from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
-from etcdpilot.model.state.member_state import Standing, described
-from etcdpilot.model.state.membership import LAGGING, Quorum
+from etcdpilot.model.state.member_state import described
+from etcdpilot.model.state.membership import LAGGING
 from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.steps.space_steps import (
     CompactHistory,
@@ -201,7 +202,7 @@ def ill_health(observed: Observation) -> Iterator[Refusal]:
         yield Refusal(
             f"Members are not defragmented while another member {next(iter(down.values())).clause}.",
             f"{described(down)}.",
-            repairing(down, members.quorum),
+            USE_REPAIR,
             "I4",
         )
     entries = observed.etcd.members.value if isinstance(observed.etcd.members, Known) else ()
@@ -227,20 +228,6 @@ def ill_health(observed: Observation) -> Iterator[Refusal]:
             "I22",
         )
     yield from lagging(observed)
-
-
-def repairing(failed: dict[str, Standing], quorum: Quorum) -> Remedy:
-    """Without a quorum, etcd removes no member."""
-    gone = [name for name, each in failed.items() if not each.runs_in_vain]
-    if not gone:
-        return Remedy("To find the cause:", Command("doctor"))
-    if not quorum.holds:
-        return proof.START_FIRST
-    return Remedy(
-        proof.START_FIRST,
-        "If its machine is gone for good, remove the member:",
-        *(Command("member remove {}", plain_name(name)) for name in gone),
-    )
 
 
 def lagging(observed: Observation) -> Iterator[Refusal]:

@@ -11,6 +11,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import retired
+from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.state.member_state import described
@@ -110,12 +111,7 @@ def unreachable_joiner_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         yield Refusal(
             f"{member.name} cannot join the cluster, because its {inputs.wanted.abilities.machine} cannot be reached.",
             inputs.observed.unreachable[member.name],
-            Remedy(
-                f"{platform_of(inputs.wanted).wording.reach_machine}, and "
-                "run this again. If the machine is gone for good, replace or remove the member:",
-                Command("member replace {} HOST", member.name),
-                Command("member remove {}", member.name),
-            ),
+            Remedy(f"{platform_of(inputs.wanted).wording.reach_machine}, if you can.", USE_REPAIR),
             "I18",
         )
 

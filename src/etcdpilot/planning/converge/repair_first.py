@@ -21,7 +21,7 @@ from etcdpilot.model.spec.cluster import Directory, TlsMode
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import MoveLeader, PromoteLearner, RemoveMember
 from etcdpilot.model.steps.steps import Step
-from etcdpilot.planning.checks.data import lost_data
+from etcdpilot.planning.checks.data import crashing_members, lost_data
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.checks.last_runs import running_releases
 from etcdpilot.planning.checks.versions import version_refusals
@@ -39,18 +39,20 @@ REPAIR_FIRST = "These steps only deal with members that are down or missing. The
 
 
 def repair_first(refused: Plan, inputs: PlanningInput) -> Plan:
-    """The part of a refused plan that repairs, or else the refusal with the edit that allows it."""
-    if not (refused.refusals and inputs.has_formed and inputs.observed.membership.quorum.holds):
+    """Cut a plan that is refused, or would fail at a start, down to its repair, if it has one."""
+    if not (inputs.has_formed and inputs.observed.membership.quorum.holds):
         return refused
     # An alarm stops all other changes, and NOSPACE is not repaired while a member is down.
-    if (lost_members(inputs) or inputs.observed.etcd.alarms) and (steps := removals(inputs)):
+    is_blocked = refused.refusals and (lost_members(inputs) or inputs.observed.etcd.alarms)
+    would_fail = not refused.refusals and crashing_members(inputs) - lost_data(inputs).keys()
+    if (is_blocked or would_fail) and (steps := removals(inputs)):
         warnings = (*removal_warnings(inputs, steps), REPAIR_FIRST)
         if not (repair := plan_of(inputs, steps, warnings=warnings)).refusals:
             return replace(repair, continues=True)
-    first, *others = refused.refusals
     waiting = members_to_repair(inputs)
-    if not (waiting and (present := settings_to_take_back(inputs))):
+    if not (refused.refusals and waiting and (present := settings_to_take_back(inputs))):
         return refused
+    first, *others = refused.refusals
     remedy = Remedy(first.remedy, way_to_take_back(waiting, present, inputs))
     facts = first.facts | {"present": first.facts.get("present", {}) | present}
     return replace(refused, refusals=(replace(first, remedy=remedy, facts=facts), *others))

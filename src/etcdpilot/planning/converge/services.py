@@ -27,6 +27,7 @@ from etcdpilot.model.steps.steps import (
 from etcdpilot.planning.checks.adopted import comparable, is_as_found
 from etcdpilot.planning.checks.data import (
     can_start,
+    crashing_members,
     data_elsewhere,
     host_name,
     lost_data,
@@ -61,7 +62,7 @@ def leaving_but_needed(
     """Stopped members that will leave, but are needed for a majority to agree to it."""
     observed = inputs.observed
     leaving = sorted(observed.membership.voters - inputs.wanted.names - set(lost))
-    if not leaving or once_others_run({*lost, *leaving}, observed).holds:
+    if not leaving or once_others_run({*lost, *leaving, *crashing_members(inputs)}, observed).holds:
         return ()
     stopped = [
         name

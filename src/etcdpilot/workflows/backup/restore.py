@@ -190,7 +190,8 @@ class QuorumRecovery:
     ) -> bool:
         """Refuse if the cluster can get its quorum back, unless a recovery has to start it."""
         lost = restore_plans.still_lost(inputs, self.options, earlier)
-        refusal = majority_refusal(inputs, self.options.verb, lost, gathering.damage)
+        empty = gathering.failed.keys() - gathering.logs.keys()
+        refusal = majority_refusal(inputs, self.options.verb, lost, {*gathering.damage, *empty})
         if refusal is None or gathering.old.id != inputs.recorded.cluster_id:
             return False
         before = unfinished(gathering.state)

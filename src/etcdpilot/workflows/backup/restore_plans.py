@@ -316,7 +316,7 @@ def chosen_of(gathering: SurvivorCollector, named: str | None) -> Survivor:
             remedy=Remedy(
                 about_copies(gathering), "Restore the newest backup:", Command("restore latest")
             ),
-        )
+        ).with_facts(no_data=not gathering.logs)
     if named is None:
         return loses_least(found)
     for each in found:

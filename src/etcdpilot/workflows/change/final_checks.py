@@ -6,10 +6,9 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, LeftUnhealthy, StalePlanError
-from etcdpilot.model.etcd.learners import without_learners
+from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.upgrade_first import UpgradeFirst, workable
 from etcdpilot.planning.commands.apply import unfinished
 from etcdpilot.planning.commands.verdict import verdict
 from etcdpilot.workflows.change.interface import ChangeOutcome, Goal
@@ -18,7 +17,6 @@ from etcdpilot.workflows.change.status import status_of_cluster
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.status import Status
-    from etcdpilot.model.spec.cluster import ClusterSpec
 
 
 SETTLING_SECONDS = 10.0  # for an election, or a busy member, right after the last step
@@ -65,30 +63,12 @@ def require_complete(outcome: ChangeOutcome) -> None:
     if down := unfinished(outcome.wanted, outcome.last):
         if outcome.remaining is not None:
             require_no_refusals(outcome.remaining)  # such as a member that has lost its data
-        raise unreachable_hosts_error(outcome.wanted, down)
+        verb = "does" if len(down) == 1 else "do"
+        what = f"{listed(down)} {verb} not answer, and the {outcome.wanted.abilities.machine} cannot be reached."
+        why = "Everything else matches the cluster file."
+        raise HostFailed(down[0], what, why=why, remedy=USE_REPAIR)
     if outcome.remaining is not None and outcome.remaining.steps:
         raise StalePlanError(
             "All agreed steps are done, but the cluster has changed meanwhile and needs more steps.",
             remedy=Remedy("To see these steps and carry them out:", Command("apply")),
         )
-
-
-def unreachable_hosts_error(wanted: ClusterSpec, names: tuple[str, ...]) -> HostFailed:
-    """Explain that these members stay down, and advise to start their machines or replace them."""
-    machine = wanted.abilities.machine
-    replacement = Command("member replace {}", names[0])
-    if wanted.abilities.needs_host:
-        replacement = replacement.plus("HOST")
-    remedy = Remedy(
-        f"Start the {machine} and run this again. If the machine is gone for good, replace the member:",
-        replacement,
-    )
-    old_release = without_learners((str(wanted.version),))
-    upgrade = UpgradeFirst.of(wanted, old_release, names) if old_release else None
-    verb = "does" if len(names) == 1 else "do"
-    return HostFailed(
-        names[0],
-        f"{listed(names)} {verb} not answer, and the {machine} cannot be reached.",
-        why="Everything else matches the cluster file.",
-        remedy=workable(remedy, upgrade),
-    )

@@ -48,6 +48,7 @@ from etcdpilot.observing.installed.adoptable_members import (
 )
 from etcdpilot.observing.members.member_status import DECIDING_SECONDS, ask
 from etcdpilot.planning.commands.adoption import (
+    AdoptedMember,
     FoundIdentity,
     MemberReading,
     MissingHost,
@@ -55,11 +56,9 @@ from etcdpilot.planning.commands.adoption import (
     identify_separate,
 )
 from etcdpilot.planning.commands.after_adoption import (
-    MemberCondition,
+    advice_after,
     at_new_addresses,
-    conditions_of,
     expired_files,
-    next_steps,
 )
 from etcdpilot.releases.shelf import release_in
 from etcdpilot.rendering.marker import read_marker
@@ -90,10 +89,10 @@ class Adoption:
 
     text: str
     cluster: AdoptedCluster
-    members: tuple[MemberCondition, ...] = ()
+    members: tuple[AdoptedMember, ...] = ()
     expired: tuple[UsedCertificate, ...] = ()
     doubt: str = ""
-    next_steps: Remedy = field(default_factory=Remedy)
+    advice: Remedy = field(default_factory=Remedy)
 
 
 async def describe(asked: AdoptionOptions) -> Adoption:
@@ -145,12 +144,16 @@ async def describe_members(hosts: Hosts, asked: AdoptionOptions) -> Adoption:
     )
     stays_in_pods = not asked.to_leave and any(each.is_static_pod for each in members)
     text = pods_file(cluster) if stays_in_pods else adopted_file(cluster)
-    wanted, conditions = load(text).spec, conditions_of(found)
-    on_nodes = wanted.tls.issuer.renews_on_hosts
-    steps = Remedy(
-        wanted.manager.corrected(next_steps(cluster, conditions, expired, on_nodes=on_nodes))
-    )
-    return Adoption(text, cluster, conditions, expired, found.doubt, steps)
+    advice = advice_after(found, expired)
+    issuer = load(text).spec.tls.issuer
+    if cluster.ca_key_lost and not issuer.renews_on_hosts:
+        logins = [each.login.spelled for each in cluster.members if each.is_read]
+        advice = Remedy(
+            advice,
+            "The CA key was not found on the hosts. If you have it, clients can keep their certificates. Begin again:",
+            Command("adopt {} --ca-key FILE > cluster.yaml", logins, again=True),
+        )
+    return Adoption(text, cluster, found.members, expired, found.doubt, advice)
 
 
 def logins_of(hosts: Sequence[str]) -> list[HostArgument]:

@@ -9,8 +9,16 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import EtcdpilotError, Refused
-from etcdpilot.model.next_step import RESTORES, ManualTask, NextStep, Repair, agrees, first_repair
+from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused
+from etcdpilot.model.next_step import (
+    REPAIR,
+    RESTORES,
+    ManualTask,
+    NextStep,
+    Repair,
+    agrees,
+    first_repair,
+)
 from etcdpilot.workflows.change.status import status_of_cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext, open_cluster
 from etcdpilot.workflows.context.cluster_file import read_file
@@ -53,6 +61,8 @@ def in_line_with(step: NextStep, finding: Finding, first: Finding) -> Finding:
         return finding
     if finding in (first, step.cause):
         return replace(finding, remedy=step.remedy)
+    if own == REPAIR:
+        return finding
     if own.verb in RESTORES:
         return replace(finding, remedy=f"First follow the finding {first.rule} of {first.where}.")
     return replace(
@@ -78,7 +88,8 @@ async def advise(error: EtcdpilotError, cluster: SelectedCluster, failed: Comman
     if step is None:
         return
     if not agrees(error.advice, step):
-        if repeats(first_repair(step.remedy), failed) and not step.remedy.edits:
+        has_news = step.remedy.edits or isinstance(error, HostFailed)
+        if repeats(first_repair(step.remedy), failed) and not has_news:
             return  # the command has found out more than its trial
         kept = None if first_repair(error.advice) else error.advice
         cause = f"{step.cause.where}: {step.cause.what}" if isinstance(step, Repair) else None
@@ -90,6 +101,7 @@ def repeats(chosen: Command | None, failed: Command) -> bool:
     if chosen is None:
         return False
     is_recovery_again = chosen.verb != "restore" and {chosen.verb, failed.verb} <= set(RESTORES)
+    is_recovery_again |= chosen.verb == failed.verb == "recover nospace"
     return is_recovery_again or chosen.words[:3] == failed.words[:3]
 
 

@@ -11,6 +11,7 @@ from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import (
+    DISCARDING,
     PURPOSES,
     RESTORES,
     ManualTask,
@@ -21,6 +22,7 @@ from etcdpilot.model.next_step import (
 )
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.room import COMPACT_ALL
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import MemberState
@@ -39,7 +41,6 @@ LOSSES = {
     "recover data": "Writes that cannot be read any more are lost.",
     "restore": "Writes since the backup are lost.",
 }
-DISCARDING = ("member replace", "member remove")
 PASSING = (StartFault.KILLED, StartFault.UNKNOWN)  # another start may succeed
 DISK_FAULT = "DATA-021"
 NEW_CA = "Every client needs a new certificate."
@@ -62,7 +63,18 @@ class Situation:
         self.damaged -= self.moved  # at the address of another member, its data seems foreign
         self.spoiled = self.damaged | self.empty
         unreachable = inputs.observed.without_silent_nodes().unreachable
-        self.gone = tuple(x for x in unreachable if not self.votes(x))
+        self.gone = tuple(x for x in (*unreachable, *self.stranded()) if not self.votes(x))
+
+    def stranded(self) -> list[str]:
+        """Name the pods that the quorum lacks and no node takes, although pods like them run."""
+        hosts = self.inputs.observed.reachable
+        if self.members.quorum.holds or not any(each.runs for each in hosts.values()):
+            return []
+        return [
+            name
+            for name, x in hosts.items()
+            if x.pod and x.pod.is_unscheduled and x.data.has_member
+        ]
 
     def votes(self, name: str) -> bool:
         return self.members.state_of(name) is MemberState.VOTING
@@ -73,7 +85,7 @@ class Situation:
             if operation.restore is not None:
                 more = (x for x in self.gone if x not in operation.restore.lost)
                 yield operation.command.option("--lost", *more)
-            elif operation.kind is OperationKind.RESCUE:
+            elif operation.kind is OperationKind.RESCUE and self.can_have_quorum:
                 yield operation.command
         if self.moved:
             return
@@ -90,7 +102,7 @@ class Situation:
         abilities = self.inputs.wanted.abilities
         if self.members.quorum.holds:
             if self.inputs.observed.etcd.alarms:
-                yield Command("recover nospace --keep-history 0")
+                yield COMPACT_ALL
             lost = {*self.gone, *self.spoiled} & self.inputs.wanted.names
             for name in sorted(lost & self.members.voters or lost):
                 if not abilities.needs_host:
@@ -114,8 +126,10 @@ class Situation:
         is_full = any(x.type is AlarmType.NOSPACE for x in self.inputs.observed.etcd.alarms)
         if command.verb == "member replace" and is_full:
             return False  # it would remove the old member, and then refuse to add the new one
+        if command.verb in DISCARDING:
+            return self.can_have_quorum
         if command.verb not in ("apply", "up"):
-            return bool(plan.steps) or command.verb in DISCARDING
+            return bool(plan.steps)
         if self.inputs.wanted.names.intersection(self.gone) and is_housekeeping(plan):
             return False
         steps = [each.step for each in plan.steps]
@@ -197,7 +211,8 @@ class Situation:
         waiting = ManualTask(step.cause, Remedy("No: Start what is down. That loses nothing."))
         answers = [waiting, replace(step, remedy="Yes: " + step.remedy)]
         # After a recovery, the lock would wait for the other lost hosts of the cluster file.
-        can_leave = gone[0] in self.members.names or len(self.gone) == 1
+        locked = (self.inputs.wanted.names - {gone[0]}) | self.members.voters
+        can_leave = 2 * len(locked.intersection(self.gone)) < len(locked)
         if can_leave and isinstance(step, Repair) and step.command and step.command.placeholders:
             remove = Command("member remove {}", gone[0])
             remedy = Remedy("Yes, and there is no other host:", remove)

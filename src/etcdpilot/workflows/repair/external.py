@@ -19,6 +19,7 @@ from etcdpilot.model.next_step import ManualTask, NextStep, Question, Repair, To
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.certificate_rows import is_blocking
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.room import COMPACT_ALL, DELETE_HISTORY
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
 from etcdpilot.workflows.commands.table import open_change
@@ -94,6 +95,9 @@ def candidates(
         for command in Remedy(fault.remedy).commands[:1]:
             if command.verb in BY_API and not command.placeholders:
                 yield Repair(fault, Remedy("Repair it through etcd's API:", command), command)
+            if command.verb == COMPACT_ALL.verb:
+                answer = Repair(fault, DELETE_HISTORY, COMPACT_ALL)
+                yield Question(fault, Topic.CONSENT, "May the history be deleted?", (answer,))
     if has_hosts and needs_adoption(diagnosis, faults):
         yield Repair(faults[0], Remedy("Adopt the cluster, and repair it:", REPAIR), REPAIR)
     if diagnosis.quorum.holds and is_allowed:

@@ -14,6 +14,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.edits import SpecEdit, spec_edits
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.next_step import (
+    REPAIR,
     RESTORES,
     ManualTask,
     NextStep,
@@ -21,11 +22,16 @@ from etcdpilot.model.next_step import (
     Repair,
     Topic,
     agrees,
+    cautions_in,
     first_repair,
 )
+from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.histories import histories_of, names_in
 from etcdpilot.planning.commands.apply import voters_given_up
+from etcdpilot.planning.commands.space import Worth, is_worth_it
+from etcdpilot.state.runs import runs
+from etcdpilot.state.shared_problems import not_shared_yet
 from etcdpilot.workflows.change.open_operations import binding_operations
 from etcdpilot.workflows.change.plan_loop import require_no_refusals
 from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -54,6 +60,9 @@ async def next_step(
     if desired.state_problem:
         what, _, advice = desired.state_problem
         return ManualTask(cause, Remedy(what, advice))
+    if (shared := context.wanted.state) and not shared.signed_by:
+        problem = not_shared_yet(shared.place.store)
+        return ManualTask(cause, Remedy(problem.what, problem.advice))
     if not desired.restoring and (question := question_about_histories(diagnosis)):
         return question
     operations = tuple(binding_operations(context.state, inputs.observed.membership))
@@ -64,9 +73,10 @@ async def next_step(
     if inputs.wanted.names <= set(situation.gone) and desired.exists:
         remedy = Remedy(f"Write new members into the cluster file, then use {mention('restore')}.")
         question = situation.question_about_hosts(situation.gone, ManualTask(cause, remedy))
-        if len(situation.gone) == 1 and not operations:
+        if len(situation.gone) == 1 and not operations and first_repair(cause.remedy) != REPAIR:
             return replace(question, wording=cause.remedy)
         return question
+    tried = (*tried, *failed_for_good(context, inputs))
     choice = Choice(situation, Trials(cluster, context, inputs, situation.damaged), tried)
     step = await choice.best_of(situation.first_choices())
     if step is None or (isinstance(step, Question) and situation.gone and diagnosis.quorum.holds):
@@ -74,15 +84,29 @@ async def next_step(
     chosen = in_words_of_cause(step) if step else choice.task()
     chosen = situation.mount_before(chosen) or chosen
     stops = situation.stops_of_returned()
-    if stops and not isinstance(chosen, Repair):  # they must not run on while a person decides
-        return ManualTask(cause, Remedy(stops, chosen.remedy))
-    return chosen
+    if not stops or isinstance(chosen, Repair):
+        return chosen
+    if isinstance(chosen, Question):  # they must not run on while a person decides
+        return replace(chosen, answers=(ManualTask(cause, stops), *chosen.answers), wording="")
+    return ManualTask(cause, Remedy(stops, chosen.remedy))
+
+
+def failed_for_good(context: ClusterContext, inputs: PlanningInput) -> list[Command]:
+    """Return `recover nospace` if it has just failed, and has left no space to free."""
+    last = next(runs(context.state.root, 1), None)
+    if last is None or not last.error or last.command != "recover nospace":
+        return []
+    has_room = any(is_worth_it(each, Worth()) for each in inputs.observed.etcd.answers.values())
+    return [] if has_room else [Command.recorded(last.command)]
 
 
 def in_words_of_cause(step: Repair | Question) -> Repair | Question:
     """Prefer the remedy of the finding if it says the same, because it has more details."""
     remedy = Remedy(step.cause.remedy)
-    if not agrees(remedy, step) or remedy.edits:
+    if cautions := cautions_in(remedy):
+        ways = step.answers if isinstance(step, Question) else (step,)
+        remedy = Remedy(*(each.remedy for each in ways), cautions)
+    elif not agrees(remedy, step) or remedy.edits:
         return step
     if isinstance(step, Question):
         return replace(step, wording=remedy)
@@ -169,8 +193,13 @@ class Choice:
                     self.situation.cause_of(command), Remedy(error.what, error.advice)
                 )
         cause = next((each for each in faults if self.is_open(each.remedy)), faults[0])
+        if first_repair(cause.remedy) == REPAIR:
+            obstacles = dict.fromkeys(each.what for each in self.refused.values())
+            return ManualTask(cause, Remedy(*obstacles, "Look for the cause: " + Command("logs")))
         return ManualTask(cause, Remedy(cause.remedy))
 
     def is_open(self, advice: Advice) -> bool:
         first = Remedy(advice).commands[:1]
-        return not any(Command(words=x.words) in self.refused or x.verb in RESTORES for x in first)
+        return not any(
+            Command(words=x.words) in self.refused or x.verb in (*RESTORES, "repair") for x in first
+        )

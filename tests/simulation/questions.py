@@ -1,0 +1,58 @@
+"""Tells whether an output leaves to the user only what a person alone knows or can do.
+
+A code is never enough: the simulated world must confirm that the thing is really missing.
+"""
+
+from tests.simulation import sharing
+from tests.simulation.documents import code_of, facts_of
+from tests.simulation.endings import has_outside_ca, lost_hosts
+from tests.simulation.health import faults
+
+
+def is_question(user, result):
+    """Judge a refusal."""
+    if "topic" in facts_of(result.error):
+        return True
+    match code_of(result.error):
+        case "I18":  # Is this host lost too?
+            return any(each["name"] not in result.words for each in lost_hosts(user))
+        case "REF-003":  # Was this member left out of the cluster file on purpose?
+            return result.words[0] == "apply" and "--allow-removal" not in result.words
+        case "REF-043" | "CLU-001" | "CLU-002":  # Only the copies show a loss, or two histories.
+            return result.words[0] == "recover"
+        case "REF-025" | "REF-026":  # Who signs the certificates?
+            return has_outside_ca(user)
+        case "REF-028":  # What is the password of root?
+            return "password lost" in user.notes or has_run(user, "destroy")
+    return False
+
+
+def is_task_for_person(user, result):
+    """Judge the task or the error at which `repair` has ended."""
+    rules = [each["rule"] for each in result.documents.problems if "rule" in each]
+    cause = rules[-1] if rules else ""
+    advised = [each["argv"][1:3] for each in result.error["commands"] if each["argv"]]
+    first = advised[0] if advised else [""]
+    if (user.site.home / "team-away").exists():  # Mount the store.
+        return True
+    if cause == "BAK-001":  # The cluster is healthy. Is its data worth becoming `latest`?
+        return not any(faults(user))
+    if cause == "TLS-001" and has_outside_ca(user):  # Have the certificates signed.
+        return True
+    if first[0] == "state" or cause == "TOOL-005":  # Which state is right, and where is its key?
+        return has_doubtful_state(user)
+    if first[0] == "destroy" or cause == "TOOL-004":  # Shall there be a cluster at all?
+        return has_run(user, "destroy")
+    if user.site.variant.origin == "external":  # Start a member, or give access to its host.
+        return bool({"there is no quorum", "a member is down"} & set(faults(user)))
+    return False
+
+
+def has_run(user, command):
+    return any(name == command for name, _ in user.counts)
+
+
+def has_doubtful_state(user):
+    is_half_shared = "state" in user.site.read() and not sharing.is_shared(user.site)
+    is_half_shared |= bool(user.counts["state share", "killed"])
+    return is_half_shared or bool(user.second or {"state lost", "store changed"} & user.notes)
