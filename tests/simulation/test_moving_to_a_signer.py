@@ -1,5 +1,9 @@
 """Running clusters change to an outside signer, and from one to another."""
 
+import shutil
+
+from tests.extent import only_long
+from tests.simulation import sharing
 from tests.simulation.health import why_unhealthy
 from tests.simulation.story_steps import must
 from tests.simulation.variants import HOSTS
@@ -46,6 +50,26 @@ def test_the_ca_keys_leave_the_state_only_for_a_signer_that_has_them(begin):
     assert ca_keys(user) == [] and user.world.processes == processes
     must(user, "pki renew")
     must(user, "plan --exit-code")
+
+
+@only_long
+def test_the_advice_purges_the_ca_keys_from_a_shared_state(begin):
+    user = begin()
+    site = user.site
+    clients, peers = (
+        site.new_signer(
+            name, [(site.state / f"authorities/{name}.{x}").read_bytes() for x in ("crt", "key")]
+        )
+        for name in ("client-ca", "peer-ca")
+    )
+    sharing.edit_keys(user, 0)
+    must(user, "state share")
+    set_signer(user, clients | {"peers": peers})
+    assert "`versions/`" in must(user, "apply")
+    (present,) = sharing.store_of(site).rglob("state.age")
+    shutil.rmtree(present.with_name("versions"))
+    assert "no intact version" in must(user, "state revert 1", 2)
+    must(user, "pki renew")
 
 
 def test_no_member_leaves_while_nothing_can_sign_for_its_successor(begin):

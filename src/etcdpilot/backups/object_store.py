@@ -236,11 +236,8 @@ class ObjectStore(SnapshotStore):
         async with self._failures("list the files"):
             async for batch in self._obstore.list(self._store, folder or None):
                 found += [StoredFile(entry["path"], entry["size"]) for entry in batch]
-        return tuple(
-            sorted(
-                (each for each in found if each.name.startswith(prefix)), key=lambda each: each.name
-            )
-        )
+        matching = (each for each in found if each.name.startswith(prefix))
+        return tuple(sorted(matching, key=lambda each: each.name))
 
     async def delete(self, name: str) -> None:
         async with self._failures(f"delete {require_name(name)}"):

@@ -7,7 +7,6 @@ import ssl
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from datetime import datetime
 from functools import partial
 from pathlib import Path
 from types import MappingProxyType
@@ -71,7 +70,7 @@ def remember(state: StateFolder, identity: Identity) -> RecordedState:
         key_hashes=state.read(ISSUED),
         rotation=state.rotation(),
         rotated=ended_rotation(state),
-        backed_up=newest_backup(state),
+        backed_up=backup.taken_at if (backup := state.read(LAST_BACKUP)) else None,
         beside=tuple(
             kept for name in state.authorities() if (kept := authority_beside(state, name))
         ),
@@ -117,11 +116,6 @@ def operator(state: StateFolder) -> CertificateFacts | None:
         return read_certificate(pair.certificate.encode())
     except SpecError:  # damaged: it is issued again
         return None
-
-
-def newest_backup(state: StateFolder) -> datetime | None:
-    noted = state.read(LAST_BACKUP)
-    return noted.taken_at if noted else None
 
 
 def trust_digest(state: StateFolder) -> str:

@@ -11,9 +11,12 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from etcdpilot.console.backup_stores import Finder
 from etcdpilot.console.cluster_selection import Callback
+from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
 from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.text import printable
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.etcd.permissions import KEY_PERMISSIONS
 from etcdpilot.libs.values import dataclass
@@ -27,6 +30,9 @@ if TYPE_CHECKING:
 
 SECRETS = click.option(
     "--secrets", is_flag=True, help="Show the values of Kubernetes' Secrets too."
+)
+BACKUP = functools.partial(
+    click.option, "--backup", metavar="NAME|FILE|latest", shell_complete=complete_backups
 )
 PREFIX = click.option("--prefix", is_flag=True, help="Include all keys that begin with KEY.")
 
@@ -45,6 +51,10 @@ class KeyCluster:
     def has_endpoints(self) -> bool:
         """Whether the command line names the cluster without a file."""
         return bool(self.external.endpoints or self.external.hosts.hosts)
+
+    @property
+    def finder(self) -> Finder:
+        return Finder(self.file, self.state, self.store)
 
     @asynccontextmanager
     async def connection(self) -> AsyncIterator[ClusterConnection]:
@@ -122,12 +132,6 @@ def surplus(verb: str, words: tuple[str, ...]) -> EtcdpilotError:
     return SpecError(
         f"`kv {verb}` takes {'two arguments' if verb == 'put' else 'one argument'}, not {len(words)}. Nothing was changed.",
         why="The shell splits arguments at spaces, and braces at commas: "
-        + " | ".join(shown(os.fsencode(w)) for w in words),
+        + " | ".join(printable(os.fsencode(w)) for w in words),
         remedy=remedy,
     )
-
-
-def shown(key: bytes) -> str:
-    from etcdpilot.console.text import printable
-
-    return printable(key)

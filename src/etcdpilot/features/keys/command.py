@@ -18,15 +18,8 @@ from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import with_keys, with_store
 from etcdpilot.console.groups import RenamedOption, Verbs
 from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
-from etcdpilot.features.keys.arguments import (
-    PREFIX,
-    SECRETS,
-    KeyCluster,
-    of_cluster,
-    only,
-    shown,
-    surplus,
-)
+from etcdpilot.console.text import printable
+from etcdpilot.features.keys.arguments import PREFIX, SECRETS, KeyCluster, of_cluster, only, surplus
 from etcdpilot.features.keys.export_commands import diff, export, import_
 from etcdpilot.features.keys.undo_command import undo
 from etcdpilot.files.user_files import STANDARD_INPUT, read_bytes, read_text
@@ -38,15 +31,9 @@ from etcdpilot.model.units import size, time_text
 from etcdpilot.rendering.consumers import FLANNEL_PREFIX
 
 
-@click.group(cls=Verbs)
+@click.group(cls=Verbs, commands=[export, import_, diff, undo])
 def kv() -> None:
     """Read, write, watch, export, compare and undo keys; Kubernetes' values are shown decoded."""
-
-
-kv.add_command(export)
-kv.add_command(import_)
-kv.add_command(diff)
-kv.add_command(undo)
 
 
 @kv.command()
@@ -96,7 +83,7 @@ def get(
     value_end = b"\n" if print_value_only else b"" if raw else None
     count = asyncio.run(show_keys(reading, wanted, output, value_end, secrets=secrets))
     if not count and output != "json" and not prefix:
-        click.echo(f"The key {shown(wanted.key)} does not exist.", err=True)
+        click.echo(f"The key {printable(wanted.key)} does not exist.", err=True)
     sys.exit(0 if count or prefix else 1)
 
 
@@ -181,7 +168,7 @@ def put(
 
         click.echo(document.dump({"header": header_document(header)}))
     else:
-        click.echo(f"{shown(key)}    rev {header.revision}    {size(len(value))}")
+        click.echo(f"{printable(key)}    rev {header.revision}    {size(len(value))}")
 
 
 @kv.command(name="del")
@@ -303,7 +290,7 @@ async def follow(
 
     def begun() -> None:
         if output != "json":
-            click.echo(f"watching {shown(wanted.key)}{'…' if wanted.prefix else ''}", err=True)
+            click.echo(f"watching {printable(wanted.key)}{'…' if wanted.prefix else ''}", err=True)
 
     try:
         async with where.client() as client:
@@ -312,13 +299,8 @@ async def follow(
                 if output == "json":
                     lines = [document.line(views.event_document(event, secrets=secrets))]
                 else:
-                    lines = list(
-                        views.event_text(
-                            event,
-                            secrets=secrets,
-                            stamp=f"{time_text(datetime.now(UTC), local=True)}    ",
-                        )
-                    )
+                    stamp = f"{time_text(datetime.now(UTC), local=True)}    "
+                    lines = list(views.event_text(event, secrets=secrets, stamp=stamp))
                 click.echo("\n".join(lines))
                 sys.stdout.flush()
     except asyncio.CancelledError:
@@ -361,7 +343,7 @@ def history(
         if not events:
             say(
                 Remedy(
-                    f"etcd has no revisions of a key named exactly {shown(key)}.\nTo see the keys below it at an "
+                    f"etcd has no revisions of a key named exactly {printable(key)}.\nTo see the keys below it at an "
                     "older revision:",
                     Command("kv get {} --prefix --revision REVISION", key),
                 ),

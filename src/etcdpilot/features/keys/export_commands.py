@@ -6,17 +6,17 @@ import asyncio
 import os
 import sys
 from collections.abc import AsyncIterator, Callable
-from typing import TYPE_CHECKING, Any
+from functools import partial
+from typing import TYPE_CHECKING
 
 import click
 
 from etcdpilot.console import documents as document
 from etcdpilot.console.backup_stores import with_keys, with_store
 from etcdpilot.console.cluster_selection import Callback
-from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
 from etcdpilot.console.text import clean
-from etcdpilot.features.keys.arguments import KeyCluster, of_cluster, only
+from etcdpilot.features.keys.arguments import BACKUP, KeyCluster, of_cluster, only
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.moments import PastMoment
@@ -25,6 +25,7 @@ from etcdpilot.model.units import plural
 if TYPE_CHECKING:
     from etcdpilot.backups.export_lines import Line
     from etcdpilot.features.keys.past import PastState
+    from etcdpilot.workflows.keys.writes import Imported, KeyImport
 
 
 def api_option(text: str) -> Callable[[Callback], Callback]:
@@ -38,12 +39,7 @@ def api_option(text: str) -> Callable[[Callback], Callback]:
 @click.option("--revision", default=0, type=click.IntRange(0), help="Read at this older revision.")
 @at_option("Read at")
 @IGNORE_HASH
-@click.option(
-    "--backup",
-    metavar="NAME|FILE|latest",
-    help="Read the keys from this backup, not from the cluster.",
-    shell_complete=complete_backups,
-)
+@BACKUP(help="Read the keys from this backup, not from the cluster.")
 @with_store
 @with_keys
 def export(
@@ -133,17 +129,15 @@ def import_(
     """Write the keys of an export, or of several that were joined. To bring back deleted keys, use
     --only-missing. Without it, all keys get their old values again, even if they were changed
     later. After an interruption, run the same command again with --resume."""
-    quiet = output == "json"
+    from etcdpilot.workflows.keys.writes import KeyImport
+
     if api == "v2":
         from etcdpilot.features.keys.v2_keys import import_to_v2
 
         done = asyncio.run(import_to_v2(where, source, only_missing=only_missing))
     else:
-        done = asyncio.run(
-            write_import(
-                where, source, resume=resume, only_missing=only_missing, leases=leases, quiet=quiet
-            )
-        )
+        begin = partial(KeyImport, resume=resume, only_missing=only_missing, with_leases=leases)
+        done = asyncio.run(write_import(where, source, begin, quiet=output == "json"))
     if done.v2_users:
         names = clean(", ".join(done.v2_users))
         click.echo(
@@ -152,11 +146,8 @@ def import_(
             err=True,
         )
     if output == "json":
-        click.echo(
-            document.dump(
-                {"written": done.written, "same": done.same, "without_lease": done.leaseless}
-            )
-        )
+        counts = {"written": done.written, "same": done.same, "without_lease": done.leaseless}
+        click.echo(document.dump(counts))
         return
     click.echo(
         f"{plural(done.written, 'key')} written"
@@ -170,21 +161,14 @@ def import_(
 
 
 async def write_import(
-    where: KeyCluster,
-    source: str,
-    *,
-    resume: bool,
-    only_missing: bool,
-    leases: bool,
-    quiet: bool,
-) -> Any:
+    where: KeyCluster, source: str, begin: Callable[..., KeyImport], *, quiet: bool
+) -> Imported:
     from etcdpilot.features.keys.export_files import Exports, lines_of
     from etcdpilot.features.keys.views import Counter
-    from etcdpilot.workflows.keys.writes import KeyImport
 
     counter, exports = Counter(quiet), Exports()
     async with where.client() as client:
-        work = KeyImport(client, resume, only_missing, leases, counter.imported)
+        work = begin(client, progress=counter.imported)
         try:
             done = await work.run(lines_of(source, exports))
         except SpecError as error:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.backup_stores import Finder, opened_snapshot
+from etcdpilot.console.backup_stores import opened_snapshot
 from etcdpilot.console.cluster_selection import NoClusterFile, find_file
 from etcdpilot.console.moments import chains_of, snapshot_or_moment
 from etcdpilot.console.text import clean
@@ -56,7 +56,7 @@ class PastState:
 
         if self.moment is not None or self.backup == "latest":
             header = (await client.kv.range(key or b"\0", count_only=True)).header
-            request_running_cluster(finder_of(self.where).keyring().state, header.cluster_id)
+            request_running_cluster(self.where.finder.keyring().state, header.cluster_id)
 
     @asynccontextmanager
     async def database(self) -> AsyncIterator[BoltFile]:
@@ -65,15 +65,11 @@ class PastState:
                 "Recorded changes are found through the cluster file, not through --endpoints or --host.",
                 remedy="Name the cluster with -f, or name a revision that etcd still has, or a backup.",
             )
-        finder, backup = finder_of(self.where), self.backup or ""
+        finder, backup = self.where.finder, self.backup or ""
         opening = snapshot_or_moment(finder, backup, self.moment, ignore_hash=self.ignore_hash)
         async with opening as snapshot:
             with opened_snapshot(snapshot) as database:
                 yield database
-
-
-def finder_of(where: KeyCluster) -> Finder:
-    return Finder(where.file, where.state, where.store)
 
 
 def has_cluster_file(where: KeyCluster) -> bool:
@@ -93,7 +89,7 @@ async def is_only_recorded(where: KeyCluster, revision: int) -> bool:
             await client.kv.range(b"\0", revision=revision, count_only=True)
     except (Compacted, Unavailable):
         with suppress(EtcdpilotError):  # then etcd's answer is the error to report
-            chains = chains_of(finder_of(where))
+            chains = chains_of(where.finder)
             await chains.look()
             return bool(chains.sizes)
     except EtcdpilotError:  # the read itself reports it
@@ -133,7 +129,7 @@ async def with_recorded(
     if not has_cluster_file(where):
         return list(live)
     try:
-        chains = chains_of(finder_of(where))
+        chains = chains_of(where.finder)
         header = (await client.kv.range(key, count_only=True)).header
         own = Lineage.of(chains.store.keyring.state).timeline(header.cluster_id)
         chain = next((each for each in await chains.all() if each.cluster_id == own), None)

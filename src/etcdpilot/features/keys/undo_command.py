@@ -13,10 +13,10 @@ import click
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import key_options, with_keys, with_store
-from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.conventions import TIMED_OUT
 from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
-from etcdpilot.features.keys.arguments import KeyCluster, of_cluster, only, shown
+from etcdpilot.console.text import printable
+from etcdpilot.features.keys.arguments import BACKUP, KeyCluster, of_cluster, only
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.moments import PastMoment
@@ -35,12 +35,7 @@ EFFECTS = {"added": "to bring back", "changed": "to change back", "removed": "to
 @click.argument("names", metavar="PREFIX", nargs=-1, type=click.UNPROCESSED)
 @at_option("Undo the changes after", "--since", "--at")
 @click.option("--revision", type=click.IntRange(1), help="Go back to this revision.")
-@click.option(
-    "--backup",
-    metavar="NAME|FILE|latest",
-    help="Go back to the keys of this backup.",
-    shell_complete=complete_backups,
-)
+@BACKUP(help="Go back to the keys of this backup.")
 @click.option("--only-missing", is_flag=True, help="Bring back deleted keys, and change no other.")
 @click.option(
     "--drop-leases", is_flag=True, help="Also write keys whose lease has ended. They never expire."
@@ -190,7 +185,7 @@ def show_result(work: KeyUndo) -> None:
 
 def some_of(keys: Sequence[bytes]) -> str:
     more = f" and {len(keys) - 10} more" if len(keys) > 10 else ""
-    return ", ".join(map(shown, keys[:10])) + more
+    return ", ".join(map(printable, keys[:10])) + more
 
 
 def undo_document(work: KeyUndo, dry_run: bool) -> dict[str, object]:
@@ -202,8 +197,8 @@ def undo_document(work: KeyUndo, dry_run: bool) -> dict[str, object]:
         "differences": [difference_document(each.difference) for each in plan.reversals],
         "done": not dry_run,
         "changed": len(work.undone),
-        "kept": [shown(each) for each in work.kept],
-        "leased": [shown(each) for each in plan.leased],
-        "too_large": [shown(each) for each in work.too_large],
-        "lease_ended": [shown(key) for key in (*(x.key for x in plan.expired), *work.expired)],
+        "kept": [printable(each) for each in work.kept],
+        "leased": [printable(each) for each in plan.leased],
+        "too_large": [printable(each) for each in work.too_large],
+        "lease_ended": [printable(key) for key in (*(x.key for x in plan.expired), *work.expired)],
     }

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import AsyncIterator
 
 import click
 
 from etcdpilot.backups.export_lines import Line, read_line
 from etcdpilot.backups.v2_exports import below, lines_of_v2, nodes_of
-from etcdpilot.console.backup_stores import Finder
 from etcdpilot.console.endpoints import choose_cluster, opened
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.features.keys.arguments import KeyCluster
@@ -47,10 +45,9 @@ async def of_cluster(where: KeyCluster) -> list[Line]:
 
 
 async def of_backup(where: KeyCluster, name: str) -> list[Line]:
-    finder = Finder(where.file, where.state, os.environ.get("ETCDPILOT_BACKUPS") or None)
-    async with finder.snapshot(name) as snapshot:
+    async with where.finder.snapshot(name) as snapshot:
         manifest = snapshot.manifest
-    content = await finder.v2_export(name, manifest)
+    content = await where.finder.v2_export(name, manifest)
     assert manifest is not None and manifest.v2 is not None
     for gap in gaps_of(manifest.v2):
         click.echo(f"! {gap}", err=True)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from datetime import datetime, timedelta
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.units import time_text
 
 # The recorder writes at least twice a minute, also if nothing changes.
 SILENT_AFTER = timedelta(minutes=2)
@@ -42,6 +41,3 @@ class Recording:
 
     def is_silent(self, now: datetime) -> bool:
         return self.until is None or now - self.until > SILENT_AFTER
-
-
-in_utc = time_text

@@ -7,11 +7,11 @@ from contextlib import suppress
 from datetime import UTC, datetime
 
 from etcdpilot.backups.catalogue import list_backups, manifest_bytes
-from etcdpilot.backups.interface import NotThere, SnapshotStore
+from etcdpilot.backups.interface import NotThere, SnapshotStore, files_in
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.lineage import Lineage
 from etcdpilot.backups.signatures import authenticity_of, signed
-from etcdpilot.backups.stream.chains import Chains
+from etcdpilot.backups.stream.chains import content_of
 from etcdpilot.backups.stream.protection import SegmentKeys
 from etcdpilot.backups.stream.segments import BadSegment, folder_of_chains, parsed
 from etcdpilot.model.errors import SpecError
@@ -50,11 +50,10 @@ async def sign_files(store: SnapshotStore, cluster: str, former: Keyring) -> int
             content = manifest_bytes(signed(manifest, keys.sealing))
             await store.replace(manifest.manifest_name, content)
             count += 1
-    chains = Chains(store, cluster, SegmentKeys(former))
-    for file in await chains.files(folder_of_chains(cluster)):
+    for file in await files_in(store, folder_of_chains(cluster)):
         with suppress(BadSegment, NotThere):
-            content = await chains.content(file.name)
-            segment = parsed(file.name, content, chains.keys)
+            content = await content_of(store, file.name)
+            segment = parsed(file.name, content, SegmentKeys(former))
             if own.includes(segment.head.cluster_id, segment.head.marks[0].asked):
                 old, new = segment.signature.encode(), keys.sign(segment.digest).encode()
                 await store.replace(file.name, content.replace(old, new, 1))

@@ -15,7 +15,8 @@ from etcdpilot.etcd.errors import NotFound, Rejected, UnknownOutcome
 from etcdpilot.etcd.txn import Aspect, Delete, Get, If, Put, Txn
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.model.etcd.answers import EventType, RangeResult, TxnResult
+from etcdpilot.model.etcd.answers import EventType, TxnResult
+from etcdpilot.workflows.keys import writes
 from etcdpilot.workflows.keys.differences import KeyDifference
 from etcdpilot.workflows.keys.writes import CALL_SECONDS, MOST_BYTES, PAUSE_SECONDS, TOO_BIG, TRIES
 
@@ -192,7 +193,7 @@ class KeyUndo:
             assert isinstance(result, TxnResult)
             if result.succeeded and each.now is None:
                 self._created[each.key] = answer.header.revision
-            if result.succeeded or is_same(found_in(result), each.earlier):
+            if result.succeeded or is_same(writes.found_key(result.results[0]), each.earlier):
                 self.undone.add(each.key)
             else:
                 self.kept.append(each.key)
@@ -240,8 +241,3 @@ def operation_of(reversal: Reversal) -> Txn:
     key, now, earlier = reversal.key, reversal.now, reversal.earlier
     write = Delete(key) if earlier is None else Put(key, earlier.value, earlier.lease)
     return Txn((at_revision(key, now.mod_revision if now else 0),), (write,), (Get(key),))
-
-
-def found_in(result: TxnResult) -> KeyValue | None:
-    (read,) = result.results
-    return read.kvs[0] if isinstance(read, RangeResult) and read.kvs else None

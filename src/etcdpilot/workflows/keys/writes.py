@@ -10,6 +10,7 @@ from etcdpilot.backups.export_lines import End, Head, LeaseLine, Line, Pair, V2D
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import EtcdError, NotFound, Rejected, UnknownOutcome
 from etcdpilot.etcd.txn import Aspect, Get, If, Put
+from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.answers import Header, Lease, RangeResult
 from etcdpilot.model.etcd.v2_api import V2Logins
@@ -34,8 +35,8 @@ async def put(
         [If(key, Aspect.MOD_REVISION, "=", if_revision)], [Put(key, value, lease)], [Get(key)]
     )
     if not answer.succeeded:
-        found = answer.results[0]
-        there = found.kvs[0].mod_revision if isinstance(found, RangeResult) and found.kvs else 0
+        found = found_key(answer.results[0])
+        there = found.mod_revision if found else 0
         raise Refused(
             "The key was not written.",
             why=f"The key is at revision {there}, not at {if_revision}. Revision 0 means that it does not exist.",
@@ -236,14 +237,11 @@ class KeyImport:
             return [*await self._missing(chunk[:half]), *await self._missing(chunk[half:])]
         return [
             pair
-            for pair, found in zip(chunk, answer.results, strict=True)
-            if not (_exists(found) if self.only_missing else _holds(found, pair))
+            for pair, found in zip(chunk, map(found_key, answer.results), strict=True)
+            if found is None or not (self.only_missing or found.value == pair.value)
         ]
 
 
-def _exists(found: object) -> bool:
-    return isinstance(found, RangeResult) and bool(found.kvs)
-
-
-def _holds(found: object, pair: Pair) -> bool:
-    return isinstance(found, RangeResult) and bool(found.kvs) and found.kvs[0].value == pair.value
+def found_key(answer: object) -> KeyValue | None:
+    """Return the key that a read in a transaction has found."""
+    return answer.kvs[0] if isinstance(answer, RangeResult) and answer.kvs else None
