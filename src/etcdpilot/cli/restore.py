@@ -11,7 +11,7 @@ from pathlib import Path
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.backup_stores import Finder, is_path, key_options, with_keys
+from etcdpilot.console.backup_stores import Finder, is_path, key_options, store_option, with_keys
 from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.dialog import Terminal
@@ -37,7 +37,7 @@ from etcdpilot.console.restores import (
 from etcdpilot.console.state_copies import TRUST_STATE_COPY, believes, given_recovery_key
 from etcdpilot.console.text import clean
 from etcdpilot.model.advice import Command
-from etcdpilot.model.errors import SpecError
+from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
@@ -59,16 +59,7 @@ from etcdpilot.workflows.context.selected_cluster import SelectedCluster
     metavar="CLUSTER.YAML",
     help="File of the cluster to restore into.  [default: this cluster]",
 )
-@click.option(
-    "--store",
-    "--from",
-    "url",
-    cls=RenamedOption,
-    envvar="ETCDPILOT_BACKUPS",
-    default=None,
-    help="Where backups are: a directory, or a URL with s3://, gs:// or az://.  [default: the store in the cluster "
-    "file, or the state directory]",
-)
+@store_option()
 @with_keys
 @TRUST_STATE_COPY
 @click.option("--without-state", is_flag=True, help="If the state is lost, create new CAs.")
@@ -125,16 +116,14 @@ def restore(
     from etcdpilot.workflows.backup.restore_plans import RestoreOptions
     from etcdpilot.workflows.change.execute import execute
 
-    def select_target() -> SelectedCluster:
-        return select_cluster(into, None) if into else call.select_cluster()
+    select_target = partial(select_cluster, into, None) if into else call.select_cluster
 
     async def restore_from(snapshot: SnapshotFile | None) -> None:
         target = select_target()  # advice is about it, not about the cluster of the backup
         options = RestoreOptions(lost=lost, keep_revisions=keep_revisions)
         terminal = Terminal(confirm_restore(meant, yes=call.yes), call.format)
-        await execute(
-            target.file, target.state, restoring(target.state, snapshot, options), terminal
-        )
+        change = restoring(target.state, snapshot, options, continues=continues)
+        await execute(target.file, target.state, change, terminal)
 
     async def restore_named(word: str) -> None:
         if of_another and not into and not REQUESTED.get():
@@ -162,7 +151,8 @@ def restore(
         prepare_state(
             chosen, url, word, moment, is_trusted=trust_state_copy, is_wanted=not without_state
         )
-    if moment is not None and (source := interrupted_at(chosen.state, moment)):
+    source = None if word else interrupted_at(chosen.state, moment)
+    if source is not None:
         click.echo(f"Continuing the interrupted restore of {clean(source.name)}.", err=True)
         continues = True
     elif continues and (last := completed_restore(chosen.state)):
@@ -171,7 +161,14 @@ def restore(
             f"Nothing to do: the last restore, from {clean(last.source.name)}, is complete.",
         )
         return
-    asyncio.run(restore_from(None) if continues else restore_named(word))
+    try:
+        asyncio.run(restore_from(None) if continues else restore_named(word))
+    except Refused as refusal:
+        if refusal.code != "REF-040" or source is None or source.moment is None:
+            raise
+        # Another machine has the snapshot, so it is built again.
+        moment = replace(source.moment, revision=source.revision)
+        asyncio.run(restore_named(word))
     if call.prints_text:
         say(after_text(chosen.wanted, completed_restore(chosen.state)))
 

@@ -28,17 +28,18 @@ if TYPE_CHECKING:
     from etcdpilot.libs.snapshot.values import Manifest
 
 
-with_store = click.option(
+store_option = partial(
+    click.option,
+    "url",
     "--store",
     "--from",
-    "--to",
-    "url",
     cls=RenamedOption,
     envvar="ETCDPILOT_BACKUPS",
     metavar="PLACE",
     help="Where backups are: a directory, or a URL with s3://, gs:// or az://.  [default: the store in the cluster "
     "file, or the state directory]",
 )
+with_store = store_option("--to")
 
 
 def remember_for_reading(ctx: click.Context, option: click.Parameter, value: Any) -> None:

@@ -111,7 +111,8 @@ def nospace_steps(
     if up_to:
         revision = min(revision, up_to)
     reason = ALARM if raised else NEARLY_FULL
-    yield SaveSnapshot("the next step deletes old revisions" if revision > 1 else reason)
+    because = "the next step deletes old revisions" if revision > 1 else reason
+    yield SaveSnapshot(because, is_urgent=True)
     if revision > 1:
         yield CompactHistory(
             revision,

@@ -272,20 +272,23 @@ def terms_for(
     return Terms(clusters, manifest, without_checksum, of_another)
 
 
-def restoring(root: Path, snapshot: SnapshotFile | None, options: RestoreOptions) -> Change:
-    if snapshot is None:
+def restoring(
+    root: Path, snapshot: SnapshotFile | None, options: RestoreOptions, *, continues: bool = False
+) -> Change:
+    if snapshot is None or continues:
         options = continued(options, StateFolder(root))
     return SnapshotRestore(snapshot, options).change
 
 
-def interrupted_at(root: Path, moment: PastMoment) -> RestoreSource | None:
-    """That of an interrupted restore, if the user repeats its command."""
+def interrupted_at(root: Path, moment: PastMoment | None) -> RestoreSource | None:
+    """Return the source of an interrupted restore to a moment, unless the user names another."""
     state = StateFolder(root)
     before = unfinished(state)
     if before is None or before.source.moment is None:
         return None
-    is_repeated = moment.repeats(before.source.moment, has_begun=has_switched(state, before))
-    return before.source if is_repeated and Path(before.source.path).exists() else None
+    has_begun = has_switched(state, before)
+    is_repeated = moment is None or moment.repeats(before.source.moment, has_begun=has_begun)
+    return before.source if is_repeated else None
 
 
 def completed_restore(root: Path) -> Restore | None:
