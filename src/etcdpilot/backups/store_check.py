@@ -62,13 +62,17 @@ async def check_backup(
             verdict = error.verdict
             advice = "" if verdict.was_read else error.advice
         except StoreFailed as error:
-            verdict = Verdict((Fault(FaultKind.UNREADABLE, error.summary),), was_read=False)
+            verdict = unreadable(error.summary)
         if (verdict.was_read or not is_damage(verdict)) and not is_foreign(store, manifest):
             await mark_verdict(store, name, is_damaged=is_damage(verdict))
     if not is_damage(verdict):
         return CheckedCopy(name, verdict, store, advice=advice)
     given_up = name + GIVEN_UP in stored.files
     return CheckedCopy(name, verdict, store, damaged=(name,), given_up=given_up, advice=advice)
+
+
+def unreadable(why: str) -> Verdict:
+    return Verdict((Fault(FaultKind.UNREADABLE, why),), was_read=False)
 
 
 def is_damage(verdict: Verdict) -> bool:
@@ -122,5 +126,10 @@ class ChainCopy:
             await asyncio.sleep((COPIED_WITHIN - abs(age)).total_seconds())
         first = min((base.needs_from for base in self.bases), default=chain.length + 1)
         await self.chains.check(timeline, self.present.union(range(first, chain.length + 1)))
+        if broken := self.chains.broken:  # the oldest may have been pruned meanwhile
+            await self.chains.look()
+            lowest = min(self.chains.sizes.get(timeline, ()), default=math.inf)
+            pruned = {(timeline, each) for each in self.present if each < lowest}
+            self.chains.broken = {key: why for key, why in broken.items() if key not in pruned}
         if why := await self.chains.cut_off(timeline):
             self.chains.broken[timeline, chain.length] = why

@@ -304,9 +304,6 @@ class Chains:
                 return Stretch(head, last, (await self.segment(cluster_id, number - 1)).head, why)
         return Stretch(head, last, None, why)
 
-    async def has_base(self, base: ChainBase) -> bool:
-        return is_among(base, await self.backups(base.name))
-
     def missing_base(self, name: str) -> str:
         return f"The snapshot {name}, which the segments continue, is missing or unusable in {self.store.url}."
 

@@ -26,7 +26,7 @@ from etcdpilot.backups.stream.chain_writer import (
     PatientChains,
     RecorderListener,
 )
-from etcdpilot.backups.stream.chains import BrokenChain, Chain, Chains
+from etcdpilot.backups.stream.chains import BrokenChain, Chain, Chains, is_among
 from etcdpilot.backups.stream.change_feed import (
     A_SEGMENT,
     ChainEnded,
@@ -429,8 +429,6 @@ class Recorder:
         """Read the base and each segment once, and then watch for missing and marked files. A
         lifecycle rule can delete one, and another recorder can replace it."""
         chains, read, warned = self._chains, 0, ""
-        if not await self._is_intact(self._head.base.name):
-            raise ChainEnded(as_clause(chains.missing_base(self._head.base.name)))
         while True:
             while self._writer.unsent is not None:
                 await asyncio.sleep(self._pace.retry)
@@ -440,7 +438,8 @@ class Recorder:
             await chains.check(self._id, range(max(read, head.base.needs_from), head.number + 1))
             if why := chains.first_break(head)[1]:
                 raise ChainEnded(as_clause(why))
-            if not await chains.has_base(head.base):
+            is_listed = is_among(head.base, await chains.backups(head.base.name))
+            if not is_listed or (not read and not await self._is_intact(head.base.name)):
                 raise ChainEnded(as_clause(chains.missing_base(head.base.name)))
             if (detour := StorePair.of(chains.store).detour) != warned:
                 self._listener.says(f"! {detour}")

@@ -12,11 +12,11 @@ from etcdpilot.backups.catalogue import GIVEN_UP, StoredBackups, backups, stem_o
 from etcdpilot.backups.interface import AlreadyThere, SnapshotStore
 from etcdpilot.backups.lineage import REQUESTED
 from etcdpilot.backups.second_store import repair_backup
-from etcdpilot.backups.store_check import ChainCopy, CheckedCopy, Examiner, check_backup
+from etcdpilot.backups.store_check import ChainCopy, CheckedCopy, Examiner, check_backup, unreadable
 from etcdpilot.backups.store_pair import StorePair
 from etcdpilot.backups.stream.mirror import repair_segment
 from etcdpilot.backups.verification import backup_named, require_own
-from etcdpilot.libs.snapshot.values import Fault, FaultKind, Manifest, Verdict
+from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.spec.backups import StreamSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.planning.commands.retention import kept
@@ -44,7 +44,10 @@ class StoreCheck:
             if name in self._expected(stored, store) or alone.manifest(name)
         ]
         self._note(stored, [each for each in copies if name in stored.names])
-        return [*(replace(each, name=word) for each in copies), *self._failed_stores()]
+        return [
+            *(replace(each, name=word, given_up=False) for each in copies),
+            *self._failed_stores(),
+        ]
 
     async def everything(self) -> list[CheckedCopy]:
         cluster, settings = self.wanted.name, self.wanted.backup
@@ -60,6 +63,7 @@ class StoreCheck:
             segments = chains_in(store, cluster, self.root)
             await segments.look()
             recorded = [ChainCopy(segments, each, keep_since) for each in chains]
+            recorded = [x for x in recorded if x.present or x.bases or x.chain.lost_end]
             bases = {base.name for each in recorded for base in each.bases}
             snapshots = [
                 await check_backup(store, alone, name, self.examine, is_named=True)
@@ -124,12 +128,8 @@ class StoreCheck:
         return stored.names & (alone.names | begun | due)
 
     def _failed_stores(self) -> list[CheckedCopy]:
-        return [
-            CheckedCopy(
-                url, Verdict((Fault(FaultKind.UNREADABLE, why),), was_read=False), kind="store"
-            )
-            for url, why in StorePair.of(self.store).failures.items()
-        ]
+        failures = StorePair.of(self.store).failures
+        return [CheckedCopy(url, unreadable(why), kind="store") for url, why in failures.items()]
 
     def _note(
         self, stored: StoredBackups, copies: Sequence[CheckedCopy], *, is_complete: bool = False
@@ -137,11 +137,10 @@ class StoreCheck:
         if REQUESTED.get():
             return
         state, findings = StateFolder(self.root), {}
-        if is_complete:  # of the store that it was not asked to read, this says nothing
-            known = (
-                {each.store for each in self.wanted.backup.stores} if self.wanted.backup else set()
-            )
-            unread = tuple(f"{url}/" for url in known - {each.url for each in stored.by_store})
+        if is_complete:
+            urls = {each.url for each in stored.by_store}
+            known = self.wanted.backup.stores if self.wanted.backup else ()
+            unread = tuple(f"{x.store}/" for x in known if x.store.rstrip("/") not in urls)
             findings = {x: "" for x in state.read(DAMAGED_COPIES) if not x.startswith(unread)}
         findings |= {x.where: x.verdict.faults[0].what if x.needs_repair else "" for x in copies}
         note_damage(state, findings)

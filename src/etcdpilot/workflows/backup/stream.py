@@ -69,7 +69,7 @@ class StreamNotes:
         self.report(text)
 
     def fails(self, error: EtcdpilotError) -> None:
-        self.trouble = " ".join(f"{error.what} {error.why}".split())
+        self.trouble = error.summary
         if monotonic() - self.said_at > REPEAT_SECONDS:
             self.said_at, self.is_said = monotonic(), True
             self.report(f"! {self.trouble} Trying again.")
@@ -91,7 +91,7 @@ class StreamNotes:
         if (error is not None) is self.copy_fails:
             return
         self.copy_fails = error is not None
-        why = " ".join(f"{error.what} {error.why}".split()) if error else ""
+        why = error.summary if error else ""
         since = datetime.now(UTC) if error else None
         if error:
             self.report(
