@@ -113,11 +113,13 @@ class StoredBackups:
 
 @dataclass(frozen=True, slots=True)
 class StoreListing:
-    """`manifests` has, by the name of each backup, its manifest or why that cannot be read."""
+    """`manifests` has, by the name of each backup, its manifest or why that cannot be read.
+    `noted` names those that the state expects here."""
 
     store: SnapshotStore
     sizes: Mapping[str, int]
     manifests: Mapping[str, Manifest | str]
+    noted: set[str]
 
     def has_snapshot(self, manifest: Manifest) -> bool:
         return self.sizes.get(manifest.snapshot_name) == manifest.stored_size
@@ -136,8 +138,8 @@ async def backups(store: SnapshotStore, cluster: str, only: str = "") -> StoredB
     """Judge a cluster's backups in this store and its second one, or `only` that with this name."""
     prefix = f"{only}." if only else f"{cluster}/"
     listings = await StorePair.of(store).from_each(lambda each: _listing(each, prefix))
-    by_store = {each: _judged([listing], prefix) for each, listing in listings.items()}
-    stored = by_store.get(store) or _judged(list(listings.values()), prefix)
+    by_store = {each: _judged([listing]) for each, listing in listings.items()}
+    stored = by_store.get(store) or _judged(list(listings.values()))
     return replace(stored, by_store=by_store)
 
 
@@ -147,14 +149,16 @@ async def list_backups(store: SnapshotStore, cluster: str) -> StoredBackups:
 
 
 async def _listing(store: SnapshotStore, prefix: str) -> StoreListing:
+    state = store.keyring.state  # read first, because a backup may be saved meanwhile
+    noted = noted_backups(state, store.url, prefix) if state else set()
     sizes = {entry.name: entry.size for entry in await files_in(store, prefix)}
     gate = asyncio.Semaphore(READ_AT_ONCE)
     names = [name.removesuffix(".json") for name in sizes if name.endswith(".json")]
     read = await asyncio.gather(*(_try_manifest(store, f"{name}.json", gate) for name in names))
-    return StoreListing(store, sizes, dict(zip(names, read, strict=True)))
+    return StoreListing(store, sizes, dict(zip(names, read, strict=True)), noted)
 
 
-def _judged(listings: Sequence[StoreListing], prefix: str) -> StoredBackups:
+def _judged(listings: Sequence[StoreListing]) -> StoredBackups:
     first, last, keyring = listings[0], listings[-1], listings[0].store.keyring
     files, read = frozenset((*first.sizes, *last.sizes)), {**last.manifests, **first.manifests}
     for name, other in last.manifests.items():
@@ -182,11 +186,9 @@ def _judged(listings: Sequence[StoreListing], prefix: str) -> StoredBackups:
             foreign.append(manifest)
     bare = sorted(x for x in files if x.endswith(SNAPSHOT_ENDINGS) and stem_of(x) not in read)
     # Only the state can tell a lost backup from one that was interrupted, or never taken.
-    if keyring.state and not attribution.requested:
-        newest = whole[-1].name if whole else ""
-        for name in noted_backups(keyring.state, first.store.url, last.store.url) - read.keys():
-            if name.startswith(prefix) and (name > newest or name in map(stem_of, bare)):
-                damage[name] = Fault(FaultKind.MISSING, "it was saved, but its manifest is gone")
+    for name in () if attribution.requested else (first.noted | last.noted) - read.keys():
+        if not whole or name > whole[-1].name or name in map(stem_of, bare):
+            damage[name] = Fault(FaultKind.MISSING, "its manifest is not in the store")
     return StoredBackups(
         tuple(whole),
         tuple(bare),

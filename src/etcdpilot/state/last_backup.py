@@ -30,9 +30,9 @@ def note_damage(state: StateFolder, findings: dict[str, str]) -> None:
         state.amend(DAMAGED_COPIES, lambda old: {x: y for x, y in {**old, **findings}.items() if y})
 
 
-def noted_backups(state: StateFolder, *stores: str) -> set[str]:
-    """Name what this machine expects in the stores with these URLs."""
+def noted_backups(state: StateFolder, url: str, prefix: str) -> set[str]:
+    """Name what this machine expects in the store at `url`."""
     places = list(state.read(DAMAGED_COPIES))
     if newest := state.read(LAST_BACKUP):
         places.append(newest.where.rpartition(".db")[0])
-    return {x.removeprefix(f"{url}/") for x in places for url in stores if x.startswith(f"{url}/")}
+    return {x.removeprefix(f"{url}/") for x in places if x.startswith(f"{url}/{prefix}")}

@@ -465,16 +465,14 @@ async def prune_both(
     stream = wanted.backup.stream if wanted.backup else None
     copy_state = partial(keep_state_copy, wanted, root)
     pruning = partial(prune, delete=delete, every=every, stream=stream, copy_state=copy_state)
-    pruned = await pruning(StorePair.of(store).stores[0], wanted.name, policy, root)
-    if not (wanted.backup and wanted.backup.copy and is_first_store(store, wanted, root)):
-        return pruned
-    try:
-        second = open_with_login(wanted.backup.copy, wanted, root)
-        copy = await pruning(second, wanted.name, policy, root)
-    except EtcdpilotError as error:
-        warning = f"The second store was not pruned. {error.what} {error.why}".strip()
-        return replace(pruned, warnings=(warning,))
-    return replace(pruned, copy=copy)
+    has_copy = wanted.backup and wanted.backup.copy and is_first_store(store, wanted, root)
+    pair = StorePair.of(store_of(wanted, root) if has_copy else store)
+    results = await pair.from_each(lambda each: pruning(each, wanted.name, policy, root))
+    pruned = results.pop(pair.stores[0], Pruned((), ()))
+    failures = (f"{url} was not pruned. {why}" for url, why in pair.failures.items())
+    return replace(
+        pruned, copy=results.get(pair.stores[-1]), warnings=(*pruned.warnings, *failures)
+    )
 
 
 async def take_backup(
