@@ -20,6 +20,7 @@ class WatchStream:
 
     async def write(self, request):
         self.next = request.create.start_revision
+        self.is_created = False
 
     async def read(self):
         while not (answer := self.answer()):
@@ -35,6 +36,9 @@ class WatchStream:
         call.require_leader()
         call.require_root()
         store = call.store
+        if not self.is_created:
+            self.is_created = True
+            return pb.WatchResponse(header=call.header, created=True)
         if self.next < store.compacted:
             return pb.WatchResponse(canceled=True, compact_revision=store.compacted)
         events = [

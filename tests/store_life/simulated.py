@@ -1,0 +1,143 @@
+"""Runs a sequence on the hosts of `tests/simulation`, in this process."""
+
+import hashlib
+import io
+import os
+from contextlib import contextmanager
+from dataclasses import replace
+
+import pytest
+
+from etcdpilot.hosts.lock import STALE_SECONDS
+from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.continuation import write_extended
+from etcdpilot.libs.snapshot.mvcc import read_revisions
+from etcdpilot.model.reports.handshakes import HandshakeOutcome
+from etcdpilot.observing.keys.snapshot_comparison import Comparison
+from etcdpilot.workflows.backup import backups
+from etcdpilot.workflows.backup.restore_plans import Drilled
+from tests.local.commands import Ended
+from tests.simulation import folder, replacements, terminal
+from tests.simulation.site import open_site
+from tests.simulation.variants import HOSTS, OLD
+from tests.simulation.world import host, raft
+from tests.simulation.world.machine import Machine
+from tests.simulation.world.store import Store
+from tests.simulation.world.tls import Party, handshake
+from tests.simulation.world.world import World
+
+
+class QuietWorld(World):
+    """Only the sequence writes keys. It does so in `meanwhile` whenever a watch has waited."""
+
+    leader = None
+    meanwhile = iter(())
+
+    def settle(self):
+        super().settle()
+        next(self.meanwhile, None)
+
+
+class SimulatedHosts:
+    def __init__(self, simulation):
+        self.simulation, self.home = simulation, simulation.home
+
+    @contextmanager
+    def fresh(self, sequence):
+        os.chdir(self.home)
+        folder.put_back(self.home, {})
+        self.world = QuietWorld(HOSTS[:2])
+        self.simulation.stage.enter(self.world, sequence.seed)
+        yield
+
+    def settings(self, site):
+        source = {"directory": str(self.simulation.binaries(OLD))}
+        members = [{"name": "etcd-0", "host": HOSTS[site.number]}]
+        return {"etcd": {"version": OLD, "source": source}, "members": members}
+
+    def run(self, site, words, environment, killed_at=0, meanwhile=()):
+        os.chdir(site.folder)
+        os.environ.update(environment)
+        self.world.meanwhile = iter(meanwhile)
+        result = self.simulation.run(words, killed_at)
+        self.world.meanwhile = iter(())
+        if result.code == terminal.KILLED:
+            self.pass_time(STALE_SECONDS)  # its lock on the host expires
+        return Ended(result.code, result.out, result.text.replace(result.out, ""))
+
+    def pass_time(self, seconds):
+        self.world.pass_time(seconds)
+
+    def member(self, site):
+        return self.world.machines[HOSTS[site.number]].service("etcd").process
+
+    def write(self, site, key, value):
+        """Put a key, or delete it if the value is None. Returns the revision."""
+        member = self.member(site)
+        if value is None:
+            raft.replicate(member, member.store.delete([key.encode()]))
+        else:
+            raft.replicate(member, member.store.put(key.encode(), value.encode()))
+        return member.store.revision
+
+    def compact(self, site, revision):
+        member = self.member(site)
+        raft.replicate(member, member.store.compact(revision))
+
+    def keys(self, site):
+        keys = self.member(site).store.keys.values()
+        return {each.key.decode(): each.value.decode() for each in keys}
+
+    def accepts(self, site, credentials):
+        server = self.member(site).party()
+        outcome = handshake(Party(*credentials), server, HOSTS[site.number], self.world.now)
+        return outcome is HandshakeOutcome.ACCEPTED
+
+    def wipe(self, site):
+        address = HOSTS[site.number]
+        self.world.power_off(self.world.machines[address])
+        self.world.machines[address] = Machine(address)
+        self.world.settle()
+
+
+def store_in(snapshot):
+    """Read the keys from the file itself, so that a restore has only what the command has built."""
+    assert hashlib.sha256(snapshot[:-32]).digest() == snapshot[-32:], "a damaged file is restored"
+    descriptor = os.memfd_create("snapshot")
+    os.write(descriptor, snapshot)
+    with BoltFile(descriptor) as database:
+        history = tuple(database.items(database.bucket(b"key")))
+        revisions = read_revisions(database)
+    store = Store({}, line=(3, 5), history=history, revision=0, compacted=revisions.compacted)
+    return replace(store, keys=store.keys_at(revisions.current), revision=revisions.current)
+
+
+def restored_from_file(world, snapshot, arguments, restored_data=host.restored_data):
+    world.databases[snapshot[-32:]] = store_in(snapshot), "backup"
+    return restored_data(world, snapshot, arguments)
+
+
+async def drill(snapshot, name, *_):
+    keys = store_in(snapshot.read_bytes()).keys
+    return Drilled(name, OLD, 0.0, Comparison(len(keys), 0, 0, ()))
+
+
+class Bytes(io.RawIOBase):
+    """The `buffer` of a simulated stdout."""
+
+    def __init__(self, stdout):
+        self.stdout = stdout
+
+    def write(self, data):
+        return self.stdout.write(data.decode())
+
+
+@contextmanager
+def simulated_hosts():
+    with open_site() as simulation, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(replacements, "extended", lambda _, *given: write_extended(*given))
+        patch.setattr(host, "restored_data", restored_from_file)
+        patch.setattr(terminal.Stdout, "buffer", property(Bytes), raising=False)
+        patch.setattr(terminal.Keyboard, "isatty", lambda _: False)
+        replacements.replace_everywhere(patch, [(backups.restore_as_test, drill)])
+        yield SimulatedHosts(simulation)
