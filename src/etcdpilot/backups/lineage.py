@@ -58,10 +58,11 @@ class Lineage:
     def timeline(self, cluster_id: int | None) -> str:
         return as_hex(cluster_id or 0) + self.suffix
 
-    def name_for(self, cluster_id: int | None) -> str:
+    def name_for(self, cluster_id: int | None, later_ids: Collection[str] = ()) -> str:
         """Return the lineage that a new backup with this ID names."""
         timeline = self.timeline(cluster_id)
-        return next(iter(self.timelines)) if timeline in self.timelines else timeline
+        is_own = timeline in self.timelines or as_hex(cluster_id or 0) in later_ids
+        return next(iter(self.timelines), timeline) if is_own else timeline
 
     def includes(self, timeline: str, at: datetime | None) -> bool:
         """A timeline that goes on after its end is another cluster's: this one was restored

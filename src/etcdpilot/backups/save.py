@@ -29,6 +29,7 @@ from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.reports.progress import DownloadProgress, report
+from etcdpilot.model.state.generations import Outdatedness
 from etcdpilot.observing.clock import Clock
 
 
@@ -55,13 +56,16 @@ async def save_to_store(
     *,
     scheduled: bool = False,
     v2: V2Exporter = no_v2_export,
+    outdated_check: asyncio.Task[Outdatedness | None] | None = None,
 ) -> Saved:
     """Take a snapshot from a member, verify it, and store it as the store's keyring says."""
     await store.require_usable()
     with drafts_in(store.drafts(), store.keyring.sealing()) as drafts:
         manifest, verdict = await _take(connection, member, cluster, drafts, clock)
         export = await v2(manifest)
-        lineage = Lineage.of(store.keyring.state).name_for(manifest.cluster_id)
+        outdated = await outdated_check if outdated_check else None
+        later_ids = outdated.cluster_ids if outdated else ()  # this state may have missed a restore
+        lineage = Lineage.of(store.keyring.state).name_for(manifest.cluster_id, later_ids)
         manifest = replace(manifest, scheduled=scheduled, v2=export.copy, lineage=lineage)
         manifest, v2_file = drafts.finished(manifest, export.content)
         fresh = await keep_backup(store, manifest, drafts.stored.path, v2_file)

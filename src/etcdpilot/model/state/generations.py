@@ -92,3 +92,4 @@ class Outdatedness:
     why: str
     remedy: Remedy
     misleads: bool
+    cluster_ids: tuple[str, ...] = ()  # as the hosts know them, if the state is outdated

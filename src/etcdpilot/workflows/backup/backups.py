@@ -157,9 +157,8 @@ async def save(
         return with_signer(saved, context.wanted)
 
     async def save_in(store: SnapshotStore) -> Saved:
-        saved = await save_to_store(
-            connection, source, cluster, store, context.clock, scheduled=scheduled, v2=v2
-        )
+        saving = partial(save_to_store, scheduled=scheduled, v2=v2, outdated_check=checking)
+        saved = await saving(connection, source, cluster, store, context.clock)
         return await completed(saved, context, store, await checking if checking else None)
 
     first, *others = StorePair.of(place).stores

@@ -79,7 +79,8 @@ def of_state(
     differing = [part for part in parts if newest.parts and newest.parts.get(part) != parts[part]]
     if newest.parts and not differing:
         return None
-    return outdated_state(context.wanted, own, newest, differing)
+    outdated = outdated_state(context.wanted, own, newest, differing)
+    return replace(outdated, cluster_ids=newest.cluster_ids)
 
 
 def digest_of(file: FileText) -> str:

@@ -1,0 +1,31 @@
+"""Rare orders of events in the life of a store, judged by the model of `tests/store_life`."""
+
+import pytest
+
+from tests.store_life import events, losses
+from tests.store_life.life import Life
+from tests.store_life.sequence import Sequence
+from tests.store_life.simulated import simulated_hosts
+
+
+@pytest.fixture
+def life():
+    """Begin with a cluster that has one backup. No command is killed."""
+    sequence = Sequence(1, (), is_encrypted=True)
+    with simulated_hosts() as hosts, hosts.fresh(sequence):
+        life = Life(hosts, sequence)
+        life.draw_kill = lambda latest: 0
+        life.describe_site()
+        life.build_cluster()
+        events.save(life)
+        yield life
+    print(life.story)
+
+
+def test_a_backup_from_a_clone_that_has_missed_a_restore_brings_a_lost_site_back(life):
+    life.site.clone = events.clone_of(life.site)
+    events.restore(life)
+    events.outdated_clone(life)
+    saved = life.keys()
+    losses.lose_site(life)
+    assert life.keys() == saved
