@@ -104,6 +104,31 @@ def test_a_rotation_after_the_last_backup_is_not_undone(begin):
     assert user.type("pki rotate-ca").code == 0, user.transcript[-1]
 
 
+@only_long
+def test_a_cluster_file_that_is_newer_than_the_copy_may_take_a_change_back(begin):
+    user = begin(members=1)
+    ca = protect(user)
+    for limit in (200, 300, 200):
+        user.site.must("backup", "save")
+        with user.site.editing() as document:
+            document["backup"]["keep"] = {"last": limit}
+        user.site.must("apply")
+    lose_site(user)
+    restore(user, ca)
+
+
+@only_long
+def test_the_keys_come_back_although_all_copies_of_the_state_are_cut(begin):
+    user = begin(members=1)
+    protect(user)
+    lose_site(user)
+    for copy in user.site.home.glob("backups/*/*.state"):
+        copy.write_bytes(copy.read_bytes()[:-9])
+    advice = re.search("restore latest.*--without-state", user.type("restore latest").text)[0]
+    result = user.type(advice)
+    assert result.code == 0 and "new CAs" in result.text
+
+
 def test_a_machine_without_the_state_does_not_restore_over_running_members(begin):
     user = begin(members=1)
     protect(user)

@@ -29,6 +29,12 @@ def keys_of(demo: Operated) -> dict[str, str]:
     return {each["key"]: each["value"] for each in found["kvs"]}
 
 
+def wait_until_restored(demo: Operated) -> None:
+    """It may be degraded until the new first store has got the old backups."""
+    demo.wait("the cluster", lambda: "clusterID" in demo.status and demo.status.get("lastBackup"))
+    demo.run("backup", "verify", "--repair")
+
+
 def lose_namespace(demo: Operated, empty_store: str) -> None:
     namespace, spec = demo.namespace, demo.resource["spec"]
     login = namespace.get("secret", "backups") | {"metadata": {"name": "backups"}}
@@ -63,7 +69,7 @@ def test_the_spec_or_one_command_brings_back_all_writes_and_the_cas(namespace, t
         demo.change(start={"from": "latest", "secret": "recovery"})
         demo.wait("the restore", lambda: demo.parts("pvc"))
         namespace.kubectl("delete", "pods", "-l", OPERATOR, "--grace-period=1")
-        demo.wait_until_healthy()
+        wait_until_restored(demo)
         assert keys_of(demo) == keys
         keys = record(demo, "blue")
 
@@ -71,6 +77,6 @@ def test_the_spec_or_one_command_brings_back_all_writes_and_the_cas(namespace, t
         advice = re.search("etcdpilot restore .*", demo.condition("Degraded")["message"])[0]
         words = advice.replace("FILE", "key.txt").split()[1:]
         namespace.laptop.run(*words, "--yes-i-mean", "demo", timeout=600)
-        demo.wait_until_healthy()
+        wait_until_restored(demo)
         assert keys_of(demo) == keys
         record(demo, "red")

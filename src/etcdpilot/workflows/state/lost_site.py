@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import suppress
 
 from etcdpilot.backups.lineage import REQUESTED, UnclearLineage, timeline_of
 from etcdpilot.backups.verification import backups
@@ -56,9 +55,15 @@ async def recover_state(cluster: SelectedCluster, request: StateRequest, url: st
     if not survey.stores:
         return
     if request.private and not knows_cluster(StateFolder(cluster.state)):
-        with suppress(NoStateCopy):  # the plan warns of new CAs
+        try:
             name = await take_over.fetch_state(cluster, survey.stores, request, is_site_lost=True)
             request.tell(f"The state from {name} is in {cluster.places.whole} now.")
+        except NoStateCopy as error:
+            request.tell(f"! {error.what}")
+        except SpecError as error:
+            without = request.again.plus("--without-state")
+            error.advice = Remedy(error.advice, "To restore with new CAs instead:", without)
+            raise
     take_over.share_again(cluster, request.tell)
     if survey.has_changes and request.backup == "latest":
         request.tell("! To restore the recorded changes too: " + Command("restore --at latest"))

@@ -121,6 +121,9 @@ def without_hosts(found: dict[str, bytes]) -> dict[str, bytes]:
     kept = {name: content for name, content in found.items() if name not in ABOUT_HOSTS}
     if rotations := OPERATIONS.content_of(tuple(each for each in operations if each.rotation)):
         kept[OPERATIONS.name] = rotations  # its phase decides which CA signs
+    if generation := GENERATION.value_of(found.get(GENERATION.name), RecordPlaces(Path())):
+        # Only the hosts knew which cluster file was applied last.
+        kept[GENERATION.name] = GENERATION.content_of(replace(generation, file=None)) or b""
     return kept
 
 

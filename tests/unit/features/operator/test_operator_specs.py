@@ -134,9 +134,17 @@ def checks_below(section: type[BaseModel], allowed: Any, path: str) -> Iterator[
 def test_every_allowed_key_exists_and_none_is_a_path_or_a_command():
     """Also keys that are added later to a section that is allowed as a whole."""
     dangerous = (fields.local_file, fields.local_path, fields.given_path, fields.command_line)
-    checks = list(checks_below(ClusterFile, ALLOWED, ""))
+    of_file = {key: below for key, below in ALLOWED.items() if key != "start"}
+    checks = list(checks_below(ClusterFile, of_file, ""))
     assert ("backup.store", fields.store) in checks
     assert [path for path, check in checks if check in dangerous] == []
+
+
+@pytest.mark.parametrize("source", ["../old.db", "/old.db", "latest --lost etcd-0", 3])
+def test_a_first_start_names_one_backup_and_never_a_path(source):
+    with pytest.raises(SpecError) as raised:
+        file_text({"spec": PLAIN | {"start": {"from": source}}}, NAME, "")
+    assert [each.path for each in raised.value.problems] == ["spec.start.from"]
 
 
 def test_a_round_gets_none_of_the_operators_credentials():
