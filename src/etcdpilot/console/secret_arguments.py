@@ -17,7 +17,7 @@ PATH_VARIABLES = (
 LOGIN_OPTIONS = ("--user", "--password", "-password", "-auth-token")
 # Keys and values in etcd may be secrets. In commands that take them, only these options are paths.
 DATA_COMMANDS = {("kv", verb) for verb in ("put", "get", "del", "ls", "watch", "history")}
-PATH_OPTIONS = "-f|--(?:file|state|cacert|cert|key|kubeconfig|identity|decrypt-with|lineage|store|from|to|dest-.*)"
+PATH_OPTIONS = "-f|--(?:file|state|cacert|cert|key|kubeconfig|identity|decrypt-with|lineage|cluster|store|from|to|dest-.*)"
 
 
 def require_no_secrets(words: list[str]) -> None:

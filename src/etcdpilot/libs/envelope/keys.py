@@ -67,7 +67,7 @@ def recipient_of(text: str) -> AgeRecipient:
     except pyrage.RecipientError:
         raise ValueError(
             f"{text[:70]!a} is not a public key for age, or it has a typing error; write age1…, "
-            "ssh-ed25519 … or ssh-rsa …"
+            f"ssh-ed25519 … or ssh-rsa … with at most {LARGEST_RSA} bits"
         ) from None
 
 
