@@ -124,7 +124,7 @@ def test_a_printed_time_means_the_same_moment_in_every_zone() -> None:
 
 
 def test_only_one_function_writes_a_time_of_day_that_does_not_end_with_z() -> None:
-    clock = re.compile(r"%H[:.-]?%M(?!:?%S(?:\.%f|\}|\}\.\{[^}]*\})?[Zz])|\.(?:c|asc)time\(")
+    clock = re.compile(r"%H[:.-]?%M(?!:?%S(?:\.%f)?(?:\}|\}\.\{[^}]*\})?[Zz])|\.(?:c|asc)time\(")
     package = Path(etcdpilot.__file__).parent
     writers = {x.name for x in package.rglob("*.py") if clock.search(x.read_text())}
     assert writers == {"units.py", "charts.py"}, "use time_text; only axes have bare times"

@@ -13,7 +13,6 @@ import click
 
 from etcdpilot.console import documents as document
 from etcdpilot.console.backup_stores import with_keys, with_store
-from etcdpilot.console.cluster_selection import Callback
 from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
 from etcdpilot.console.text import clean
 from etcdpilot.features.keys.arguments import BACKUP, KeyCluster, of_cluster, only
@@ -27,14 +26,12 @@ if TYPE_CHECKING:
     from etcdpilot.features.keys.past import PastState
     from etcdpilot.workflows.keys.writes import Imported, KeyImport
 
-
-def api_option(text: str) -> Callable[[Callback], Callback]:
-    return click.option("--api", type=click.Choice(("v2", "v3")), default="v3", help=text)
+API = partial(click.option, "--api", type=click.Choice(("v2", "v3")), default="v3")
 
 
 @click.command()
 @of_cluster
-@api_option("With v2, read the keys of etcd's old API. Import them to copy them to v3.")
+@API(help="With v2, read the keys of etcd's old API. Import them to copy them to v3.")
 @click.argument("names", metavar="[PREFIX]", nargs=-1, type=click.UNPROCESSED)
 @click.option("--revision", default=0, type=click.IntRange(0), help="Read at this older revision.")
 @at_option("Read at")
@@ -116,7 +113,7 @@ async def print_export(lines: AsyncIterator[Line]) -> None:
 @click.option(
     "--leases", is_flag=True, help="Grant new leases for keys that had one, or a TTL of v2."
 )
-@api_option("With v2, write the keys to etcd's old API, with their directories and TTLs.")
+@API(help="With v2, write the keys to etcd's old API, with their directories and TTLs.")
 def import_(
     where: KeyCluster,
     output: str,
