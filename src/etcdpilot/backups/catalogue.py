@@ -31,13 +31,13 @@ from etcdpilot.backups.interface import (
     NotThere,
     SnapshotStore,
     StoreFailed,
+    StorePair,
     files_in,
     read_all,
 )
 from etcdpilot.backups.lineage import Attribution, Lineage, timeline_of
 from etcdpilot.backups.signatures import authenticity_of
 from etcdpilot.backups.staged_backup import draft_in
-from etcdpilot.backups.store_pair import StorePair
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.libs.snapshot.values import (
     ENCRYPTED_FORMAT,

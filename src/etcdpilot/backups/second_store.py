@@ -56,15 +56,16 @@ async def catch_up(new: Manifest, first: SnapshotStore, second: SnapshotStore) -
     if _place(first) == _place(second):
         raise SpecError(f"`backup.copy` names the first store, {first.url}.")
     await second.require_usable()
-    stored = [(await list_backups(each, new.cluster)).backups for each in (first, second)]
+    here, there = [await list_backups(each, new.cluster) for each in (first, second)]
     warnings = []
-    for manifest in lacking(new, *stored):
+    for manifest in lacking(new, here.backups, there.backups):
         try:
             await copy_backup(manifest, first, second)
         except StoreFailed as error:
-            if manifest.name == new.name or error.host != first.url:
+            is_damaged = error.host == first.url or manifest.snapshot_name in there.files
+            if manifest.name == new.name or not is_damaged:
                 raise
-            warnings.append(f"{manifest.name} was not copied. {error.what} {error.why}".strip())
+            warnings.append(f"{manifest.name} was not copied. {error.what}")
     return tuple(warnings)
 
 

@@ -21,7 +21,13 @@ from etcdpilot.backups.catalogue import (
 )
 from etcdpilot.backups.catalogue import backups as backups
 from etcdpilot.backups.directory import DirectoryStore
-from etcdpilot.backups.interface import NotThere, SnapshotStore, StoreFailed, require_name
+from etcdpilot.backups.interface import (
+    NotThere,
+    SnapshotStore,
+    StoreFailed,
+    StorePair,
+    require_name,
+)
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.lineage import timeline_of
 from etcdpilot.backups.member_comparison import compared_with
@@ -35,7 +41,6 @@ from etcdpilot.backups.plain_snapshot import (
 )
 from etcdpilot.backups.signatures import authenticity_of
 from etcdpilot.backups.source import ANSWER_SECONDS, choose_source
-from etcdpilot.backups.store_pair import StorePair
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.files.user_files import UnreadableFile, parse_json, read_text
 from etcdpilot.libs.archives.formats import is_age

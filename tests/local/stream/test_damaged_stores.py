@@ -146,6 +146,11 @@ def test_a_lost_store_is_reported_and_filled_again(cluster, store):
     assert [each["kind"] for each in copies if each["sound"]] == ["snapshot"] * 3 + ["chain"]
 
 
+def test_a_cut_copy_holds_up_no_later_one(cluster):
+    damage(cluster, "second", "snapshot", "cut")
+    assert cluster.run("backup", "save", "-o", "json").document["copy"]
+
+
 def test_an_empty_store_is_named(cluster):
     assert "No backups in" in cluster.run("backup", "verify", "--store", "none", code=1).out
 

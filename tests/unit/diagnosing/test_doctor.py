@@ -548,6 +548,11 @@ FAULTS: dict[str, Fault] = {
         "BAK-009",
         "cluster",
     ),
+    "a damaged backup": (
+        cluster_evidence(**desired(backups=Backups(None, None, None, damage=(("gs://b", "cut"),)))),
+        "BAK-011",
+        "cluster",
+    ),
     "a recorder that has stopped": (
         cluster_evidence(**desired(backups=Backups(None, None, None, recording=Recording()))),
         "BAK-005",

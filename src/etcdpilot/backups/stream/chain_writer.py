@@ -10,8 +10,7 @@ from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
 from etcdpilot.backups.catalogue import StoredBackups
-from etcdpilot.backups.interface import AlreadyThere, StoredFile, StoreFailed
-from etcdpilot.backups.store_pair import StorePair
+from etcdpilot.backups.interface import AlreadyThere, StoredFile, StoreFailed, StorePair
 from etcdpilot.backups.stream.chains import BrokenChain, Chains
 from etcdpilot.backups.stream.segments import Segment, SegmentHead, packed
 from etcdpilot.model.errors import EtcdpilotError

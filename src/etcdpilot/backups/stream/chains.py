@@ -16,9 +16,15 @@ from datetime import datetime
 from itertools import islice
 
 from etcdpilot.backups.catalogue import DAMAGED, GIVEN_UP, StoredBackups, backups
-from etcdpilot.backups.interface import NoBucket, NotThere, SnapshotStore, StoredFile, files_in
+from etcdpilot.backups.interface import (
+    NoBucket,
+    NotThere,
+    SnapshotStore,
+    StoredFile,
+    StorePair,
+    files_in,
+)
 from etcdpilot.backups.lineage import Attribution
-from etcdpilot.backups.store_pair import StorePair
 from etcdpilot.backups.stream.protection import SegmentKeys
 from etcdpilot.backups.stream.segments import (
     NAME,

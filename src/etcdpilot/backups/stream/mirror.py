@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 
 from etcdpilot.backups.catalogue import DAMAGED, GIVEN_UP
 from etcdpilot.backups.interface import AlreadyThere, NoBucket, NotThere, SnapshotStore, StoreFailed
+from etcdpilot.backups.lineage import Lineage
 from etcdpilot.backups.second_store import DamagedOriginal, copy_backup
 from etcdpilot.backups.stream.chains import Chains, content_of
 from etcdpilot.backups.stream.segments import (
@@ -61,6 +62,9 @@ class ChainMirror:
         if head := self._head:
             start = segment_name(head.cluster, head.cluster_id, head.base.needs_from)
             lacking |= {each.name for each in there - here if start <= each.name <= head.name}
+        if own := {*Lineage.of(self.first.store.keyring.state).timelines}:
+            own |= {head.cluster_id} if head else set()
+            lacking = {name for name in lacking if name.split("/")[1] in own}
         self._left_out &= lacking
         self._waiting |= lacking - self._left_out
         self._must_compare, self._problem, self._bases = False, "", set()

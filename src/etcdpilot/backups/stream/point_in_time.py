@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import BinaryIO
 
+from etcdpilot.backups.interface import StorePair
 from etcdpilot.backups.plain_snapshot import BackupInput, private_folder, reading
-from etcdpilot.backups.store_pair import StorePair
 from etcdpilot.backups.stream.chains import BrokenChain, Chains
 from etcdpilot.backups.stream.moments import Located
 from etcdpilot.backups.stream.segments import COUNT, ChainBase, Segment, records_in, split_body

@@ -15,11 +15,11 @@ from itertools import product
 from time import monotonic
 from typing import Any
 
+from etcdpilot.backups.interface import StorePair
 from etcdpilot.backups.lineage import Lineage
 from etcdpilot.backups.member_comparison import hash_of_member
 from etcdpilot.backups.signatures import authenticity_of
 from etcdpilot.backups.source import ANSWER_SECONDS, choose_source
-from etcdpilot.backups.store_pair import StorePair
 from etcdpilot.backups.stream.chain_writer import (
     ChainWriter,
     OtherRecorder,

@@ -34,7 +34,7 @@ def list_(call: Invocation, url: str | None) -> None:
     snapshot there before they change the cluster. Backups that you took before you set
     `backup.store` in the cluster file are there too.
     """
-    from etcdpilot.backups.store_pair import StorePair
+    from etcdpilot.backups.interface import StorePair
     from etcdpilot.backups.store_urls import open_store
     from etcdpilot.backups.verification import backups
     from etcdpilot.console.moments import periods_document, periods_text

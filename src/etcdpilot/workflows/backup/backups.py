@@ -136,9 +136,9 @@ async def save(
     """Take a snapshot of `member`, or of the healthiest one, verify and store it.
 
     The cluster file's `keep` applies only to `scheduled` ones."""
+    from etcdpilot.backups.interface import StorePair
     from etcdpilot.backups.save import save_to_file, save_to_store
     from etcdpilot.backups.source import choose_source
-    from etcdpilot.backups.store_pair import StorePair
     from etcdpilot.backups.v2_keys import v2_exporter
     from etcdpilot.model.errors import Busy
     from etcdpilot.workflows.context.cluster_context import keep_assumed
@@ -450,7 +450,7 @@ async def prune_both(
     """With the first store, the second one is pruned too. Each is judged by the backups that it
     has, so one that lags behind loses none that it needs. An outdated machine deletes nothing: if
     the user has asked for `every` backup, that raises Outdated."""
-    from etcdpilot.backups.store_pair import StorePair
+    from etcdpilot.backups.interface import StorePair
     from etcdpilot.workflows.change.state_in_backups import keep_state_copy
     from etcdpilot.workflows.context.cluster_context import open_cluster
 

@@ -9,11 +9,10 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from etcdpilot.backups.catalogue import GIVEN_UP, StoredBackups, backups, stem_of
-from etcdpilot.backups.interface import AlreadyThere, SnapshotStore
+from etcdpilot.backups.interface import AlreadyThere, SnapshotStore, StorePair
 from etcdpilot.backups.lineage import REQUESTED
 from etcdpilot.backups.second_store import repair_backup
 from etcdpilot.backups.store_check import ChainCopy, CheckedCopy, Examiner, check_backup, unreadable
-from etcdpilot.backups.store_pair import StorePair
 from etcdpilot.backups.stream.mirror import repair_segment
 from etcdpilot.backups.verification import backup_named, require_own
 from etcdpilot.libs.snapshot.values import Manifest
@@ -63,7 +62,7 @@ class StoreCheck:
             segments = chains_in(store, cluster, self.root)
             await segments.look()
             recorded = [ChainCopy(segments, each, keep_since) for each in chains]
-            recorded = [x for x in recorded if x.present or x.bases or x.chain.lost_end]
+            recorded = [x for x in recorded if x.bases or x.chain.lost_end]
             bases = {base.name for each in recorded for base in each.bases}
             snapshots = [
                 await check_backup(store, alone, name, self.examine, is_named=True)

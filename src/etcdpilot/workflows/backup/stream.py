@@ -11,10 +11,9 @@ from pathlib import Path
 from time import monotonic
 from typing import TYPE_CHECKING
 
-from etcdpilot.backups.interface import NoBucket, StoreFailed
+from etcdpilot.backups.interface import NoBucket, StoreFailed, StorePair
 from etcdpilot.backups.lineage import Lineage
 from etcdpilot.backups.source import statuses_of
-from etcdpilot.backups.store_pair import StorePair
 from etcdpilot.backups.stream.chain_retention import delete_segments, expired_segments
 from etcdpilot.backups.stream.chains import Chains
 from etcdpilot.backups.stream.change_feed import OtherCluster

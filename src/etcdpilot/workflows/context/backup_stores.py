@@ -26,7 +26,7 @@ def keyring_of(wanted: ClusterSpec, root: Path) -> Keyring:
 def store_of(wanted: ClusterSpec, root: Path, url: str | None = None) -> SnapshotStore:
     """Open the store at `url` alone. Without one, open the cluster's store, which then carries the
     second one."""
-    from etcdpilot.backups.store_pair import StorePair
+    from etcdpilot.backups.interface import StorePair
 
     first, copy = single_store(wanted, root, url), wanted.backup.copy if wanted.backup else None
     if url is not None or copy is None:
