@@ -34,19 +34,19 @@ def page_with(description: str, ctx: click.Context) -> str:
             shared.append(spelling_of(option))
         elif record:
             own.append((record[0].replace("INTEGER RANGE", "N"), record[1]))
-    page = ctx.make_formatter()
-    ctx.command.format_usage(ctx, page)
-    page.write_paragraph()
-    with page.indentation():
-        page.write_text(description)
+    formatter = ctx.make_formatter()
+    ctx.command.format_usage(ctx, formatter)
+    formatter.write_paragraph()
+    with formatter.indentation():
+        formatter.write_text(description)
     if own:
-        with page.section("Options"):
-            page.write_dl(own, col_max=22)
-    page.write_paragraph()
-    page.write_text(f"Shared options: {' '.join(shared)}")
+        with formatter.section("Options"):
+            formatter.write_dl(own, col_max=22)
+    formatter.write_paragraph()
+    formatter.write_text(f"Shared options: {' '.join(shared)}")
     program = ctx.find_root().command_path
-    page.write_text(f"More: {program} help{ctx.command_path.removeprefix(program)}")
-    return page.getvalue().rstrip("\n")
+    formatter.write_text(f"More: {program} help{ctx.command_path.removeprefix(program)}")
+    return formatter.getvalue().rstrip("\n")
 
 
 def is_shared(option: click.Parameter) -> bool:
