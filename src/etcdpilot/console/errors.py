@@ -150,8 +150,8 @@ def wants_json() -> bool:
     words = sys.argv[1 : sys.argv.index("--")] if "--" in sys.argv else sys.argv[1:]
     formats = [os.environ.get("ETCDPILOT_OUTPUT")]
     for before, word in zip(["", *words], words, strict=False):
-        if before in ("-o", "--output"):
+        if before in ("-o", "--output", "-w", "--write-out"):
             formats.append(word)
-        elif joined := re.fullmatch(r"(?:-o|--output=)(json|human|markdown)", word):
+        elif joined := re.fullmatch(r"(?:-o|--output=|--write-out=|--)(json|human|markdown)", word):
             formats.append(joined[1])
     return formats[-1] == "json"

@@ -142,10 +142,8 @@ def summary(status: Status, *, is_bad: bool = False) -> str:
             "cannot be checked",
             "something listens at its addresses, but gives no member list",
         )
-    return (
-        f"{mark(status.healthy and not is_bad)} {clean(status.name)} {health}: {alarms}{quorum}\n  "
-        + "    ".join(facts)
-    )
+    verdict = f"{clean(status.name)} {health}: {alarms}{quorum}"
+    return marked(status.healthy and not is_bad, verdict) + "\n  " + "    ".join(facts)
 
 
 def members_table(members: tuple[MemberRow, ...]) -> str:
