@@ -83,7 +83,7 @@ def test_the_same_command_finishes_after_a_kill_at_any_moment(begin, place):
     ca = protect(user, is_shared=place == "shared")
     store = user.site.home / "backups"
     before = set(store.glob("*/*"))
-    for moment in range(1, 200):
+    for moment in range(1, 600, 9 if place == "shared" else 1):
         lose_site(user)
         for path in set(store.glob("*/*")) - before:
             path.unlink()

@@ -40,6 +40,17 @@ def test_a_pause_of_the_user_stays_although_etcdpilot_has_paused_before(begin):
     assert user.world.is_paused
 
 
+def test_a_take_over_reads_the_second_store_if_the_first_is_lost(begin):
+    user = begin()
+    with user.site.editing() as document:
+        document["backup"]["copy"] = {"store": f"{user.site.home}/second"}
+    user.site.must("backup", "save")
+    (user.site.home / "backups").rename(user.site.home / "lost")
+    lose_state(user)
+    take_over(user)
+    assert why_unhealthy(user) == ""
+
+
 CHANGES = {
     "moved": lambda user: user.type("migrate " + " ".join(f"--to {each}" for each in HOSTS[3:6])),
     "rotated": lambda user: user.type("pki rotate-ca"),

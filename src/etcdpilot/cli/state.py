@@ -188,6 +188,7 @@ def take_over(
     directory, with the CA keys, from the newest backup. What has changed since is read from the
     hosts. If the old machine returns, the hosts refuse its changes.
     """
+    from etcdpilot.workflows.context.store_survey import survey_stores
     from etcdpilot.workflows.state import take_over as workflow
     from etcdpilot.workflows.state.state_copies import recovery_key
 
@@ -204,7 +205,11 @@ def take_over(
         again = Command("state take-over", again=True).option("--decrypt-with", key)
         decide = partial(believes, is_trusted=trust_state_copy)
         request = workflow.StateRequest(private, again.option("--store", url), decide, say)
-        name = asyncio.run(workflow.fetch_state(where.chosen, [where.store], request))
+        survey = asyncio.run(
+            survey_stores(where.chosen.wanted, where.chosen.state, url, seconds=20)
+        )
+        stores = survey.stores or [where.store]
+        name = asyncio.run(workflow.fetch_state(where.chosen, stores, request))
         chosen = call.select_cluster()  # its file may have a new `state.signed-by`
         source = f"from {clean(name)}"
     taken = {"cluster": chosen.wanted.name, "state": chosen.places.whole, "backup": name}

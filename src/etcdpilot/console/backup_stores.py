@@ -124,7 +124,7 @@ def find_where(
 
 def select_for_reading(file: str | None, state: str | None, url: str | None) -> SelectedCluster:
     """Select the cluster. Stand-ins replace a missing cluster file, and an unusable state."""
-    from etcdpilot.model.spec.cluster import ClientAccess
+    from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
     from etcdpilot.model.spec.external import external_cluster
     from etcdpilot.workflows.context.backup_stores import keyring_of
 
@@ -133,7 +133,8 @@ def select_for_reading(file: str | None, state: str | None, url: str | None) -> 
     except NoClusterFile:
         if url is None:
             raise
-        wanted = external_cluster(only_name_in(url), ClientAccess(()), ())
+        unknown = RosterEntry("unknown", (), ())
+        wanted = external_cluster(only_name_in(url), ClientAccess(()), (unknown,))
         return SelectedCluster(Path(), wanted, empty_state(""), ())
     try:
         keyring_of(cluster.wanted, cluster.state).signing_key()

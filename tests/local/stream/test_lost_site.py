@@ -83,7 +83,7 @@ def test_a_store_is_read_without_a_cluster_file(cluster):
     for words in (("verify",), ("show", "latest")):
         elsewhere.run("backup", *words, *store, *key)
     shutil.copytree(cluster.path / "first/dev", cluster.path / "first/other")
-    assert "dev, other" in elsewhere.run("backup", "list", *store, code=6).err
+    assert "dev, other" in elsewhere.run("backup", "list", *store, code=2).err
     assert name in elsewhere.run("backup", "list", *store, "--cluster", "dev").out
     shutil.rmtree(cluster.path / "first/dev")
     assert "backups of other" in cluster.run("backup", "list", *store).out
