@@ -166,7 +166,7 @@ class StorePair:
         return results
 
     async def from_either(self, read: Reader[Result]) -> Result:
-        """Ask the second store if the first fails. If both fail, raise the error of the first."""
+        """Ask the second store if the first fails. If both fail, the error has both causes."""
         errors: list[EtcdpilotError] = []
         for store in self.answering:
             try:
@@ -177,6 +177,8 @@ class StorePair:
             if errors:
                 self.note_detour(errors[0].why or errors[0].what)
             return result
+        if errors[-1].why != errors[0].why:
+            errors[0].why += f" In the second store: {errors[-1].why}"
         raise errors[0]
 
     def note_detour(self, cause: str) -> None:

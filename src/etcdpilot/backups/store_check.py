@@ -15,7 +15,7 @@ from etcdpilot.backups.plain_snapshot import BackupInput, NoSnapshot
 from etcdpilot.backups.stream.chains import MOST_DAMAGED, Chain, Chains
 from etcdpilot.backups.stream.segments import folder_of_chains, segment_name
 from etcdpilot.backups.v2_keys import with_v2_keys
-from etcdpilot.backups.verification import opened_backup
+from etcdpilot.backups.verification import is_as_saved, opened_backup
 from etcdpilot.libs.snapshot.values import Fault, FaultKind, Verdict
 from etcdpilot.model.advice import Advice
 
@@ -47,9 +47,10 @@ class CheckedCopy:
 
 
 async def check_backup(
-    store: SnapshotStore, stored: StoredBackups, name: str, examine: Examiner, *, is_named: bool
+    store: SnapshotStore, both: StoredBackups, name: str, examine: Examiner, *, is_named: bool
 ) -> CheckedCopy:
     """Verify the copy in this store. Without a key, only its SHA-256 is compared."""
+    stored, best = both.by_store[store], both.manifest(name)
     manifest, fault = stored.manifest(name), stored.damage.get(name)
     advice: Advice = ""
     if manifest is None or manifest.manifest_name in stored.without_snapshot:
@@ -67,6 +68,14 @@ async def check_backup(
             await mark_verdict(store, name, is_damaged=is_damage(verdict))
     if not is_damage(verdict):
         return CheckedCopy(name, verdict, store, advice=advice)
+    # Readers would take this snapshot with the manifest of the other store.
+    if (
+        best
+        and best != manifest
+        and best in both.backups
+        and await is_as_saved(store, best) is False
+    ):
+        await mark_verdict(store, name, is_damaged=True)
     given_up = name + GIVEN_UP in stored.files
     return CheckedCopy(name, verdict, store, damaged=(name,), given_up=given_up, advice=advice)
 

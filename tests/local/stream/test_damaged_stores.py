@@ -151,6 +151,13 @@ def test_a_cut_copy_holds_up_no_later_one(cluster):
     assert cluster.run("backup", "save", "-o", "json").document["copy"]
 
 
+def test_a_snapshot_without_a_manifest_is_checked_against_that_of_the_other_store(cluster):
+    for store in STORES:
+        damage(cluster, store, "snapshot", "changed")
+    damage(cluster, "second", "manifest", "missing")
+    cluster.run("backup", "verify", "--repair", code=1)
+
+
 def test_an_empty_store_is_named(cluster):
     assert "No backups in" in cluster.run("backup", "verify", "--store", "none", code=1).out
 

@@ -38,7 +38,7 @@ class StoreCheck:
         name, _ = await backup_named(word, self.store, self.wanted.name)
         stored = await backups(self.store, name.partition("/")[0])
         copies = [
-            await check_backup(store, alone, name, self.examine, is_named=word != "latest")
+            await check_backup(store, stored, name, self.examine, is_named=word != "latest")
             for store, alone in stored.by_store.items()
             if name in self._expected(stored, store) or alone.manifest(name)
         ]
@@ -58,14 +58,14 @@ class StoreCheck:
         if chains and chains[-1].stretches:  # the newest stretch is never pruned
             keep_since = min(keep_since, chains[-1].stretches[-1].last.until)
         copies: list[CheckedCopy] = []
-        for store, alone in stored.by_store.items():
+        for store in stored.by_store:
             segments = chains_in(store, cluster, self.root)
             await segments.look()
             recorded = [ChainCopy(segments, each, keep_since) for each in chains]
             recorded = [x for x in recorded if x.bases or x.chain.lost_end]
             bases = {base.name for each in recorded for base in each.bases}
             snapshots = [
-                await check_backup(store, alone, name, self.examine, is_named=True)
+                await check_backup(store, stored, name, self.examine, is_named=True)
                 for name in sorted(self._expected(stored, store) | bases)
             ]
             copies += snapshots
