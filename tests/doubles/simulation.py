@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from etcdpilot.model.errors import ClusterFailed
@@ -36,7 +36,7 @@ class Simulation:
     def do(self, step: Step) -> None:
         raise NotImplementedError
 
-    async def execute(self, step: Step) -> AsyncIterator[str]:
+    async def execute(self, step: Step, show_wait=lambda awaited: None) -> None:
         is_cut = self.cut_after == len(self.taken)
         is_heard = self.before_step(step) and not is_cut
         if not is_cut or self.response_lost:
@@ -46,7 +46,7 @@ class Simulation:
             self.do(step)
         if not is_heard:
             raise LineCut("The connection was lost.", remedy="Run it again.")
-        yield "simulated"
+        show_wait("simulated")
 
     async def confirm_lock(self, progress: Progress, *, first_start: bool) -> None:
         """Nothing to confirm: no other command changes this cluster."""

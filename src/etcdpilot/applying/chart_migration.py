@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import AsyncIterator
+from collections.abc import Awaitable, Callable
 
 from etcdpilot.applying import members
 from etcdpilot.applying.context import StepContext
@@ -29,6 +29,7 @@ from etcdpilot.rendering import pods
 
 PATIENCE = 180.0
 PAUSE = 0.3
+WHY = "Find out why, then run the same command again:"
 SPREADING_SECONDS = 2.0  # until kube-proxy on every node, and DNS, know a change
 
 
@@ -38,13 +39,13 @@ class ChartChanges:
         self.pods = pods.pods_of(context.wanted)
         self.api, self.namespace = kube_of(self.pods), self.pods.namespace
 
-    async def carry_out(self, step: MoveInStep) -> AsyncIterator[str]:
+    async def carry_out(self, step: MoveInStep) -> None:
         if isinstance(step, CopyTokenKey):
             await self.copy_key(step)
-            return
-        work = self.switch(step) if isinstance(step, SwitchService) else self.retire(step)
-        async for on in work:
-            yield on
+        elif isinstance(step, SwitchService):
+            await self.switch(step)
+        else:
+            await self.retire(step)
 
     async def confirm_lock(self) -> None:
         if self.context.hosts.before_change is not None:
@@ -65,10 +66,9 @@ class ChartChanges:
         copy = pods.head(self.wanted, SECRET.name, step.target)
         await self.api.apply(copy | {"data": source["data"]})
 
-    async def switch(self, step: SwitchService) -> AsyncIterator[str]:
+    async def switch(self, step: SwitchService) -> None:
         """A Service that selects no ready pod would refuse its clients."""
-        async for on in self.until_ready():
-            yield on
+        await self.until_ready()
         stateful_set = await read_stateful_set(self.api, self.namespace, step.stateful_set)
         old = settings_of(self.api, stateful_set)
         service = await self.api.get(SERVICE, self.namespace, step.service)
@@ -81,7 +81,7 @@ class ChartChanges:
         await self.confirm_lock()
         await self.api.replace(service)
 
-    async def until_ready(self) -> AsyncIterator[str]:
+    async def until_ready(self) -> None:
         selector = selector_text({"matchLabels": pods.voters_of(self.wanted.name)})
 
         async def unready() -> str:
@@ -89,36 +89,27 @@ class ChartChanges:
             is_whole = sum(map(is_ready, found)) >= len(self.wanted.members)
             return "" if is_whole else "waiting until the pods of all new members are ready"
 
-        def late(_: str) -> HostFailed:
-            return HostFailed(
-                self.wanted.name,
-                "The pods of the new members are not ready, so no client was moved to them.",
-                remedy=Remedy(
-                    "Find out why, then run the same command again:",
-                    self.pods.kubectl("describe pods -l {}", selector),
-                ),
-            )
+        what = "The pods of the new members are not ready, so no client was moved to them."
+        describe = self.pods.kubectl("describe pods -l {}", selector)
+        await self.wait(unready, HostFailed(self.wanted.name, what, remedy=Remedy(WHY, describe)))
 
-        async for on in until(unready, self.context.clock, PATIENCE, late=late, pause=PAUSE):
-            yield on
+    async def wait(self, check: Callable[[], Awaitable[str]], late: HostFailed) -> None:
+        clock, show = self.context.clock, self.context.show_wait
+        await until(check, clock, PATIENCE, late=lambda _: late, pause=PAUSE, show=show)
 
-    async def retire(self, step: RetireOldPod) -> AsyncIterator[str]:
+    async def retire(self, step: RetireOldPod) -> None:
         """A hook of the chart may remove the member meanwhile, which does no harm."""
         if step.member_id:
-            async for on in members.hand_over_first(step.member, self.context):
-                yield on
-        async for on in self.stop(step):
-            yield on
+            await members.hand_over_first(step.member, self.context)
+        await self.stop(step)
         if step.member_id:
             removal = RemoveMember(step.member, step.member_id, because="its pod has stopped")
-            async for on in members.remove(removal, self.context):
-                yield on
+            await members.remove(removal, self.context)
         if step.ordinal == 0:
             self.context.state.close_operation(OperationKind.MOVE_IN)
 
-    async def stop(self, step: RetireOldPod) -> AsyncIterator[str]:
-        async for on in self.until_ready():
-            yield on
+    async def stop(self, step: RetireOldPod) -> None:
+        await self.until_ready()
         if step.headless:
             await self.keep_name(step)
         await self.context.clock.sleep(SPREADING_SECONDS)
@@ -132,10 +123,9 @@ class ChartChanges:
         await self.confirm_lock()
         change = {"metadata": {"uid": found["metadata"]["uid"]}, "spec": spec}
         await self.api.patch(STATEFUL_SET, self.namespace, step.stateful_set, change)
-        async for on in self.until_gone(step):
-            yield on
+        await self.until_gone(step)
 
-    async def until_gone(self, step: RetireOldPod) -> AsyncIterator[str]:
+    async def until_gone(self, step: RetireOldPod) -> None:
         """A pod on a silent node never ends. No member listens to it after its removal."""
 
         async def running() -> str:
@@ -146,18 +136,9 @@ class ChartChanges:
             is_gone = pod is None or is_on_silent_node(pod)
             return "" if is_gone else f"waiting until pod/{step.pod} has ended"
 
-        def late(_: str) -> HostFailed:
-            return HostFailed(
-                step.pod,
-                f"pod/{step.pod} has not ended within {PATIENCE:.0f} s.",
-                remedy=Remedy(
-                    "Find out why, then run the same command again:",
-                    self.pods.kubectl("describe pod {}", step.pod),
-                ),
-            )
-
-        async for on in until(running, self.context.clock, PATIENCE, late=late, pause=PAUSE):
-            yield on
+        what = f"pod/{step.pod} has not ended within {PATIENCE:.0f} s."
+        describe = self.pods.kubectl("describe pod {}", step.pod)
+        await self.wait(running, HostFailed(step.pod, what, remedy=Remedy(WHY, describe)))
 
     def scaled_up(self, step: RetireOldPod) -> HostFailed:
         return HostFailed(

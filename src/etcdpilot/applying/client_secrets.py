@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import posixpath
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -27,7 +27,7 @@ async def update_secret(
     files: Sequence[FileToWrite],
     access: ConsumerAccess,
     context: StepContext,
-) -> AsyncIterator[str]:
+) -> None:
     """The Secret says that a restart is needed until all workloads are through, so an interrupted
     step is repeated."""
     host = SecretHost(consumer)
@@ -39,20 +39,23 @@ async def update_secret(
         if context.lock is not None:
             await context.lock.require()
         await host.roll(workload, digest)
-        lack, late = partial(host.why_not_rolled, workload), partial(not_rolled, host, workload)
-        async for why in until(lack, context.clock, ROLLOUT_SECONDS, late=late, pause=0.5):
-            yield f"{workload}: {why}"
+        await until_rolled(host, workload, context)
     await host.note_read()
 
 
-def not_rolled(host: SecretHost, workload: str, why: str) -> HostFailed:
-    return HostFailed(
-        host.consumer.title,
-        f"{workload} has not restarted with the new Secret {host.secret}: {why}.",
-        why="Other consumers and the cluster were not changed after that.",
-        remedy=Remedy(
-            "Find the cause, then run the same command again:",
-            host.secret.pods.kubectl("describe {}", workload),
-            "To go on without it, remove it from `workloads` in the cluster file.",
-        ),
-    )
+async def until_rolled(host: SecretHost, workload: str, context: StepContext) -> None:
+    def late(why: str) -> HostFailed:
+        return HostFailed(
+            host.consumer.title,
+            f"{workload} has not restarted with the new Secret {host.secret}: {why}.",
+            why="Other consumers and the cluster were not changed after that.",
+            remedy=Remedy(
+                "Find the cause, then run the same command again:",
+                host.secret.pods.kubectl("describe {}", workload),
+                "To go on without it, remove it from `workloads` in the cluster file.",
+            ),
+        )
+
+    lack = partial(host.why_not_rolled, workload)
+    show = context.showing(f"{workload}: {{}}")
+    await until(lack, context.clock, ROLLOUT_SECONDS, late=late, pause=0.5, show=show)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING
 
 from etcdpilot.hosts.consumer_host import ConsumerHost
@@ -25,7 +24,7 @@ RESUME = (
 
 async def until_it_works(
     consumer: ConsumerSpec, host: ConsumerHost, check: str, context: StepContext
-) -> AsyncIterator[str]:
+) -> None:
     """HostFailed if it takes too long. The next program is not touched then."""
     deadline = context.clock.monotonic() + WORKS_SECONDS
     while why := await host.why_not(check):
@@ -39,7 +38,7 @@ async def until_it_works(
                 "To change the cluster before the consumer works, remove it from `consumers` in the "
                 "cluster file." + (RESUME if consumer.pauses else ""),
             )
-        yield f"{consumer.title}: {why.splitlines()[-1].removeprefix('> ')}"
+        context.show_wait(f"{consumer.title}: {why.splitlines()[-1].removeprefix('> ')}")
         await asyncio.sleep(AGAIN_SECONDS)
 
 

@@ -4,7 +4,7 @@ works."""
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 PAUSED_SECONDS = 30.0  # Patroni looks for a pause every 10 s
 
 
-async def update(step: UpdateConsumer, context: StepContext) -> AsyncIterator[str]:
+async def update(step: UpdateConsumer, context: StepContext) -> None:
     """The file `waiting` is there until the program works, so that an interrupted step is
     repeated."""
     consumer = next(each for each in context.wanted.consumers if each.title == step.consumer)
@@ -56,8 +56,7 @@ async def update(step: UpdateConsumer, context: StepContext) -> AsyncIterator[st
         from etcdpilot.applying.client_secrets import update_secret
 
         access = access_in(step, consumer, context)
-        async for waiting_for in update_secret(consumer, files, access, context):
-            yield waiting_for
+        await update_secret(consumer, files, access, context)
         return
     async with open_consumer(consumer) as host:
         observed = await look_at_files(consumer, host)
@@ -82,17 +81,15 @@ async def update(step: UpdateConsumer, context: StepContext) -> AsyncIterator[st
             return
         settings = changed[0].data.decode(errors="surrogateescape") if changed else settings
         if step.restarts and consumer.pauses:
-            async for why in until_it_may_restart(consumer, host, settings, context):
-                yield why
+            await until_it_may_restart(consumer, host, settings, context)
         since = await host.clock()
-        yield f"{consumer.title} reads its new settings"
+        context.show_wait(f"{consumer.title} reads its new settings")
         if step.restarts:
             await host.do("restarting it", restart_command(consumer))
         else:
             await host.do("reloading it", reload_command(consumer, settings_changed=bool(changed)))
         check = check_after_update(consumer, settings, restarted=step.restarts)
-        async for why in until_it_works(consumer, host, f"export SINCE={since}\n{check}", context):
-            yield why
+        await until_it_works(consumer, host, f"export SINCE={since}\n{check}", context)
         await host.remove(consumer.waiting)
 
 
@@ -109,13 +106,12 @@ async def give_key_to_reader(
 
 async def until_it_may_restart(
     consumer: ConsumerSpec, host: ConsumerHost, settings: str, context: StepContext
-) -> AsyncIterator[str]:
+) -> None:
     """HostFailed unless this Patroni is paused, or has no primary to lose. The step that pauses it
     may have been skipped, because it reaches etcd only with its new certificate."""
     if not await host.why_not(may_restart_command(consumer, settings)):
         return
-    async for why in pause(PauseFailover((consumer.name,)), context):
-        yield why
+    await pause(PauseFailover((consumer.name,)), context)
     deadline = context.clock.monotonic() + PAUSED_SECONDS
     while why := await host.why_not(may_restart_command(consumer, settings)):
         if context.clock.monotonic() > deadline:
@@ -129,7 +125,7 @@ async def until_it_may_restart(
                     Command.shell("systemctl stop {}", consumer.unit),
                 ),
             )
-        yield f"{consumer.title}: {why.splitlines()[-1].removeprefix('> ')}"
+        context.show_wait(f"{consumer.title}: {why.splitlines()[-1].removeprefix('> ')}")
         await asyncio.sleep(AGAIN_SECONDS)
 
 

@@ -49,6 +49,7 @@ class StepContext:
     recorded: RecordedState
     open_store: Callable[[StoreSpec], SnapshotStore] = field(init=False)
     tell: Callable[[str], None] = field(init=False)  # shows a warning
+    show_wait: Callable[[str], None] = field(init=False)  # shows what the present step waits for
     # By member, for a rollback. They include keys, so they are never recorded.
     previous_certificates: dict[str, dict[str, FileToWrite]] = field(default_factory=dict)
     to_start: list[str] = field(default_factory=list)  # by the rest of a rolling plan
@@ -64,6 +65,10 @@ class StepContext:
     uncorrected: dict[str, MemberCorrection] = field(default_factory=dict)  # of these, by name
     is_proven: bool = False  # this run has checked the restored members
     _last_observation: tuple[float, EtcdObservation] | None = None
+
+    def showing(self, sentence: str) -> Callable[[str], None]:
+        """Return a function that shows this sentence, with what is missing in place of `{}`."""
+        return lambda missing: self.show_wait(sentence.replace("{}", missing))
 
     def driver(self, name: str) -> Driver:
         return driver_of(self.wanted, name, self.hosts)

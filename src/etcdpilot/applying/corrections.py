@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import Sequence
 
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.members import PATIENCE
@@ -27,7 +27,7 @@ STEADY_SECONDS = 4.0
 
 async def change_in_place(
     step: RecordCorrections | EmptyMembers | CorrectMembers, context: StepContext
-) -> AsyncIterator[str]:
+) -> None:
     for correction in step.corrections:
         member = member_of(correction, context)
         match step:
@@ -40,7 +40,7 @@ async def change_in_place(
             case CorrectMembers():
                 await member.make_edits(correction)
     if isinstance(step, CorrectMembers):
-        yield f"watching how {listed(step.members)} will start"
+        context.show_wait(f"watching how {listed(step.members)} will start")
         await restart_or_roll_back(step.corrections, context)
 
 

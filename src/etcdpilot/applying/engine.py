@@ -24,6 +24,8 @@ from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import StartMembers, Step
 from etcdpilot.observing.clock import Clock
 
+ShowWaiting = Callable[[Waiting], None]
+
 
 class Executor(Protocol):
     """Carries out single steps, on real hosts and a real cluster or on simulated ones."""
@@ -41,22 +43,25 @@ class Executor(Protocol):
         At a `first_start`, there are no members yet.
         """
 
-    def execute(self, step: Step) -> AsyncIterator[str]:
-        """Carry out a step and wait for its effect; yields what it waits for. Raises HostFailed or
-        ClusterFailed."""
+    async def execute(self, step: Step, show_wait: Callable[[str], None]) -> None:
+        """Carry out a step and wait for its effect. Raises HostFailed or ClusterFailed."""
 
     def note(self, event: str, step: Step, why: str = "") -> None:
         """Write the journal: intent before the call, result after."""
 
 
 async def carry_out(
-    plan: Plan, executor: Executor, require_going_on: Callable[[int, int], None] | None = None
+    plan: Plan,
+    executor: Executor,
+    require_going_on: Callable[[int, int], None] | None = None,
+    show: ShowWaiting = lambda event: None,
 ) -> AsyncIterator[Event]:
     """Carry out the steps one by one. Stops if one fails, or if the cluster is not as it expects.
     Then only later steps that undo an earlier one are carried out.
 
     `require_going_on` is called after each step, with its number and that of all steps. It raises
-    Refused if a user has asked to stop.
+    Refused if a user has asked to stop. Events between steps are yielded, and `show` gets those
+    during a step.
     """
     yield Planned(len(plan.steps))
     for number, planned in enumerate(plan.steps, 1):
@@ -64,30 +69,37 @@ async def carry_out(
         observed = await look_before(planned, progress, executor)
         if observed != planned.relies_on and not came_up_meanwhile(planned, observed):
             executor.note("stale", planned.step, f"relied on {planned.relies_on}, saw {observed}")
-            async for event in undo(plan, number - 1, executor):
+            async for event in undo(plan, number - 1, executor, show):
                 yield event
             yield PlanBecameStale(number, planned.step, planned.relies_on, observed)
             return
         try:
-            async for event in execute(number, planned.step, executor):
+            async for event in execute(number, planned.step, executor, show):
                 yield event
             if require_going_on is not None:
                 require_going_on(number, len(plan.steps))
         except EtcdpilotError:
-            async for event in undo(plan, number, executor):
+            async for event in undo(plan, number, executor, show):
                 yield event
             raise
 
 
-async def undo(plan: Plan, tried: int, executor: Executor) -> AsyncIterator[Event]:
-    """Carry out the steps that undo an earlier one. The first `tried` steps were tried before."""
+async def undo(
+    plan: Plan, tried: int, executor: Executor, show: ShowWaiting
+) -> AsyncIterator[Event]:
+    """Carry out the steps that undo an earlier one. The first `tried` steps were tried before.
+
+    Their errors only go to the journal, so that the user reads the first one.
+    """
     if not tried:
         return
     for number, planned in enumerate(plan.steps[tried:], tried + 1):
         if Trait.AFTER_FAILURE in planned.step.traits:
             progress = Progress(number, len(plan.steps), planned.step.title)
-            async for event in execute_if_possible(progress, planned.step, executor):
-                yield event
+            with suppress(EtcdpilotError):
+                await executor.confirm_lock(progress, first_start=False)
+                async for event in execute(number, planned.step, executor, show):
+                    yield event
 
 
 async def look_before(planned: PlannedStep, progress: Progress, executor: Executor) -> Membership:
@@ -122,27 +134,15 @@ def only_prepares(planned: PlannedStep) -> bool:
     return not planned.relies_on.states and not planned.leaves.states
 
 
-async def execute_if_possible(
-    progress: Progress, step: Step, executor: Executor
+async def execute(
+    number: int, step: Step, executor: Executor, show: ShowWaiting
 ) -> AsyncIterator[Event]:
-    """Try a step after a failure, unless the lock is lost.
-
-    Its error only goes to the journal, so that the user reads the first one.
-    """
-    with suppress(EtcdpilotError):
-        await executor.confirm_lock(progress, first_start=False)
-        async for event in execute(progress.number, step, executor):
-            yield event
-
-
-async def execute(number: int, step: Step, executor: Executor) -> AsyncIterator[Event]:
     """Carry out one step, and write its beginning and its result to the journal."""
     executor.note("started", step)
     began = executor.clock.monotonic()
     yield Started(number, step)
     try:
-        async for awaited in executor.execute(step):
-            yield Waiting(number, step, awaited)
+        await executor.execute(step, lambda awaited: show(Waiting(number, step, awaited)))
     except EtcdpilotError as error:
         executor.note("failed", step, error.what)
         yield Failed(number, step, error.what, isinstance(error, StalePlanError))

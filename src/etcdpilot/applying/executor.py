@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Iterator
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import assert_never
 
@@ -96,8 +96,6 @@ from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
 from etcdpilot.model.steps.user_steps import UserStep
 from etcdpilot.state.restores import begun
 
-Work = Awaitable[None] | AsyncIterator[str]
-
 
 class StepExecutor(StepContext):
     def begin(self, plan: Plan) -> None:
@@ -113,38 +111,35 @@ class StepExecutor(StepContext):
         if any(changes_running_member(each.step) for each in self.planned):
             self.record(None)
 
-    async def execute(self, step: Step) -> AsyncIterator[str]:
+    async def execute(self, step: Step, show_wait: Callable[[str], None]) -> None:
+        self.show_wait = show_wait
         is_watched = self.to_start and Trait.AFTER_FAILURE not in step.traits
         try:
-            for part in self.watched(step) if is_watched else (self.work(step),):
-                async for on in part:
-                    yield on
+            await (self.watched(step) if is_watched else self.work(step))
         except (ClusterFailed, HostFailed, StalePlanError):
             if is_watched:  # the end of a changed member may be the cause
-                async for on in self.roll_back_if_ended():
-                    yield on
+                await self.roll_back_if_ended()
             raise
 
-    async def roll_back_if_ended(self) -> AsyncIterator[str]:
+    async def roll_back_if_ended(self) -> None:
         if self.to_start:
             with suppress(HostFailed):
-                async for on in rollout_watch.confirm_none_ended(self):
-                    yield on
+                await rollout_watch.confirm_none_ended(self)
 
-    def watched(self, step: Step) -> Iterator[AsyncIterator[str]]:
-        """Yield the parts of a step in a rolling change."""
+    async def watched(self, step: Step) -> None:
+        """Carry out a step of a rolling change."""
         self.before_step = next(each.relies_on for each in self.planned if each.step is step)
         self.just_started.clear()
         if step is self.planned[0].step:
-            yield rollout_watch.take_up(self)
+            await rollout_watch.take_up(self)
         stops = step.traits & (Trait.PAUSES_MEMBER | Trait.MAY_COST_QUORUM)
         if stops or isinstance(step, UpdateMember):
-            yield rollout_watch.before_stopping(self)
-        yield self.work(step)
+            await rollout_watch.before_stopping(self)
+        await self.work(step)
         if Trait.STARTS in step.traits:
-            yield rollout_watch.after_starting(step, self)
+            await rollout_watch.after_starting(step, self)
 
-    async def work(self, step: Step) -> AsyncIterator[str]:
+    async def work(self, step: Step) -> None:
         match step:
             case MoveData() | UpdateMember():
                 disable_rollback(self, moving=step.member)
@@ -152,17 +147,9 @@ class StepExecutor(StepContext):
                 disable_rollback(self)
             case RemoveMember():
                 self.forget_member(plain_name(step.member))
-        work = self.work_for(step)
-        if isinstance(work, AsyncIterator):
-            async for on in work:
-                yield on
-        else:
-            await work
+        await self.work_for(step)
 
-    def work_for(  # noqa: C901 - one case for each
-        self, step: Step
-    ) -> Work:
-        """Steps that wait yield what they wait for."""
+    def work_for(self, step: Step) -> Awaitable[None]:  # noqa: C901 - one case for each
         match step:
             case CreateAuthorities():
                 return certificates.make_authorities(step, self)
@@ -249,7 +236,7 @@ class StepExecutor(StepContext):
 
     # Few changes have these steps, and their modules take long to import.
 
-    def upgrade_work(self, step: SaveSnapshot | ReleaseStep) -> Work:
+    def upgrade_work(self, step: SaveSnapshot | ReleaseStep) -> Awaitable[None]:
         from etcdpilot.applying import next_release, upgrades, v2_data
 
         match step:
@@ -270,7 +257,7 @@ class StepExecutor(StepContext):
             case _:
                 assert_never(step)
 
-    def restore_work(self, step: StartMembers | RestoreStep) -> Work:
+    def restore_work(self, step: StartMembers | RestoreStep) -> Awaitable[None]:
         from etcdpilot.applying import restore_steps
 
         match step:
@@ -287,7 +274,7 @@ class StepExecutor(StepContext):
             case _:
                 assert_never(step)
 
-    def space_work(self, step: SpaceStep) -> Work:
+    def space_work(self, step: SpaceStep) -> Awaitable[None]:
         from etcdpilot.applying import space
 
         match step:

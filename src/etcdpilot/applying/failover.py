@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -30,7 +29,7 @@ if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
 
 
-async def pause(step: PauseFailover, context: StepContext) -> AsyncIterator[str]:
+async def pause(step: PauseFailover, context: StepContext) -> None:
     """One host of each program is enough. If none can be reached, or Patroni does not run there
     or has lost etcd, the members restart without a pause."""
     for program in step.programs:
@@ -43,7 +42,9 @@ async def pause(step: PauseFailover, context: StepContext) -> AsyncIterator[str]
                 if REJECTS in why:
                     raise not_paused(consumer, why)
                 if why:
-                    yield f"{consumer.title} is not paused: {why.splitlines()[-1].removeprefix('> ')}"
+                    context.show_wait(
+                        f"{consumer.title} is not paused: {why.splitlines()[-1].removeprefix('> ')}"
+                    )
                     continue
                 await pause_from(host, consumer, context)
                 break
@@ -85,7 +86,7 @@ def not_paused(consumer: ConsumerSpec, why: str) -> HostFailed:
     )
 
 
-async def resume(step: ResumeFailover, context: StepContext) -> AsyncIterator[str]:
+async def resume(step: ResumeFailover, context: StepContext) -> None:
     """Where etcdpilot has paused it. HostFailed if that is not possible from any host."""
     for program in step.programs:
         if not await is_paused_by_us(program, context):
@@ -99,10 +100,7 @@ async def resume(step: ResumeFailover, context: StepContext) -> AsyncIterator[st
                         continue
                     since = await host.clock()
                     check = check_command(consumer, await read_settings_file(consumer, host))
-                    async for on in until_it_works(
-                        consumer, host, f"export SINCE={since}\n{check}", context
-                    ):
-                        yield on
+                    await until_it_works(consumer, host, f"export SINCE={since}\n{check}", context)
                     await host.do("resuming its automatic failover", patronictl(consumer, RESUME))
                     await note_on(host, consumer, context, paused=False)
             except HostFailed as error:

@@ -3,7 +3,7 @@ it tries again."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
@@ -37,27 +37,37 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.cluster import Cluster
 
 PATIENCE = 60.0
+UNHEALTHY = "unhealthy cluster"  # the words of etcd
 SETTLING = 15.0  # seconds in which members that run are connected again
 
 
-async def add_learner(step: AddLearner, context: StepContext) -> AsyncIterator[str]:
+async def add_learner(step: AddLearner, context: StepContext) -> None:
     """Identified by its peer URL, so that a repetition finds a member that was already added."""
     await end_completed_downgrade(context.connection)
     began, has_looked = context.clock.monotonic(), False
-    async for why in change_list(
-        lambda there: any(set(entry.peer_urls) & set(step.peer_urls) for entry in there),
-        lambda cluster: cluster.add_learner(step.peer_urls),
-        context,
-    ):
-        if "unhealthy cluster" in why:
-            why = "all members must have been connected for 5 seconds"
-            if not has_looked and context.clock.monotonic() - began > SETTLING:
+
+    def is_new(entry: MemberEntry) -> bool:
+        return bool(set(entry.peer_urls) & set(step.peer_urls))
+
+    async def add(cluster: Cluster) -> None:
+        nonlocal has_looked
+        try:
+            await cluster.add_learner(step.peer_urls)
+        except NotYet as error:
+            has_settled = context.clock.monotonic() - began > SETTLING
+            if UNHEALTHY in error.summary and has_settled and not has_looked:
                 has_looked = True
                 await require_voters(step, context)
-        yield f"waiting until etcd accepts another member: {why}"
+            raise
+
+    def show(why: str) -> None:
+        why = "all members must have been connected for 5 seconds" if UNHEALTHY in why else why
+        context.show_wait(f"waiting until etcd accepts another member: {why}")
+
+    await change_list(lambda there: any(map(is_new, there)), add, show, context)
     # The answer to the request may have been lost, and with it the client's own check.
     for entry in await entries(context.connection):
-        if set(entry.peer_urls) & set(step.peer_urls) and not (entry.is_learner or entry.name):
+        if is_new(entry) and not (entry.is_learner or entry.name):
             from etcdpilot.etcd.learners import added_as_voter  # with gRPC
 
             raise added_as_voter(entry.id)
@@ -83,9 +93,10 @@ async def require_voters(step: AddLearner, context: StepContext) -> None:
 async def change_list(
     is_done: Callable[[tuple[MemberEntry, ...]], bool],
     change: Callable[[Cluster], Awaitable[object]],
+    show: Callable[[str], None],
     context: StepContext,
-) -> AsyncIterator[str]:
-    """Yields why etcd does not accept the change yet. For a few seconds after another change, the
+) -> None:
+    """Shows why etcd does not accept the change yet. For a few seconds after another change, the
     reason is `unhealthy cluster`."""
 
     async def changed() -> str:
@@ -94,8 +105,7 @@ async def change_list(
         return ""
 
     passing = (NotYet, UnknownOutcome)
-    async for why in until(changed, context.clock, PATIENCE, passing=passing, pause=0.2):
-        yield why
+    await until(changed, context.clock, PATIENCE, passing=passing, pause=0.2, show=show)
 
 
 async def end_completed_downgrade(connection: ClusterConnection) -> None:
@@ -124,7 +134,7 @@ async def end_completed_downgrade(connection: ClusterConnection) -> None:
             return
 
 
-async def promote(step: PromoteLearner, context: StepContext) -> AsyncIterator[str]:
+async def promote(step: PromoteLearner, context: StepContext) -> None:
     """Repeat until etcd accepts it, because a learner must have caught up.
 
     etcd also promotes a learner that has stopped meanwhile, which can cost the quorum for good. So
@@ -158,13 +168,11 @@ async def promote(step: PromoteLearner, context: StepContext) -> AsyncIterator[s
             remedy="It stays a learner, which is safe. Check its log, then run this again.",
         )
 
-    async for why in until(
-        promoted, context.clock, PATIENCE, late=not_promoted, more=partial(time_for_data, context)
-    ):
-        yield f"waiting until {name} has caught up: {why}"
+    more = partial(time_for_data, context)
+    show = context.showing(f"waiting until {name} has caught up: {{}}")
+    await until(promoted, context.clock, PATIENCE, late=not_promoted, more=more, show=show)
     # It votes at once, but answers linearizable reads only after it has received the change itself.
-    async for on in answers((name,), context):
-        yield on
+    await answers((name,), context)
 
 
 def leader_of(observed: EtcdObservation, connection: ClusterConnection) -> Cluster:
@@ -195,30 +203,29 @@ async def entry_of(name: str, context: StepContext) -> MemberEntry | None:
     )
 
 
-async def remove(step: RemoveMember, context: StepContext) -> AsyncIterator[str]:
-    async for on in hand_over_first(step.member, context):
-        yield on
+async def remove(step: RemoveMember, context: StepContext) -> None:
+    await hand_over_first(step.member, context)
     member_id = int(step.member_id, 16)
-    async for why in change_list(
+    await change_list(
         lambda there: all(entry.id != member_id for entry in there),
         lambda cluster: cluster.remove(member_id),
+        context.showing("waiting until the cluster accepts the removal: {}"),
         context,
-    ):
-        yield f"waiting until the cluster accepts the removal: {why}"
+    )
     context.remember_removed(step.member_id)
 
 
-async def update(step: UpdateMember, context: StepContext) -> AsyncIterator[str]:
+async def update(step: UpdateMember, context: StepContext) -> None:
     wanted = (int(step.member_id, 16), set(step.peer_urls))
-    async for why in change_list(
+    await change_list(
         lambda there: any((entry.id, set(entry.peer_urls)) == wanted for entry in there),
         lambda cluster: cluster.update(wanted[0], step.peer_urls),
+        context.showing("waiting until the cluster accepts the new address: {}"),
         context,
-    ):
-        yield f"waiting until the cluster accepts the new address: {why}"
+    )
 
 
-async def move_leader(step: MoveLeader, context: StepContext) -> AsyncIterator[str]:
+async def move_leader(step: MoveLeader, context: StepContext) -> None:
     """Only the leader accepts the request. Done when another member leads."""
     giver, successor = await entry_of(step.leader, context), await entry_of(step.to, context)
     observed = await ask(context.connection)
@@ -239,11 +246,10 @@ async def move_leader(step: MoveLeader, context: StepContext) -> AsyncIterator[s
             return ""
         return f"waiting until {step.leader} has handed over"
 
-    async for on in until(handed_over, context.clock, PATIENCE, pause=0.05):
-        yield on
+    await until(handed_over, context.clock, PATIENCE, pause=0.05, show=context.show_wait)
 
 
-async def hand_over_first(name: str, context: StepContext) -> AsyncIterator[str]:
+async def hand_over_first(name: str, context: StepContext) -> None:
     """Move the leadership to the most advanced other member, if this one leads although the plan
     did not expect it.
 
@@ -261,8 +267,7 @@ async def hand_over_first(name: str, context: StepContext) -> AsyncIterator[str]
         if other in context.wanted.names and not status.is_learner and status.member_id != entry.id
     ]
     if others:
-        async for on in move_leader(MoveLeader(name, min(others)[1]), context):
-            yield on
+        await move_leader(MoveLeader(name, min(others)[1]), context)
 
 
 def leads(status: Known[MemberStatus] | Unknown, member: MemberEntry | None = None) -> bool:

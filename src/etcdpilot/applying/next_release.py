@@ -6,7 +6,6 @@ from __future__ import annotations
 import asyncio
 import json
 import secrets
-from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING
 
 from etcdpilot.applying.health import PREFIX, write_proof
@@ -71,7 +70,7 @@ async def require_safe_leases(
     )
 
 
-async def cluster_version_reached(context: StepContext) -> AsyncIterator[str]:
+async def cluster_version_reached(context: StepContext) -> None:
     """Some seconds after the last member has a new minor release, the leader raises the cluster
     version. Only then is that upgrade complete, and the next one may begin."""
     statuses = (await ask(context.connection)).statuses
@@ -101,8 +100,8 @@ async def cluster_version_reached(context: StepContext) -> AsyncIterator[str]:
             ),
         )
 
-    async for _ in until(behind, clock, PATIENCE, late=too_late, pause=0.25):
-        yield f"waiting until the cluster version is {text}"
+    show = context.showing(f"waiting until the cluster version is {text}")
+    await until(behind, clock, PATIENCE, late=too_late, pause=0.25, show=show)
 
 
 async def cluster_version(connection: ClusterConnection, member: str) -> Line | None:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
-
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.restore_steps import complete
 from etcdpilot.applying.rotation import read_again
@@ -28,14 +26,13 @@ READY_SECONDS, PAUSE_SECONDS = 300.0, 1.0
 API_LOG = ShellSyntax("/var/log/pods/kube-system_kube-apiserver-*/kube-apiserver/*.log")
 
 
-async def change_nodes(step: NodeStep, context: StepContext) -> AsyncIterator[str]:
+async def change_nodes(step: NodeStep, context: StepContext) -> None:
     match step:
         case StopControlPlane():
             doing = "stopping the control plane"
             await run_on(step.members, doing, static_pods.STOP_CONTROL_PLANE, context)
         case StartControlPlane():
-            async for on in start_control_plane(step, context):
-                yield on
+            await start_control_plane(step, context)
         case RenewOnNodes():
             await renew(step, context)
 
@@ -48,7 +45,7 @@ async def run_on(names: tuple[str, ...], doing: str, script: str, context: StepC
     await gather_all(*map(on, names))
 
 
-async def start_control_plane(step: StartControlPlane, context: StepContext) -> AsyncIterator[str]:
+async def start_control_plane(step: StartControlPlane, context: StepContext) -> None:
     """Also after another step has failed: if the old cluster goes on, so must Kubernetes."""
     restore = unfinished(context.state) if step.ends_restore else None
     is_unproven = restore and has_switched(context.state, restore) and not context.is_proven
@@ -59,8 +56,7 @@ async def start_control_plane(step: StartControlPlane, context: StepContext) -> 
         )
     doing = "starting the control plane"
     await run_on(step.members, doing, static_pods.START_CONTROL_PLANE, context)
-    async for on in api_servers_answer(step.members, context):
-        yield on
+    await api_servers_answer(step.members, context)
     if restore is not None and context.is_proven:
         complete(restore, context)
 
@@ -74,7 +70,7 @@ async def has_quorum(context: StepContext) -> bool:
     return False
 
 
-async def api_servers_answer(names: tuple[str, ...], context: StepContext) -> AsyncIterator[str]:
+async def api_servers_answer(names: tuple[str, ...], context: StepContext) -> None:
     async def problem_of(name: str) -> str:
         doing = "asking kube-apiserver"
         said = await context.driver(name).run_script(doing, static_pods.API_PROBLEM)
@@ -97,7 +93,7 @@ async def api_servers_answer(names: tuple[str, ...], context: StepContext) -> As
                     Command.shell("tail -n 20 {}", API_LOG),
                 ),
             )
-        yield f"waiting for kube-apiserver — {'; '.join(whys)}"
+        context.show_wait(f"waiting for kube-apiserver — {'; '.join(whys)}")
         await context.clock.sleep(PAUSE_SECONDS)
 
 

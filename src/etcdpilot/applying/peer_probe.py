@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import tempfile
-from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -54,7 +53,7 @@ class Way:
         return MemberUrl.parse(self.url)
 
 
-async def probe(step: ProbePeer, context: StepContext) -> AsyncIterator[str]:
+async def probe(step: ProbePeer, context: StepContext) -> None:
     """Check the connections between the new member and every voter, in both directions."""
     names = (step.member, *(name for name, _ in step.voters))
     async with AsyncExitStack() as held:
@@ -80,7 +79,7 @@ async def probe(step: ProbePeer, context: StepContext) -> AsyncIterator[str]:
             )
             raise
     for name in dict.fromkeys(filter(None, unknown)):
-        yield f"could not check whether {name} reaches the other members; continuing"
+        context.show_wait(f"could not check whether {name} reaches the other members; continuing")
 
 
 def peer_options(name: str, context: StepContext) -> dict[str, str]:

@@ -149,7 +149,7 @@ async def disable(
         await gather_all(*(context.driver(name).stop(stay_down=True) for name in enabled))
 
 
-async def start_restored(step: StartMembers, context: StepContext) -> AsyncIterator[str]:
+async def start_restored(step: StartMembers, context: StepContext) -> None:
     """The last look at the old members, and the point of no return."""
     restore = record(context)
     hosts = await look_again(restore, context)
@@ -159,8 +159,7 @@ async def start_restored(step: StartMembers, context: StepContext) -> AsyncItera
     if restore.source.old_logs is not None:
         note_restore(context.state, restore.with_logs(None))
     try:
-        async for on in start(step, context):
-            yield on
+        await start(step, context)
     except (ClusterFailed, HostFailed):
         # No member has old data any more, so all other repairs are safe, and one may be needed.
         note_restore(context.state, record(context).moved_on())
@@ -172,18 +171,17 @@ async def place(step: ActivateRestoredData, context: StepContext) -> None:
     await gather_all(*(context.driver(name).activate_data(mark) for name in step.members))
 
 
-async def prove_restored(step: ProveRestored, context: StepContext) -> AsyncIterator[str]:
+async def prove_restored(step: ProveRestored, context: StepContext) -> None:
     """Check the restored cluster. Alarms from the snapshot are disarmed first, because they would
     block all writes."""
     restore = record(context)
     note_restore(context.state, restore.moved_on())
     hashes: dict[str, KeysHash | None] = {}
     if (wanted := restore.source.keys_hash) is not None:
-        yield "comparing the hash of the keys on every member with the snapshot"
+        context.show_wait("comparing the hash of the keys on every member with the snapshot")
         hashes = await hashes_on(step.members, wanted, restore, context)
         require_keys(hashes, wanted, restore)
-    async for on in without_alarms(restore, context):
-        yield on
+    await without_alarms(restore, context)
     is_compared = all(hashes.get(name) for name in step.members)
     health = await prove(context.connection, nonce=restore.cluster_id, compare=not is_compared)
     require_healthy(health, step.members, restore.verb)
@@ -209,12 +207,10 @@ async def hashes_on(
     hashes = {}
     for name in sorted(members, key=lambda each: each in leading):
         if not is_small:
-            async for _ in hand_over_first(name, context):
-                pass
+            await hand_over_first(name, context)
         hashes[name] = await hash_on(name, wanted, restore, context)
         if not is_small:
-            async for _ in answers((name,), context):
-                pass
+            await answers((name,), context)
     return hashes
 
 
@@ -254,7 +250,7 @@ def patience_for(restore: Restore) -> float:
     return PATIENCE + seconds_for(restore.source.size)
 
 
-async def without_alarms(restore: Restore, context: StepContext) -> AsyncIterator[str]:
+async def without_alarms(restore: Restore, context: StepContext) -> None:
     """With the alarm NOSPACE, compact and defragment before disarming it."""
     observed = await ask(context.connection)
     if not observed.alarms:
@@ -262,12 +258,12 @@ async def without_alarms(restore: Restore, context: StepContext) -> AsyncIterato
     client = context.connection.client()
     answering = list(observed.answers)
     leading = frozenset(leaders(observed))
-    yield "compacting, because the snapshot contains alarms"
+    context.show_wait("compacting, because the snapshot contains alarms")
     revision = max(status.revision for status in observed.answers.values())
     seconds = patience_for(restore)
     await compact(revision, seconds, context)
     for name in sorted(answering, key=lambda each: (each in leading, each)):
-        yield f"defragmenting {name}"
+        context.show_wait(f"defragmenting {name}")
         await client.at(context.connection.endpoints[name]).maintenance.defragment(timeout=seconds)
     await client.maintenance.disarm()
 

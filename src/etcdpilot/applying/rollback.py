@@ -7,14 +7,14 @@ certificates and keys are kept in memory.
 from __future__ import annotations
 
 import posixpath
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import Iterable
 from contextlib import aclosing, suppress
 from dataclasses import replace
 
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.last_runs import last_run, record_configured_releases, record_next_release
 from etcdpilot.applying.members import hand_over_first
-from etcdpilot.applying.waits import answers
+from etcdpilot.applying.waits import answers, waits_for_answers
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.libs import pem
 from etcdpilot.model.advice import Command, Remedy
@@ -203,12 +203,14 @@ async def restore_previous(name: str, context: StepContext) -> str:
     return ""
 
 
-async def roll_back_all(context: StepContext) -> AsyncIterator[str]:
+async def roll_back_all(context: StepContext) -> None:
     """Roll the changed members back one at a time, failed ones first, and raise ClusterFailed."""
     outcomes = []
     while context.changed:
         name = await most_urgent(context)
-        yield f"a changed member has ended; restoring the previous configuration of {name}"
+        context.show_wait(
+            f"a changed member has ended; restoring the previous configuration of {name}"
+        )
         try:
             outcomes.append(await roll_back_one(name, context))
         except (ClusterFailed, HostFailed) as error:
@@ -242,30 +244,30 @@ async def roll_back_one(name: str, context: StepContext) -> str:
             return f"{name} has its previous files again."
         if membership.quorum.tolerance < 1 and not membership.quorum.is_complete:
             return f"{name} has its previous files again, but the quorum does not allow a restart."
-        async for _ in hand_over_first(name, context):
-            pass
+        await hand_over_first(name, context)
     await context.driver(name).restart()
     others = [other for other in context.changed if other != name]
-    async with aclosing(answers((name,), context)) as waiting:
+    async with aclosing(waits_for_answers((name,), context)) as waiting:
         async for _ in waiting:
             if any([await is_stopped(other, context) for other in others]):
                 return f"{name} was rolled back."  # it may need the other for a quorum
     return f"{name} was rolled back, and answers again."
 
 
-async def roll_back(name: str, failed: ClusterFailed, context: StepContext) -> AsyncIterator[str]:
+async def roll_back(name: str, failed: ClusterFailed, context: StepContext) -> None:
     """Roll back a member that does not start. Always raises ClusterFailed, which says so."""
     if name not in context.changed:
         raise failed
     obstacle = await restore_previous(name, context)
     if obstacle:
         raise failed
-    yield f"{name} does not start with the new configuration; restoring the previous one"
+    context.show_wait(
+        f"{name} does not start with the new configuration; restoring the previous one"
+    )
     await context.driver(name).restart()
     context.forget_member(name)
     try:
-        async for awaited in answers((name,), context):
-            yield awaited
+        await answers((name,), context)
     except ClusterFailed as again:
         raise ClusterFailed(
             f"{name} did not start with the new configuration. The previous one was restored, but "

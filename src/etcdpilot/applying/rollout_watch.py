@@ -7,7 +7,6 @@ have started another one, so an answer proves nothing.
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator
 from contextlib import suppress
 from dataclasses import replace
 
@@ -55,13 +54,12 @@ async def look_unless_lost(name: str, context: StepContext) -> HostObservation |
         return None
 
 
-async def confirm_none_ended(context: StepContext) -> AsyncIterator[str]:
+async def confirm_none_ended(context: StepContext) -> None:
     """If a changed member has ended, roll all of them back, and raise ClusterFailed."""
     if not context.rollout.failure:
         await record_endings(context)
     if context.rollout.failure and context.changed:
-        async for awaited in roll_back_all(context):
-            yield awaited
+        await roll_back_all(context)
 
 
 async def record_endings(context: StepContext) -> None:
@@ -110,28 +108,28 @@ def configuration_digest(name: str, context: StepContext) -> str:
     return digest_of(release, member.options, service)
 
 
-async def watch(names: tuple[str, ...], context: StepContext) -> AsyncIterator[str]:
+async def watch(names: tuple[str, ...], context: StepContext) -> None:
     """Watch these changed members, unless one with the same configuration was watched before."""
     unwatched = {configuration_digest(name, context) for name in names} - set(
         context.rollout.watched
     )
     if not unwatched or not context.watch_seconds:
         return
-    yield f"watching for {context.watch_seconds:.0f} s that etcd keeps running on {listed(names)}"
+    context.show_wait(
+        f"watching for {context.watch_seconds:.0f} s that etcd keeps running on {listed(names)}"
+    )
     deadline = context.clock.monotonic() + context.watch_seconds
     while context.clock.monotonic() < deadline:
         await context.clock.sleep(LOOK_EVERY)
-        async for awaited in confirm_none_ended(context):
-            yield awaited
+        await confirm_none_ended(context)
         await require_others_running(tuple(context.changed), context)
     watched = (*context.rollout.watched, *sorted(unwatched))
     context.record(replace(context.rollout, watched=watched))
 
 
-async def take_up(context: StepContext) -> AsyncIterator[str]:
+async def take_up(context: StepContext) -> None:
     """Go on where an earlier plan or command was interrupted."""
-    async for awaited in confirm_none_ended(context):
-        yield awaited
+    await confirm_none_ended(context)
     restarted = tuple(name for name in context.changed if name not in context.to_start)
     for name in restarted:
         if not context.changed[name].process:
@@ -139,27 +137,23 @@ async def take_up(context: StepContext) -> AsyncIterator[str]:
                 await note_process(name, context)
 
 
-async def before_stopping(context: StepContext) -> AsyncIterator[str]:
+async def before_stopping(context: StepContext) -> None:
     """Let no running member stop until the changed ones have proved that they keep running."""
     started = tuple(name for name, member in context.changed.items() if member.process)
-    async for awaited in watch(started, context):
-        yield awaited
-    async for awaited in confirm_none_ended(context):
-        yield awaited
+    await watch(started, context)
+    await confirm_none_ended(context)
 
 
-async def after_starting(step: Step, context: StepContext) -> AsyncIterator[str]:
+async def after_starting(step: Step, context: StepContext) -> None:
     """Note the new processes, and watch them. After the last start, all are confirmed."""
     is_change = changes_running_member(step) or isinstance(step, StartLearner)
     names = tuple(name for name in step.hosts if is_change or name in context.changed)
     for name in step.hosts:
         context.to_start.remove(name)
     await gather_all(*(note_process(name, context) for name in names))
-    async for awaited in watch(names, context):
-        yield awaited
+    await watch(names, context)
     if not context.to_start:
-        async for awaited in confirm_none_ended(context):
-            yield awaited
+        await confirm_none_ended(context)
 
 
 def watch_seconds(wanted: ClusterSpec) -> float:

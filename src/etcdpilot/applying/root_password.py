@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
 from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
@@ -33,11 +32,10 @@ CLOCK_ERROR = timedelta(days=1)
 AGAIN_SECONDS = 0.2
 
 
-async def start(step: StartWithoutLogin, context: StepContext) -> AsyncIterator[str]:
+async def start(step: StartWithoutLogin, context: StepContext) -> None:
     await gather_all(*(context.driver(name).start() for name in step.members))
     try:
-        async for on in answers(step.members, context, refusal_counts=True):
-            yield on
+        await answers(step.members, context, refusal_counts=True)
     except ClusterFailed as error:
         error.advice = Remedy(
             error.advice,
@@ -47,12 +45,12 @@ async def start(step: StartWithoutLogin, context: StepContext) -> AsyncIterator[
         raise
 
 
-async def set_password(step: SetRootPassword, context: StepContext) -> AsyncIterator[str]:
+async def set_password(step: SetRootPassword, context: StepContext) -> None:
     """The password is kept before it is set, so that a later run can log in with it."""
     password = provide_password(context.state, operator_user(context.wanted.encrypted))
     keep_root_password(context.state, password, works=False)
     if step.through:
-        yield f"running {step.through} with a CA that only this command has"
+        context.show_wait(f"running {step.through} with a CA that only this command has")
         await set_through_stand_in(step.through, password, context)
     else:
         await change(password, context.connection.client().auth)
@@ -60,8 +58,7 @@ async def set_password(step: SetRootPassword, context: StepContext) -> AsyncIter
     if context.wanted.auth is not None:
         note_login(context.state, ROOT, digest_of(context.recorded.cluster_id, password))
     await context.reconnect()
-    async for on in answers(step.hosts, context):
-        yield on
+    await answers(step.hosts, context)
 
 
 async def change(password: str, auth: Auth) -> None:

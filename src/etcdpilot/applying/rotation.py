@@ -7,7 +7,7 @@ enough, because a member that was not restarted does not trust a new authority.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import Iterable
 from dataclasses import replace
 from datetime import datetime
 from typing import TYPE_CHECKING, assert_never
@@ -32,31 +32,28 @@ async def issue_operator(step: IssueOperatorCertificate, context: StepContext) -
     await read_again(context)
 
 
-async def advance(step: AdvanceCaRotation, context: StepContext) -> AsyncIterator[str]:
-    async for on in ready_for(step, context):
-        yield on
+async def advance(step: AdvanceCaRotation, context: StepContext) -> None:
+    await ready_for(step, context)
     await asyncio.to_thread(noted, step, context.wanted, context.state, context.clock.now())
     await read_again(context)
 
 
-async def ready_for(step: AdvanceCaRotation, context: StepContext) -> AsyncIterator[str]:
+async def ready_for(step: AdvanceCaRotation, context: StepContext) -> None:
     """Wait until all members are ready for the phase."""
     match step.to:
         case RotationPhase.TRUSTING | RotationPhase.RESCUING:
             return
         case RotationPhase.ISSUING:
-            waits = all_accept(NEXT_AUTHORITIES, context)
+            await all_accept(NEXT_AUTHORITIES, context)
         case RotationPhase.RETIRING:
-            waits = all_show(context)
+            await all_show(context)
         case RotationPhase.DONE:
             rotation = context.state.rotation()
             if rotation is not None and rotation.ended:
                 return  # an interrupted run has checked it, and has begun to replace the old files
-            waits = all_refuse(AUTHORITIES, context)
+            await all_refuse(AUTHORITIES, context)
         case _:
             assert_never(step.to)
-    async for on in waits:
-        yield on
 
 
 def noted(step: AdvanceCaRotation, wanted: ClusterSpec, state: LockedState, now: datetime) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import Iterator
 from contextlib import aclosing
 from dataclasses import replace
 
@@ -11,7 +11,7 @@ from etcdpilot.applying.hung_members import HangDetector
 from etcdpilot.applying.last_runs import record_configured_releases, record_running
 from etcdpilot.applying.members import end_completed_downgrade, hand_over_first
 from etcdpilot.applying.rollback import require_others_running, roll_back
-from etcdpilot.applying.waits import answers, size_on_host
+from etcdpilot.applying.waits import size_on_host, waits_for_answers
 from etcdpilot.etcd.cluster_connection import time_to_connect
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.concurrency import gather_all
@@ -38,7 +38,7 @@ async def enable(step: EnableServices, context: StepContext) -> None:
     await gather_all(*(context.driver(name).enable() for name in step.members))
 
 
-async def start(step: StartMembers, context: StepContext) -> AsyncIterator[str]:
+async def start(step: StartMembers, context: StepContext) -> None:
     for name in step.members:
         if name not in context.reconfigured or name in step.running:
             continue
@@ -49,14 +49,17 @@ async def start(step: StartMembers, context: StepContext) -> AsyncIterator[str]:
                 remedy="Run the same command again. It makes a new plan from the current state.",
             )
     await record_configured_releases(step.members, context)
-    async for on in start_and_wait(step.members, context, step.silent):
-        yield on
+    await start_and_wait(step.members, context, step.silent)
     await record_running(step.members, context)
 
 
 async def start_and_wait(
-    names: tuple[str, ...], context: StepContext, silent: tuple[str, ...] = ()
-) -> AsyncIterator[str]:
+    names: tuple[str, ...],
+    context: StepContext,
+    silent: tuple[str, ...] = (),
+    *,
+    copies: bool = False,
+) -> None:
     """A start does nothing to a member that still runs. If such a member then ends, because an
     interrupted command had already sent it the signal, it is started again."""
     earlier = await still_running(names, context) if context.recorded.formed else ()
@@ -64,10 +67,8 @@ async def start_and_wait(
     while True:
         await start_all(starting, context)
         try:
-            async for on in restart_hung(silent, context):
-                yield on
-            async for on in answers_beside_others(names, context):
-                yield on
+            await restart_hung(silent, context)
+            await answers_beside_others(names, context, copies=copies)
             return
         except ClusterFailed:
             left = await still_running(earlier, context)
@@ -76,27 +77,30 @@ async def start_and_wait(
                 raise
 
 
-async def restart_hung(silent: tuple[str, ...], context: StepContext) -> AsyncIterator[str]:
+async def restart_hung(silent: tuple[str, ...], context: StepContext) -> None:
     """Wait until each of these running members answers, or hangs and was restarted."""
     detector = HangDetector(context)
     while silent:
-        async with aclosing(answers(silent, context)) as waiting:
+        async with aclosing(waits_for_answers(silent, context)) as waiting:
             async for on in waiting:
-                yield on
+                context.show_wait(on)
                 if hung := tuple([name for name in silent if await detector.hangs(name)]):
                     break
             else:
                 return
-        yield f"restarting {listed(hung)}, because etcd hangs"
+        context.show_wait(f"restarting {listed(hung)}, because etcd hangs")
         await gather_all(*(context.driver(name).restart() for name in hung))
         silent = tuple(name for name in silent if name not in hung)
 
 
-async def answers_beside_others(names: tuple[str, ...], context: StepContext) -> AsyncIterator[str]:
-    """Wait until they answer. In a rolling change, the end of another member ends the wait."""
-    async with aclosing(answers(names, context)) as waiting:
+async def answers_beside_others(
+    names: tuple[str, ...], context: StepContext, *, copies: bool = False
+) -> None:
+    """Wait until they answer. In a rolling change, the end of another member ends the wait. For a
+    learner that `copies` the data, show how far it is."""
+    async with aclosing(waits_for_answers(names, context)) as waiting:
         async for on in waiting:
-            yield on
+            context.show_wait(on + await copied_so_far(names[0], context) if copies else on)
             if context.to_start:
                 await require_others_running(names, context)
 
@@ -138,11 +142,10 @@ async def listens(name: str, context: StepContext) -> None:
         await context.clock.sleep(0.01)
 
 
-async def start_learner(step: StartLearner, context: StepContext) -> AsyncIterator[str]:
+async def start_learner(step: StartLearner, context: StepContext) -> None:
     await end_completed_downgrade(context.connection)  # an interrupted run may have added it
     await record_configured_releases((step.member,), context)
-    async for on in start_and_wait((step.member,), context):
-        yield f"{on}{await copied_so_far(step.member, context)}"
+    await start_and_wait((step.member,), context, copies=True)
     await record_running((step.member,), context)
 
 
@@ -159,28 +162,23 @@ def copied_text(here: int, whole: int) -> str:
     return f" ({here / 2**20:.1f} of {whole / 2**20:.1f} MiB copied)" if 0 < here < whole else ""
 
 
-async def restart(step: RestartMember, context: StepContext) -> AsyncIterator[str]:
-    async for on in hand_over_first(step.member, context):
-        yield on
+async def restart(step: RestartMember, context: StepContext) -> None:
+    await hand_over_first(step.member, context)
     await record_configured_releases((step.member,), context)
     expect_end((step.member,), context)
     await context.driver(step.member).restart()
     try:
-        async for on in answers_beside_others((step.member,), context):
-            yield on
+        await answers_beside_others((step.member,), context)
     except ClusterFailed as failed:
-        async for on in roll_back(step.member, failed, context):
-            yield on
+        await roll_back(step.member, failed, context)
     await record_running((step.member,), context)
 
 
-async def move_into_service(step: MoveIntoService, context: StepContext) -> AsyncIterator[str]:
-    async for on in hand_over_first(step.member, context):
-        yield on
+async def move_into_service(step: MoveIntoService, context: StepContext) -> None:
+    await hand_over_first(step.member, context)
     await context.driver(step.member).enable()
     await (await context.hosts.host(step.member)).end_process(step.pid)
-    async for on in start_and_wait((step.member,), context):
-        yield on
+    await start_and_wait((step.member,), context)
     await record_running((step.member,), context)
 
 

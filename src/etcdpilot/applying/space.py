@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import AsyncIterator
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -55,11 +54,10 @@ async def compact(step: CompactHistory, context: StepContext) -> None:
         await context.connection.client().kv.compact(step.revision, physical=True, timeout=seconds)
 
 
-async def defragment(step: DefragmentMember, context: StepContext) -> AsyncIterator[str]:
+async def defragment(step: DefragmentMember, context: StepContext) -> None:
     """Without an answer, the member continues to defragment. So its size is checked when it answers
     again."""
-    async for on in hand_over_first(step.member, context):
-        yield on
+    await hand_over_first(step.member, context)
     before = await settled(step.member, context)
     require_member(step.member, before, context)
     limit = LEAST_SECONDS + seconds_for(before.db_size)
@@ -67,11 +65,11 @@ async def defragment(step: DefragmentMember, context: StepContext) -> AsyncItera
         at = context.connection.client().at(context.connection.endpoints[step.member])
         await at.maintenance.defragment(timeout=limit)
     except (UnknownOutcome, Unavailable) as error:
-        yield f"waiting for {step.member}, which does not answer: {error.why or error.what}"
-    async for on in answers((step.member,), context):
-        yield on
-    async for on in caught_up(step.member, context):
-        yield on
+        context.show_wait(
+            f"waiting for {step.member}, which does not answer: {error.why or error.what}"
+        )
+    await answers((step.member,), context)
+    await caught_up(step.member, context)
     now = await status_of(step.member, context)
     if now.db_size >= before.db_size > 2 * before.most_in_use:
         raise ClusterFailed(
@@ -112,7 +110,7 @@ async def status_of(name: str, context: StepContext) -> MemberStatus:
     )
 
 
-async def caught_up(name: str, context: StepContext) -> AsyncIterator[str]:
+async def caught_up(name: str, context: StepContext) -> None:
     """Wait until it has received the writes that it missed."""
 
     async def behind() -> str:
@@ -133,10 +131,8 @@ async def caught_up(name: str, context: StepContext) -> AsyncIterator[str]:
             remedy="The remaining members were not changed. To see the state: " + Command("status"),
         )
 
-    async for on in until(
-        behind, context.clock, PATIENCE, late=too_late, more=partial(time_for_data, context)
-    ):
-        yield on
+    more = partial(time_for_data, context)
+    await until(behind, context.clock, PATIENCE, late=too_late, more=more, show=context.show_wait)
 
 
 async def disarm(step: DisarmNoSpace, context: StepContext) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import tempfile
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -48,13 +48,13 @@ class Listener:
         return f"the {self.role} port of {self.member}"
 
 
-def all_accept(place: Family, context: StepContext) -> AsyncIterator[str]:
+async def all_accept(place: Family, context: StepContext) -> None:
     """Wait until all members accept certificates of these authorities."""
     explain_error = "does not trust the new CA"
-    return all_listeners(place, context, lambda _, met: met.accepted, explain_error)
+    await all_listeners(place, context, lambda _, met: met.accepted, explain_error)
 
 
-def all_refuse(place: Family, context: StepContext) -> AsyncIterator[str]:
+async def all_refuse(place: Family, context: StepContext) -> None:
     """Wait until all members reject certificates of these authorities."""
 
     def refuses(_: Listener, met: Handshake) -> bool:
@@ -62,10 +62,10 @@ def all_refuse(place: Family, context: StepContext) -> AsyncIterator[str]:
             return rotation.phase is RotationPhase.RESCUING  # which starts only those that it can
         return met.outcome is HandshakeOutcome.CLIENT_OF_ANOTHER_AUTHORITY
 
-    return all_listeners(place, context, refuses, "still trusts the old CA")
+    await all_listeners(place, context, refuses, "still trusts the old CA")
 
 
-def all_show(context: StepContext) -> AsyncIterator[str]:
+async def all_show(context: StepContext) -> None:
     """Wait until all members show a certificate of the present authority."""
     from etcdpilot.pki.certificate_parser import read_certificate
 
@@ -74,15 +74,15 @@ def all_show(context: StepContext) -> AsyncIterator[str]:
         own = signer.facts.subject_key_id if signer else None
         return bool(met.chain) and read_certificate(met.chain[0]).authority_key_id == own
 
-    return all_listeners(None, context, shows, "does not show its new certificate")
+    await all_listeners(None, context, shows, "does not show its new certificate")
 
 
-def all_listeners(
+async def all_listeners(
     place: Family | None,
     context: StepContext,
     holds: Callable[[Listener, Handshake], bool],
     explain_error: str,
-) -> AsyncIterator[str]:
+) -> None:
     async def wrong() -> str:
         for each, met in await meet_all(place, context):
             if not holds(each, met):
@@ -100,7 +100,7 @@ def all_listeners(
         )
 
     patience = DEADLINE + context.wanted.abilities.delivery_seconds
-    return until(wrong, context.clock, patience, late=too_late)
+    await until(wrong, context.clock, patience, late=too_late, show=context.show_wait)
 
 
 async def meet_all(place: Family | None, context: StepContext) -> list[tuple[Listener, Handshake]]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import posixpath
-from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -47,10 +46,9 @@ PATIENCE = 60.0
 SETTLED_SECONDS = 15.0  # etcd checks the releases of all members every five seconds
 
 
-async def save_snapshot(step: SaveSnapshot, context: StepContext) -> AsyncIterator[str]:
+async def save_snapshot(step: SaveSnapshot, context: StepContext) -> None:
     """It is the first step of an upgrade, so the previous upgrade must be complete by then."""
-    async for on in cluster_version_reached(context):
-        yield on
+    await cluster_version_reached(context)
     name = await choose_source(context.connection)
     connection, wanted = context.connection, context.wanted
     v2 = v2_exporter(connection, wanted, context.hosts)
@@ -160,7 +158,7 @@ def differences(listed: tuple[MemberEntry, ...], stored: tuple[StoredMember, ...
     return wrong
 
 
-async def enable_downgrade(step: EnableDowngrade, context: StepContext) -> AsyncIterator[str]:
+async def enable_downgrade(step: EnableDowngrade, context: StepContext) -> None:
     """Start the downgrade, unless an earlier run has done so. Then wait until all members have
     converted their data, because the older release could not read it before."""
     await require_no_alarm(context)
@@ -195,16 +193,17 @@ async def enable_downgrade(step: EnableDowngrade, context: StepContext) -> Async
             remedy="Check their logs, then run this again.",
         )
 
-    async for on in until(another, clock, PATIENCE, pause=0.25):
-        yield on
+    await until(another, clock, PATIENCE, pause=0.25, show=context.show_wait)
     # For some seconds after an upgrade, the cluster still has its previous version.
-    async for _ in until(enabled, clock, SETTLED_SECONDS, passing=(Rejected,), pause=0.5):
-        yield "waiting until the cluster has finished its last upgrade"
-    async for names in until(newer, clock, PATIENCE, late=too_late, pause=0.25):
-        yield f"waiting until {names} have converted the data to the format of {step.version}"
+    show = context.showing("waiting until the cluster has finished its last upgrade")
+    await until(enabled, clock, SETTLED_SECONDS, passing=(Rejected,), pause=0.5, show=show)
+    show = context.showing(
+        f"waiting until {{}} have converted the data to the format of {step.version}"
+    )
+    await until(newer, clock, PATIENCE, late=too_late, pause=0.25, show=show)
 
 
-async def cancel_downgrade(context: StepContext) -> AsyncIterator[str]:
+async def cancel_downgrade(context: StepContext) -> None:
     """Ask a member that reports the downgrade, because 3.5 cannot cancel one."""
 
     async def cancelled() -> str:
@@ -214,8 +213,8 @@ async def cancel_downgrade(context: StepContext) -> AsyncIterator[str]:
             return "the request was sent a moment ago"
         return ""
 
-    async for _ in until(cancelled, context.clock, PATIENCE, passing=(ClusterFailed,), pause=0.25):
-        yield "waiting until the cluster has cancelled its downgrade"
+    show = context.showing("waiting until the cluster has cancelled its downgrade")
+    await until(cancelled, context.clock, PATIENCE, passing=(ClusterFailed,), pause=0.25, show=show)
 
 
 SNAPSHOT_COUNT = 100_000  # the default of snapshot-count from 3.2 to 3.5; later it is lower
@@ -223,7 +222,7 @@ KEPT_ENTRIES = 5_000  # entries that the leader keeps in memory for members that
 ENTRIES_AT_ONCE, CALLS_AT_ONCE = 1000, 100
 
 
-async def save_raft_snapshots(step: SaveRaftSnapshots, context: StepContext) -> AsyncIterator[str]:
+async def save_raft_snapshots(step: SaveRaftSnapshots, context: StepContext) -> None:
     """Wait until each member has saved a raft snapshot that is newer than its present log.
 
     etcd saves one only after a number of log entries. Listing the alarms writes a log entry without
@@ -266,7 +265,9 @@ async def save_raft_snapshots(step: SaveRaftSnapshots, context: StepContext) -> 
             )
         else:
             await context.clock.sleep(0.25)
-        yield f"waiting until {listed(tuple(late) or step.members)} save a raft snapshot ({written} empty log entries written)"
+        context.show_wait(
+            f"waiting until {listed(tuple(late) or step.members)} save a raft snapshot ({written} empty log entries written)"
+        )
 
 
 async def write_empty_entries(number: int, context: StepContext) -> None:

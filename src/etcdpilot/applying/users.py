@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, assert_never
@@ -51,7 +51,7 @@ AGAIN_SECONDS = 0.5
 TIMES = 10  # that the role root is taken back
 
 
-def change_users(step: UserStep, context: StepContext) -> Awaitable[None] | AsyncIterator[str]:
+def change_users(step: UserStep, context: StepContext) -> Awaitable[None]:
     match step:
         case SaveRole():
             return save_role(step, context)
@@ -195,7 +195,7 @@ async def take_back_root(user: str, context: StepContext) -> None:
 # Enabling
 
 
-async def enable(step: EnableAuthentication, context: StepContext) -> AsyncIterator[str]:
+async def enable(step: EnableAuthentication, context: StepContext) -> None:
     """Enable authentication. It is disabled again if a listed program cannot use the cluster with
     it."""
     await context.reconnect()  # without TLS, from now on with the password of root
@@ -208,7 +208,9 @@ async def enable(step: EnableAuthentication, context: StepContext) -> AsyncItera
         await require_listed_administrators(context)
         await require_access(context)
         if running:
-            yield f"waiting until {listed(tuple(each.title for each, _ in running))} can use etcd"
+            context.show_wait(
+                f"waiting until {listed(tuple(each.title for each, _ in running))} can use etcd"
+            )
             await asyncio.gather(*(require_works(each, since) for each, since in running))
     except BaseException:
         await asyncio.shield(disable_again(context))

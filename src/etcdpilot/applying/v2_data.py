@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -80,7 +79,7 @@ async def keep_v2_keys(restore: Restore, context: StepContext) -> None:
         note_restore(context.state, replace(restore, v2_before=str(file)))
 
 
-async def drop_v2_store(step: DropV2Store, context: StepContext) -> AsyncIterator[str]:
+async def drop_v2_store(step: DropV2Store, context: StepContext) -> None:
     """Each key is deleted only if it is unchanged, and each directory only if it is empty. So a
     client that still writes loses nothing."""
     from etcdpilot.model.etcd.v2_summary import digest_of
@@ -95,7 +94,7 @@ async def drop_v2_store(step: DropV2Store, context: StepContext) -> AsyncIterato
             if not await client.delete(node):
                 raise still_in_use(f"{quoted(node.key)} has changed meanwhile, and was kept.")
             if number % REPORTED == 0:
-                yield f"{number} of {len(content.nodes)} are deleted"
+                context.show_wait(f"{number} of {len(content.nodes)} are deleted")
         if content.logins is not None:
             await client.delete_logins(content.logins)
 

@@ -38,6 +38,14 @@ KEPT_OUT_SECONDS = 15.0
 
 async def answers(
     names: tuple[str, ...], context: StepContext, *, refusal_counts: bool = False
+) -> None:
+    """Wait as `waits_for_answers` does, and show for what."""
+    async for awaited in waits_for_answers(names, context, refusal_counts=refusal_counts):
+        context.show_wait(awaited)
+
+
+async def waits_for_answers(
+    names: tuple[str, ...], context: StepContext, *, refusal_counts: bool = False
 ) -> AsyncGenerator[str]:
     """Wait until these members answer a linearizable read, and belong to this cluster.
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime
 from typing import Protocol
 
@@ -45,9 +45,10 @@ async def until(
     passing: tuple[type[EtcdpilotError], ...] = (),
     pause: float = 0.1,
     more: Callable[[], Awaitable[float]] | None = None,
-) -> AsyncIterator[str]:
+    show: Callable[[str], None] = lambda missing: None,
+) -> None:
     """Call `check` until it returns an empty text. Each text, which says what is missing, is
-    yielded.
+    passed to `show`.
 
     Errors of the types in `passing` mean "not yet". After `seconds`, the last such error is raised,
     or the error that `late` makes from the last text. Without either, the wait just ends.
@@ -70,5 +71,5 @@ async def until(
             if failed is not None:
                 raise failed
             return
-        yield missing
+        show(missing)
         await clock.sleep(pause)

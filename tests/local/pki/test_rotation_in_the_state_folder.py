@@ -120,7 +120,7 @@ async def test_an_interrupted_exchange_of_certificates_leaves_matching_keys_and_
     assert state.authority(CLIENT) == new and state.authorities() == NAMES
     # The members are not asked again: the old authority may already be replaced by the new one.
     context: Any = SimpleNamespace(state=state)
-    assert [on async for on in ready_for(last, context)] == []
+    await ready_for(last, context)
     noted(last, wanted, state, NOW)
     assert state.authority(CLIENT) == new and state.rotation() is None
     retired = [

@@ -36,7 +36,7 @@ def play(plan: Plan, context: SimulatedExecutor) -> tuple[list[Event], Exception
     events: list[Event] = []
 
     async def run() -> None:
-        async for event in carry_out(plan, context):
+        async for event in carry_out(plan, context, show=events.append):
             events.append(event)
 
     try:

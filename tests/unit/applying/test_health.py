@@ -244,7 +244,7 @@ async def test_a_member_with_a_large_database_gets_more_time_to_start(size, star
         note_observation=lambda _: None,
     )
     try:
-        [_ async for _ in waits.answers(("b",), context)]
+        await waits.answers(("b",), context)
     except ClusterFailed:
         assert not starts and clock.seconds < 150
     else:
@@ -260,5 +260,5 @@ async def test_a_wait_is_prolonged_once():
     async def more():
         return 100.0
 
-    [_ async for _ in until(missing, clock, 60, more=more)]
+    await until(missing, clock, 60, more=more)
     assert clock.seconds == 170

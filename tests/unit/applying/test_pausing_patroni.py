@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import asyncio
 import shutil
-from collections.abc import AsyncIterator
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -64,6 +63,7 @@ class Machine:
             state=writing(folder / "state"),
             clock=SystemClock(),
             recorded=RECORDED,
+            show_wait=print,
         )
 
     def configure(self, text: str) -> None:
@@ -78,18 +78,10 @@ class Machine:
         return paused_programs(self.context.state)
 
     def pause(self) -> None:
-        carry_out(failover.pause(PauseFailover(("db",)), self.context))
+        asyncio.run(failover.pause(PauseFailover(("db",)), self.context))
 
     def resume(self) -> None:
-        carry_out(failover.resume(ResumeFailover(("db",)), self.context))
-
-
-def carry_out(work: AsyncIterator[str]) -> None:
-    async def run() -> None:
-        async for _ in work:
-            pass
-
-    asyncio.run(run())
+        asyncio.run(failover.resume(ResumeFailover(("db",)), self.context))
 
 
 @pytest.fixture

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
+
+import pytest
 
 from etcdpilot.applying import members
 from etcdpilot.applying.members import leader_of
+from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.steps.member_steps import PromoteLearner
@@ -33,7 +36,8 @@ async def test_a_learner_that_has_stopped_during_the_step_is_not_promoted(monkey
     monkeypatch.setattr(members, "ask", AsyncMock(return_value=observed))
     monkeypatch.setattr(members, "leader_of", lambda *_: leader)
     wanted = SimpleNamespace(has_hosts=False)
-    context = SimpleNamespace(wanted=wanted, connection=None, clock=SystemClock())
-    promotion = members.promote(PromoteLearner("b"), context)
-    assert "it does not answer" in await anext(promotion)
-    await promotion.aclose()
+    context = Mock(wanted=wanted, clock=SystemClock())
+    monkeypatch.setattr(members, "PATIENCE", -1)
+    monkeypatch.setattr(members, "time_for_data", AsyncMock(return_value=0))
+    with pytest.raises(ClusterFailed, match="it does not answer"):
+        await members.promote(PromoteLearner("b"), context)

@@ -55,8 +55,7 @@ def drop(monkeypatch: pytest.MonkeyPatch, now: V2Content, client: AsyncMock) -> 
         yield client
 
     async def run() -> None:
-        async for _ in drop_v2_store(DropV2Store("", digest_of(CONTENT)), MagicMock()):
-            pass
+        await drop_v2_store(DropV2Store("", digest_of(CONTENT)), MagicMock())
 
     monkeypatch.setattr(v2_store, "read_v2_store", AsyncMock(return_value=now))
     monkeypatch.setattr(v2_store, "v2_client", connected)

@@ -29,8 +29,7 @@ def test_a_lasting_cause_ends_the_wait_early(monkeypatch, in_its_log, from_peers
     wanted = Mock(abilities=OF_SYSTEMD, members=("a", "b", "c"), former_names=())
 
     async def wait():
-        async for _ in waits.answers(("a",), Mock(clock=clock, wanted=wanted)):
-            pass
+        await waits.answers(("a",), Mock(clock=clock, wanted=wanted))
 
     with pytest.raises(ClusterFailed) as failure:
         clock.run(wait())

@@ -52,8 +52,7 @@ def planned(
 
     async def run() -> None:
         for each in simulated.plan().steps:
-            async for _ in simulated.execute(each.step):
-                pass
+            await simulated.execute(each.step)
 
     asyncio.run(run())
     simulated.recorded = replace(simulated.recorded, formed=True)

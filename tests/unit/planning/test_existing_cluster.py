@@ -23,7 +23,7 @@ from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import retired
-from etcdpilot.model.plans.events import Waiting
+from etcdpilot.model.plans.events import Started
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.membership import MemberState
@@ -174,9 +174,9 @@ def unwanted(inputs) -> list[str]:
     return sorted(inputs.observed.membership.names - inputs.wanted.names)
 
 
-async def without_intent(number: int, step: Step, context: SimulatedCluster):
-    async for on in context.execute(step):
-        yield Waiting(number, step, on)
+async def without_intent(number: int, step: Step, context: SimulatedCluster, show):
+    yield Started(number, step)
+    await context.execute(step)
     context.note("done", step)
 
 

@@ -132,8 +132,7 @@ def running(auth: AuthSpec | None) -> SimulatedCluster:
 def carry_out(simulated: SimulatedCluster, steps: list[Step]) -> None:
     async def run() -> None:
         for step in steps:
-            async for _ in simulated.execute(step):
-                pass
+            await simulated.execute(step)
 
     asyncio.run(run())
 
@@ -320,8 +319,7 @@ def test_authentication_is_disabled_again_if_the_answer_to_enabling_it_is_lost(
     context: Any = SimpleNamespace(reconnect=reconnect, state=state, wanted=wanted)
 
     async def enable() -> None:
-        async for _ in users.enable(EnableAuthentication(()), context):
-            pass
+        await users.enable(EnableAuthentication(()), context)
 
     with pytest.raises(UnknownOutcome):
         asyncio.run(enable())

@@ -228,8 +228,7 @@ def apply(simulated: SimulatedCluster) -> list[str]:
 
     async def run() -> None:
         for each in plan.steps:
-            async for _ in simulated.execute(each.step):
-                pass
+            await simulated.execute(each.step)
 
     asyncio.run(run())
     return [str(each.step) for each in plan.steps]

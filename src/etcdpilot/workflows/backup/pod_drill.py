@@ -86,6 +86,5 @@ async def compare_once_it_answers(
         return ""
 
     seconds = 120.0 + seconds_for(source.size)
-    async for _ in until(silence, SystemClock(), seconds, passing=(ClusterFailed,), pause=0.3):
-        pass
+    await until(silence, SystemClock(), seconds, passing=(ClusterFailed,), pause=0.3)
     return await compared(Path(source.path), connection.client(), begun)

@@ -98,9 +98,10 @@ async def apply(
     context: LockedContext,
     agreed: Plan,
     require_going_on: Callable[[int, int], None] | None = None,
+    show: Callable[[Event], None] = lambda event: None,
 ) -> AsyncGenerator[Event]:
     """Carry out a plan. Hold the lock (`cluster_lock.py`) from before planning until this has
-    ended. For `require_going_on`, see `applying.engine.carry_out`.
+    ended. For `require_going_on` and `show`, see `applying.engine.carry_out`.
 
     Raises StalePlanError, after its event, if the cluster is not as the next step expects.
     """
@@ -120,14 +121,17 @@ async def apply(
             require_going_on(done, steps)
         TIME_LIMIT.require_time(agreed, done)
 
+    async def roll_back_if_ended(stale: PlanBecameStale) -> None:
+        executor.show_wait = lambda awaited: show(Waiting(stale.number, stale.step, awaited))
+        await executor.roll_back_if_ended()
+
     try:
         with TIME_LIMIT.postponed():
-            async for event in carry_out(agreed, executor, after_step):
+            async for event in carry_out(agreed, executor, after_step, show):
                 if isinstance(event, Done):
                     context.done.append(event.step)
                 if isinstance(event, PlanBecameStale):
-                    async for awaited in executor.roll_back_if_ended():
-                        yield Waiting(event.number, event.step, awaited)
+                    await roll_back_if_ended(event)
                     yield event
                     raise stale_plan_error(event)
                 yield event

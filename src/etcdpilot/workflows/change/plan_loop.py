@@ -9,7 +9,7 @@ from dataclasses import replace
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import StalePlanError
-from etcdpilot.model.plans.events import Done, Planned
+from etcdpilot.model.plans.events import Done, Event, Planned
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.plans.saved_plans import first_difference, without_reason
 from etcdpilot.model.state.installed import manager_of
@@ -160,14 +160,20 @@ async def follow_plan(
 
     Raises Refused if somebody asks to stop. The current step is finished first.
     """
+
+    def show(event: Event) -> None:
+        stage.record.note(event)
+        if not steps_before:
+            stage.dialog.show_event(event)
+        elif not isinstance(event, Planned):
+            stage.dialog.show_event(replace(event, number=steps_before + event.number))
+
     stage.record.begin(plan)
-    events = operations.apply(stage.context, plan, stage.record.require_going_on)
+    events = operations.apply(stage.context, plan, stage.record.require_going_on, show)
     async with aclosing(events):
         async for event in events:
-            stage.record.note(event)
-            if generations is not None and isinstance(event, Done):
-                await generations.after_step()
-            if not steps_before:
-                stage.dialog.show_event(event)
-            elif not isinstance(event, Planned):
-                stage.dialog.show_event(replace(event, number=steps_before + event.number))
+            try:
+                if generations is not None and isinstance(event, Done):
+                    await generations.after_step()
+            finally:
+                show(event)
