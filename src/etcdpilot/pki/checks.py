@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterator
+from dataclasses import replace
 from datetime import datetime, timedelta
 
 from etcdpilot.libs.values import dataclass
@@ -15,6 +16,7 @@ from etcdpilot.model.advice import Advice
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.spec.certificates import (
     CLIENT_AUTH,
+    EXTENDED_USAGES,
     SERVER_AUTH,
     CertificateFacts,
     KeyUsage,
@@ -43,6 +45,15 @@ class CertificateContext:
     chain: tuple[CertificateFacts, ...] | None = None
     key: str | None = None  # `public_key` of the key in the file next to it
     key_mode: int | None = None  # permission bits of the key's file
+
+    def finding(
+        self, rule: str, severity: Severity, what: str, why: str, remedy: Advice
+    ) -> Finding:
+        return Finding(rule, severity, self.where, what, why, remedy)
+
+    def blocker(self, rule: str, what: str, why: str, remedy: Advice) -> Finding:
+        """Report an error with which connections fail."""
+        return Finding(rule, Severity.ERROR, self.where, what, why, remedy, stops=True)
 
 
 def check_certificate(
@@ -81,42 +92,25 @@ def covers(certificate: CertificateFacts, host: str) -> bool:
 def lifetime(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> Iterator[Finding]:
     """Expired, about to expire, or not yet valid."""
     if now < leaf.not_before:
-        yield Finding(
-            "TLS-001",
-            Severity.ERROR,
-            use.where,
-            f"is not valid before {time_text(leaf.not_before)}",
-            f"The clock shows {time_text(now)}, so every handshake is refused.",
-            issue_again(
-                use.issuer, "Correct the clock. If it is right, issue the certificate again"
-            ),
-            stops=True,
-        )
+        what = f"is not valid before {time_text(leaf.not_before)}"
+        why = f"The clock shows {time_text(now)}, so every handshake is refused."
+        cure = "Correct the clock. If it is right, issue the certificate again"
+        yield use.blocker("TLS-001", what, why, issue_again(use.issuer, cure))
     elif leaf.not_after - now >= (leaf.not_after - leaf.not_before) / 3:
         return  # also of a short life: it is not time to renew it yet
     elif severity := _urgency(leaf.not_after - now):
-        days = leaf.days_left(now)
-        what = (
-            f"expired on {time_text(leaf.not_after)}"
-            if days < 0
-            else f"expires in {days} days, on {time_text(leaf.not_after)}"
-        )
-        # etcd starts with an expired certificate, and open connections continue, so a cluster may
-        # look healthy until its next restart.
-        why = (
-            "New connections are refused. Open connections continue until the next restart."
-            if days < 0
-            else ""
-        )
-        yield Finding(
-            "TLS-001",
-            severity,
-            use.where,
-            what,
-            why,
-            issue_again(use.issuer),
-            stops=leaf.not_after <= now,
-        )
+        why = ""
+        if leaf.not_after < now:
+            # etcd starts with an expired certificate, and open connections continue, so a cluster
+            # may look healthy until its next restart.
+            why = "New connections are refused. Open connections continue until the next restart."
+        ending = use.finding("TLS-001", severity, _end(leaf, now), why, issue_again(use.issuer))
+        yield replace(ending, stops=leaf.not_after <= now)
+
+
+def _end(certificate: CertificateFacts, now: datetime) -> str:
+    days, end = certificate.days_left(now), time_text(certificate.not_after)
+    return f"expired on {end}" if days < 0 else f"expires in {days} days, on {end}"
 
 
 def names(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> Iterator[Finding]:
@@ -150,16 +144,13 @@ def allowed_name(
     """With `peer-cert-allowed-cn`, peers accept only this common name."""
     if use.common_name and leaf.common_name != use.common_name:
         own = f"the common name {leaf.common_name}" if leaf.common_name else "no common name"
-        yield Finding(
+        yield use.blocker(
             "TLS-017",
-            Severity.ERROR,
-            use.where,
             f"has {own}, but peers accept only {use.common_name}",
             "etcd refuses every connection of this member to its peers.",
             issue_again(
                 use.issuer, f"Issue it again with the common name {use.common_name}", APPLY
             ),
-            stops=True,
         )
 
 
@@ -176,66 +167,40 @@ def sources(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> I
     for source in use.sources:
         if covers(leaf, source):
             continue
-        by_name = bool(leaf.dns_names)
-        yield Finding(
-            "TLS-006",
-            Severity.WARNING if by_name else Severity.ERROR,
-            use.where,
-            f"does not cover {source}, from which this member connects to its peers",
-            "Peers accept the certificate only while the reverse DNS name of this address is in the certificate."
-            if by_name
-            else f"Peers refuse these connections. It is valid for {', '.join(leaf.ip_addresses)}.",
-            issue_again(use.issuer, f"Issue it again with the address {source}", APPLY),
-            stops=not by_name,
-        )
+        what = f"does not cover {source}, from which this member connects to its peers"
+        remedy = issue_again(use.issuer, f"Issue it again with the address {source}", APPLY)
+        if leaf.dns_names:
+            why = "Peers accept the certificate only while the reverse DNS name of this address is in the certificate."
+            yield use.finding("TLS-006", Severity.WARNING, what, why, remedy)
+        else:
+            why = f"Peers refuse these connections. It is valid for {', '.join(leaf.ip_addresses)}."
+            yield use.blocker("TLS-006", what, why, remedy)
 
 
 def usages(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> Iterator[Finding]:
     """The extended usages that its purpose needs, and the usage to sign a handshake."""
     if use.purpose is None:
         return
-    rule, wanted = _WANTED[use.purpose]
+    rule = _USAGE_RULES[use.purpose]
     # No extension at all, or "any", allows everything.
     if leaf.extended_usages and ANY_USAGE not in leaf.extended_usages:
-        for usage in wanted:
+        for usage in EXTENDED_USAGES[use.purpose]:
             if usage not in leaf.extended_usages:
                 why = _WITHOUT[use.purpose, usage]
                 remedy = issue_again(use.issuer, f"Issue it again with the usage “{usage}”", APPLY)
                 # In a server certificate only etcd's HTTP gateway needs the usage for clients.
                 stops = (use.purpose, usage) != (Purpose.SERVER, CLIENT_AUTH)
-                yield Finding(
-                    rule,
-                    Severity.ERROR,
-                    use.where,
-                    f"lacks the usage “{usage}”",
-                    why,
-                    remedy,
-                    stops=stops,
-                )
+                lack = use.blocker(rule, f"lacks the usage “{usage}”", why, remedy)
+                yield replace(lack, stops=stops)
     if leaf.usages and KeyUsage.DIGITAL_SIGNATURE not in leaf.usages:
         why = "In TLS 1.3 the key signs the handshake, which this certificate does not allow."
-        yield Finding(
-            rule,
-            Severity.ERROR,
-            use.where,
-            "lacks the usage “digital signature”",
-            why,
-            issue_again(use.issuer),
-            stops=True,
-        )
+        yield use.blocker(rule, "lacks the usage “digital signature”", why, issue_again(use.issuer))
 
 
-_WANTED = {
-    Purpose.SERVER: ("TLS-004", (SERVER_AUTH, CLIENT_AUTH)),
-    Purpose.PEER: ("TLS-005", (SERVER_AUTH, CLIENT_AUTH)),
-    Purpose.CLIENT: ("TLS-016", (CLIENT_AUTH,)),
-}
+_USAGE_RULES = {Purpose.SERVER: "TLS-004", Purpose.PEER: "TLS-005", Purpose.CLIENT: "TLS-016"}
 _WITHOUT = {
     (Purpose.SERVER, SERVER_AUTH): "Every client rejects it.",
-    (
-        Purpose.SERVER,
-        CLIENT_AUTH,
-    ): (
+    (Purpose.SERVER, CLIENT_AUTH): (
         "etcd's HTTP gateway uses this certificate to connect to its own member, and is refused. gRPC works, but all "
         "calls to /v3/… fail. Patroni and APISIX use these calls."
     ),
@@ -254,14 +219,11 @@ def trust(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> Ite
     if use.chain is None:
         return
     if not use.chain:
-        yield Finding(
+        yield use.blocker(
             "TLS-010",
-            Severity.ERROR,
-            use.where,
             "was not signed by a trusted CA",
             f"Its issuer is {name_text(leaf.issuer)}. No trusted CA has both this name and the right key.",
             "Trust the issuer, or have a trusted CA issue the certificate.",
-            stops=True,
         )
     for signed, issuer in zip(use.chain, use.chain[1:], strict=False):
         yield from _link(signed, issuer, use, now)
@@ -272,31 +234,21 @@ def _link(
 ) -> Iterator[Finding]:
     name = name_text(issuer.subject)
     if not issuer.is_ca or (issuer.usages and KeyUsage.CERT_SIGN not in issuer.usages):
-        yield Finding(
+        yield use.blocker(
             "TLS-010",
-            Severity.ERROR,
-            use.where,
             f"was signed by {name}, which may not sign certificates",
             "Members and clients reject it.",
             issue_again(use.issuer, "Issue it again with a CA certificate"),
-            stops=True,
         )
     if issuer.not_after < now <= signed.not_after:
         why = f"{name} expired on {time_text(issuer.not_after)}, so all certificates that it signed are rejected."
-        yield Finding(
-            "TLS-001",
-            Severity.CRITICAL,
-            use.where,
-            "has an expired CA",
-            why,
-            replace_authority(use.issuer, expired=True),
-            stops=True,
-        )
+        remedy = replace_authority(use.issuer, expired=True)
+        expired = use.blocker("TLS-001", "has an expired CA", why, remedy)
+        yield replace(expired, severity=Severity.CRITICAL)
     elif signed.not_after - issuer.not_after > timedelta(days=1):  # not just issued a bit later
-        yield Finding(
+        yield use.finding(
             "TLS-015",
             Severity.WARNING,
-            use.where,
             f"is valid until {time_text(signed.not_after)}, but its CA only until {time_text(issuer.not_after)}",
             "It is rejected when its CA has expired.",
             replace_authority(use.issuer, expired=False),
@@ -331,7 +283,7 @@ def key_pair(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> 
         why = "etcd does not start with these files, and a running etcd refuses every handshake."
         remedy = issue_again(use.issuer, "Issue it again, with a new key", APPLY)
         what = "does not belong to its key"
-        yield Finding("TLS-009", Severity.ERROR, use.where, what, why, remedy, stops=True)
+        yield use.blocker("TLS-009", what, why, remedy)
     if use.key_mode is not None and use.key_mode & 0o077:
         why = (
             "Every user of the host can read the key, and use it to impersonate the member."
@@ -342,35 +294,24 @@ def key_pair(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> 
         remedy = "Give the key file the mode 0600" + (
             ": " + APPLY if use.issuer is IssuedBy.ETCDPILOT else ", with `chmod 600`."
         )
-        yield Finding("TLS-009", Severity.ERROR, use.where, what, why, remedy)
+        yield use.finding("TLS-009", Severity.ERROR, what, why, remedy)
 
 
 def strength(
     certificate: CertificateFacts, use: CertificateContext, now: datetime
 ) -> Iterator[Finding]:
     """Keys and signatures that are too weak today."""
+    remedy = issue_again(use.issuer)
+    if certificate.is_ca:
+        remedy = replace_authority(use.issuer, expired=False)
     if certificate.key_algorithm == "rsa" and certificate.key_size < 2048:
         what = f"has an RSA key of {certificate.key_size} bits"
-        yield Finding(
-            "TLS-012",
-            Severity.WARNING,
-            use.where,
-            what,
-            "At least 2048 are needed.",
-            issue_with_more_strength(certificate, use),
-        )
+        yield use.finding("TLS-012", Severity.WARNING, what, "At least 2048 are needed.", remedy)
     if "sha1" in certificate.signature or "md5" in certificate.signature:
         why = "Go refuses such signatures, and so do the defaults of OpenSSL 3."
         what = f"is signed with {certificate.signature}"
         if not certificate.is_self_issued:  # clients do not check the signature of a root
-            remedy = issue_with_more_strength(certificate, use)
-            yield Finding("TLS-012", Severity.ERROR, use.where, what, why, remedy, stops=True)
-
-
-def issue_with_more_strength(certificate: CertificateFacts, use: CertificateContext) -> Advice:
-    if certificate.is_ca:
-        return replace_authority(use.issuer, expired=False)
-    return issue_again(use.issuer)
+            yield use.blocker("TLS-012", what, why, remedy)
 
 
 def authority_lifetime(
@@ -379,32 +320,15 @@ def authority_lifetime(
     """The warning comes early: everything that an authority signed expires with it, and replacing
     it restarts all members several times."""
     days = authority.days_left(now)
+    remedy = replace_authority(use.issuer, expired=days < 0)
     if days < 0:
-        what, why = (
-            f"expired on {time_text(authority.not_after)}",
-            "All certificates that it signed are rejected.",
-        )
-        yield Finding(
-            "TLS-002",
-            Severity.CRITICAL,
-            use.where,
-            what,
-            why,
-            replace_authority(use.issuer, expired=True),
-            stops=True,
-        )
+        why = "All certificates that it signed are rejected."
+        expired = use.blocker("TLS-002", _end(authority, now), why, remedy)
+        yield replace(expired, severity=Severity.CRITICAL)
     elif days < 365:
         severity = Severity.ERROR if days < 90 else Severity.WARNING
-        what = f"expires in {days} days, on {time_text(authority.not_after)}"
         why = "All certificates that it signed expire with it."
-        yield Finding(
-            "TLS-002",
-            severity,
-            use.where,
-            what,
-            why,
-            replace_authority(use.issuer, expired=False),
-        )
+        yield use.finding("TLS-002", severity, _end(authority, now), why, remedy)
 
 
 def authority_usages(
@@ -412,11 +336,9 @@ def authority_usages(
 ) -> Iterator[Finding]:
     if not authority.is_ca or (authority.usages and KeyUsage.CERT_SIGN not in authority.usages):
         what = f"is not a CA certificate: {name_text(authority.subject)}"
-        why, remedy = (
-            "Certificates that it signed are rejected.",
-            "Replace it with the certificate of the CA.",
-        )
-        yield Finding("TLS-010", Severity.ERROR, use.where, what, why, remedy, stops=True)
+        why = "Certificates that it signed are rejected."
+        remedy = "Replace it with the certificate of the CA."
+        yield use.blocker("TLS-010", what, why, remedy)
 
 
 def _urgency(left: timedelta) -> Severity | None:

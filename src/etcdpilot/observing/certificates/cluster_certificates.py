@@ -104,7 +104,7 @@ def collect_shown(member: str, inputs: CertificateInput) -> Iterator[CollectedCe
     for purpose, port in PORTS.items():
         if facts := inputs.shown.get((member, purpose.value)):
             use = CertificateContext(f"{member} {port}", inputs.issuer, purpose)
-            leaf = CollectedCertificate(member, port, purpose.value, "the listener", facts, use)
+            leaf = CollectedCertificate(member, port, purpose.value, "the listener", facts, use=use)
             title = f"The certificate of its {port}"
             yield replace(leaf, shown=True, title=title, rules=(LIFETIME,))
 
@@ -216,7 +216,7 @@ def collect_authority(
 ) -> CollectedCertificate:
     path = f"authorities/{kept.name}.crt"
     use = CertificateContext(f"{CONTROLLER} {kept.name}", inputs.issuer)
-    authority = CollectedCertificate(CONTROLLER, path, kept.name, used_by, kept.facts, use)
+    authority = CollectedCertificate(CONTROLLER, path, kept.name, used_by, kept.facts, use=use)
     return replace(authority, key_matches=True, trusted=True, age=age)
 
 
@@ -228,7 +228,9 @@ def collect_operator(facts: CertificateFacts, inputs: CertificateInput) -> Colle
     use = CertificateContext(
         f"{CONTROLLER} client.crt", inputs.issuer, Purpose.CLIENT, chain=way_up
     )
-    own = CollectedCertificate(CONTROLLER, "client.crt", "operator", "etcdpilot itself", facts, use)
+    own = CollectedCertificate(
+        CONTROLLER, "client.crt", "operator", "etcdpilot itself", facts, use=use
+    )
     return replace(own, key_matches=operator_key_matches(inputs))
 
 
@@ -251,7 +253,7 @@ def collect_client(client: IssuedClient, inputs: CertificateInput) -> CollectedC
     path = f"{client.directory}/{client.name}.crt"
     issued = CollectedCertificate("issued", path, f"client {client.common_name}", "a client", None)
     ends = datetime.fromisoformat(client.not_after)
-    return replace(issued, ends=ends, trusted=bool(signer), defects=findings)
+    return replace(issued, ends=ends, trusted=bool(signer), findings=findings)
 
 
 def client_findings(
@@ -264,14 +266,7 @@ def client_findings(
     rotation = inputs.recorded.rotation
     if signer is None:
         what = "was signed by a CA that members no longer trust"
-        yield Finding(
-            "TLS-010",
-            Severity.WARNING,
-            where,
-            what,
-            "Members reject it.",
-            remedy,
-        )
+        yield Finding("TLS-010", Severity.WARNING, where, what, "Members reject it.", remedy)
     elif (
         rotation
         and rotation.phase is RotationPhase.ISSUING

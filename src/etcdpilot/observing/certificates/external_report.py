@@ -74,7 +74,9 @@ def collect_served(port: MemberPort, chain: Chain, trusted: bytes, remedy: Advic
         return port.member, f"{name} shows a damaged certificate ({url})"
     where = f"{port.member} {url}"
     use = CertificateContext(where, IssuedBy.OTHER, port.purpose, port.hosts, chain=way_up)
-    served = CollectedCertificate(port.member, url, port.purpose.value, "the listener", leaf, use)
+    served = CollectedCertificate(
+        port.member, url, port.purpose.value, "the listener", leaf, use=use
+    )
     rules = (LIFETIME,) if port.is_guessed else None
     amend = partial(as_served, leaf=leaf)
     return replace(served, shown=True, title=port.title, rules=rules, amend=amend, remedy=remedy)

@@ -81,7 +81,8 @@ def is_copy(path: Path, file: ProvidedFile, observed: GivenObservation) -> bool:
 def look_at_given(
     wanted: ClusterSpec, given: GivenFiles, root: Path, now: datetime
 ) -> GivenObservation:
-    texts = {path: read(root / path) for path in dict.fromkeys(paths(wanted, given))}
+    paths = (path for use in uses(wanted, given) for path in use.files)
+    texts = {path: read(root / path) for path in dict.fromkeys(paths)}
     return replace(
         digests_of(texts),
         pairs=tuple(look_at_pair(use, texts, root, now) for use in uses(wanted, given)),
@@ -110,14 +111,6 @@ def clean_digests(
             yield path, digest(render(text))
 
 
-def paths(wanted: ClusterSpec, given: GivenFiles) -> Iterator[str]:
-    for role in ("client_ca", "peer_ca", "operator_cert", "operator_key"):
-        yield given.of(role)
-    for member in wanted.members:
-        for role in ("server_cert", "server_key", "peer_cert", "peer_key"):
-            yield given.of(role, member.name)
-
-
 class PairUse:
     """What a certificate is used for: its files, the authority to check it with, and its names."""
 
@@ -125,7 +118,7 @@ class PairUse:
         self, owner: str, purpose: Purpose, files: tuple[str, str, str], wanted: ClusterSpec
     ) -> None:
         self.owner, self.purpose = owner, purpose
-        self.certificate, self.key, self.authority = files
+        self.certificate, self.key, self.authority = self.files = files
         self.addresses: tuple[str, ...] = ()
         self.nearby: tuple[str, ...] = ()
         self.sources: tuple[str, ...] = ()
@@ -310,24 +303,14 @@ def look_at_signer(signer: Signer, now: datetime) -> SignerObservation:
 
 
 def key_findings(signer: Signer, own: CertificateFacts, text: bytes | None) -> tuple[Finding, ...]:
-    from etcdpilot.pki.keys import load_key, public_key_digest
-
-    if text is None:
-        return (unreadable(signer.key, None),)
     try:
-        if is_sealed(clean_pem(text, signer.key, is_key=True).decode()):
+        if text is not None and is_sealed(clean_pem(text, signer.key, is_key=True).decode()):
             return ()
-        key = load_key(text, source=signer.key)
     except SpecError as error:
-        return (unreadable(signer.key, " ".join(filter(None, (error.what, error.why)))),)
-    if public_key_digest(key.public_key()) == own.public_key:
-        return ()
+        return (unreadable(signer.key, error.summary),)
+    public_key, findings = look_at_key(signer.key, text)
+    if public_key in (None, own.public_key):
+        return findings
     what = f"does not belong to the key {signer.key}"
-    finding = Finding(
-        "TLS-009",
-        Severity.ERROR,
-        signer.certificate,
-        what,
-        "Certificates that it signs would be rejected.",
-    )
-    return (replace(finding, stops=True),)
+    why = "Certificates that it signs would be rejected."
+    return (Finding("TLS-009", Severity.ERROR, signer.certificate, what, why, stops=True),)

@@ -163,9 +163,9 @@ def collect_file(
     label = given_role.partition("_")[0] or purpose.value
     used_by = "given" if given_role else user_of(member, purpose)
     use = CertificateContext(f"{member.name} {path}", inputs.issuer)
-    certificate = CollectedCertificate(member.name, path, label, used_by, facts, use)
+    certificate = CollectedCertificate(member.name, path, label, used_by, facts, use=use)
     if there is None or facts is None:
-        return replace(certificate, defects=(missing(member.name, path, there is not None),))
+        return replace(certificate, findings=(missing(member.name, path, there is not None),))
     if given_role and facts.is_ca:
         return certificate
 
@@ -229,10 +229,12 @@ def collect_bundle(
     for facts in inside:
         if kept := wanted.get(facts.fingerprint):
             use = CertificateContext(f"{place} {path}", inputs.issuer)
-            yield CollectedCertificate(place, path, kept.name, used_by, facts, use, trusted=True)
+            yield CollectedCertificate(
+                place, path, kept.name, used_by, facts, use=use, trusted=True
+            )
         else:
             foreign = CollectedCertificate(place, path, "authority", used_by, facts, trusted=False)
-            yield replace(foreign, defects=(unknown_authority(place, path, facts),))
+            yield replace(foreign, findings=(unknown_authority(place, path, facts),))
     for fingerprint, kept in wanted.items():
         if fingerprint not in {facts.fingerprint for facts in inside}:
             finding = Finding(
@@ -243,7 +245,7 @@ def collect_bundle(
                 "After its next restart, the member rejects certificates of this CA.",
                 "Write it: " + Command("apply"),
             )
-            yield CollectedCertificate(place, path, kept.name, used_by, None, defects=(finding,))
+            yield CollectedCertificate(place, path, kept.name, used_by, None, findings=(finding,))
 
 
 def unknown_authority(place: str, path: str, facts: CertificateFacts) -> Finding:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
+from itertools import product
 from pathlib import Path
 
 from etcdpilot.files.pem_files import read_pem
@@ -18,8 +19,12 @@ from etcdpilot.model.spec.given import GivenFiles
 from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.state.recorded_state import RecordedState
 
-# Each kind of certificate, with the authorities that check it.
-CHECKED = (("peer_cert", "peer_ca"), ("server_cert", "client_ca"), ("operator_cert", "client_ca"))
+# Each kind of certificate, with the authorities that check it, and whose it is.
+CHECKED = (
+    ("peer_cert", "peer_ca", "peers'"),
+    ("server_cert", "client_ca", "servers'"),
+    ("operator_cert", "client_ca", "etcdpilot's own"),
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +55,7 @@ def breaks_of(
     wanted: ClusterSpec, given: GivenFiles, root: Path, observed: Observation
 ) -> Iterator[Finding]:
     """At most one for each kind of certificate."""
-    for certificate, authority in CHECKED:
+    for certificate, authority, whose in CHECKED:
         leaves = tuple(sides(certificate, wanted, given, root, observed))
         bundles = tuple(sides(authority, wanted, given, root, observed))
         if not changes(leaves) and not changes(bundles):
@@ -62,11 +67,6 @@ def breaks_of(
         ]
         if refused:
             leaf, bundle = refused[0]
-            whose = {
-                "peer_cert": "peers'",
-                "server_cert": "servers'",
-                "operator_cert": "etcdpilot's own",
-            }[certificate]
             yield Finding(
                 "TLS-010",
                 Severity.ERROR,
@@ -116,9 +116,7 @@ def distinct(leaves: tuple[Side, ...], bundles: tuple[Side, ...]) -> Iterator[tu
     """Every certificate with every set of authorities, without repetitions."""
     by_leaf = {each.text: each for each in reversed(leaves)}
     by_bundle = {each.text: each for each in reversed(bundles)}
-    for leaf in by_leaf.values():
-        for bundle in by_bundle.values():
-            yield leaf, bundle
+    return product(by_leaf.values(), by_bundle.values())
 
 
 def accepts(authorities: bytes, leaf: bytes) -> bool:

@@ -38,7 +38,7 @@ def collect_used(
         use = CertificateContext(f"{place} {file.path}", issuer, purpose)
         label = purpose.value if purpose else "authority"
         return CollectedCertificate(
-            place, file.path, label, file.used_by, facts, use, is_vital=file.is_vital
+            place, file.path, label, file.used_by, facts, use=use, is_vital=file.is_vital
         )
 
     chains, bundles = [], []

@@ -15,27 +15,15 @@ from etcdpilot.model.reports.certificate_rows import (
     CertificateRow,
     UnseenCertificate,
 )
-from etcdpilot.model.spec.certificates import CertificateFacts
 from etcdpilot.pki.checks import CertificateContext, check_authority, check_certificate
 
 
 @dataclass(frozen=True, slots=True)
-class CollectedCertificate:
-    """A certificate, and how to judge it. `CertificateRow` explains the fields that it shares."""
+class CollectedCertificate(CertificateRow):
+    """A row before it is judged. Its `findings` are those that no rule can see, such as a missing
+    file, and `trusted` is only needed if `use` has no chain."""
 
-    place: str
-    path: str
-    purpose: str
-    used_by: str
-    facts: CertificateFacts | None
     use: CertificateContext | None = None  # without a purpose for a CA; None: no rule applies
-    ends: datetime | None = None
-    key_matches: bool | None = None
-    trusted: bool | None = None  # only needed if `use` has no chain
-    shown: bool | None = None
-    age: str = ""
-    title: str = ""
-    defects: tuple[Finding, ...] = ()  # that no rule can see, such as a missing file
     rules: tuple[str, ...] | None = None  # None: all apply
     is_vital: bool = True  # members or etcdpilot cannot connect without it
     amend: Callable[[Finding], Finding] | None = None  # says what a finding means in this place
@@ -57,20 +45,8 @@ def judge_certificates(
 def judge(certificate: CollectedCertificate, now: datetime) -> CertificateRow:
     chain = certificate.use.chain if certificate.use else None
     findings = adapt_findings(apply_rules(certificate, now), certificate)
-    return CertificateRow(
-        place=certificate.place,
-        path=certificate.path,
-        purpose=certificate.purpose,
-        used_by=certificate.used_by,
-        facts=certificate.facts,
-        ends=certificate.ends,
-        key_matches=certificate.key_matches,
-        trusted=certificate.trusted if chain is None else bool(chain),
-        shown=certificate.shown,
-        findings=(*certificate.defects, *findings),
-        age=certificate.age,
-        title=certificate.title,
-    )
+    trusted = certificate.trusted if chain is None else bool(chain)
+    return replace(certificate, trusted=trusted, findings=(*certificate.findings, *findings))
 
 
 def apply_rules(certificate: CollectedCertificate, now: datetime) -> Iterator[Finding]:

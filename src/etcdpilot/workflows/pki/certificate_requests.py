@@ -16,6 +16,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.given import OPERATOR_PAIR, GivenFiles
 from etcdpilot.observing.certificates.given_certificates import (
     PairUse,
+    Texts,
     authority_findings,
     look_at_pair,
     uses,
@@ -248,7 +249,7 @@ def import_certificates(
     )
 
 
-def is_unusable(use: PairUse, texts: dict[str, bytes | None], root: Path, now: datetime) -> bool:
+def is_unusable(use: PairUse, texts: Texts, root: Path, now: datetime) -> bool:
     return any(each.stops for each in look_at_pair(use, texts, root, now).findings)
 
 
@@ -262,24 +263,14 @@ def sorted_out(files: Files) -> tuple[list[tuple[str, x509.Certificate]], list[x
     """The leaves with the names of their files, and the CA certificates."""
     from etcdpilot.pki.certificate_parser import facts, load_certificates
 
-    try:
-        loaded = [(name, each) for name, text in files for each in load_certificates(text)]
-    except SpecError as error:
-        bad = next(name for name, text in files if not holds_certificates(text))
-        raise SpecError(
-            f"{bad} does not contain a certificate.", why=error.why or error.what
-        ) from None
+    loaded = []
+    for name, text in files:
+        try:
+            loaded += [(name, each) for each in load_certificates(text)]
+        except SpecError as error:
+            raise SpecError(f"{name} does not contain a certificate.", why=error.why) from None
     leaves = [(name, each) for name, each in loaded if not facts(each).is_ca]
     return leaves, [each for _, each in loaded if facts(each).is_ca]
-
-
-def holds_certificates(text: bytes) -> bool:
-    from etcdpilot.pki.certificate_parser import load_certificates
-
-    try:
-        return bool(load_certificates(text))
-    except SpecError:
-        return False
 
 
 def match(
@@ -307,7 +298,7 @@ def match(
 def handed_in(
     found: SignedLeaf,
     pairs: list[PairUse],
-    authorities: dict[str, bytes | None],
+    authorities: Texts,
     between: list[x509.Certificate],
 ) -> Iterator[tuple[str, bytes]]:
     """The files for the state directory: the certificate with its intermediates, and its key."""
@@ -331,9 +322,7 @@ def handed_in(
     yield key, found.key
 
 
-def texts_in_use(
-    wanted: ClusterSpec, given: GivenFiles, folder: RequestFolder
-) -> dict[str, bytes | None]:
+def texts_in_use(wanted: ClusterSpec, given: GivenFiles, folder: RequestFolder) -> Texts:
     texts = {
         given.client_ca: folder.authority("client-ca"),
         given.peer_ca: folder.authority("peer-ca"),
@@ -347,7 +336,7 @@ def texts_in_use(
 def judged(
     given: GivenFiles,
     pairs: Iterable[PairUse],
-    texts: dict[str, bytes | None],
+    texts: Texts,
     root: Path,
     now: datetime,
 ) -> tuple[Finding, ...]:
