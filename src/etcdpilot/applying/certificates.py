@@ -76,18 +76,22 @@ async def make_authorities(step: CreateAuthorities, context: StepContext) -> Non
 def make_missing(
     names: Iterable[str], wanted: ClusterSpec, state: LockedState, now: datetime
 ) -> None:
-    from etcdpilot.pki.authority import make_authority
-
     for name in names:
-        if signer := wanted.tls.issuer.signer_of(name):
-            state.write_pair(AUTHORITIES.pair(name), signer_pair(signer, wanted))
-        elif state.authority(name) is None:
-            made = make_authority(authority_spec(name, wanted), now)
-            key = kept_key(made.key_pem().decode(), wanted)
-            state.write_pair(AUTHORITIES.pair(name), KeptPair(made.certificate_pem.decode(), key))
+        if wanted.tls.issuer.signer_of(name) or state.authority(name) is None:
+            state.write_pair(AUTHORITIES.pair(name), new_authority(name, wanted, now))
         else:
             seal(name, wanted, state)
     write_operator(wanted, state, now)
+
+
+def new_authority(name: str, wanted: ClusterSpec, now: datetime) -> KeptPair:
+    """Take the signer that the cluster file names, or else create a CA."""
+    from etcdpilot.pki.authority import make_authority
+
+    if signer := wanted.tls.issuer.signer_of(name):
+        return signer_pair(signer, wanted)
+    made = make_authority(authority_spec(name, wanted), now)
+    return KeptPair(made.certificate_pem.decode(), kept_key(made.key_pem().decode(), wanted))
 
 
 def write_operator(wanted: ClusterSpec, state: LockedState, now: datetime) -> None:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.applying.ca_signer import PROBE_LIFETIME
+from etcdpilot.applying.trust import written_pair
 from etcdpilot.etcd.cluster_connection import speaks_tls
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.concurrency import gather_all
@@ -85,17 +86,9 @@ async def probe(step: ProbePeer, context: StepContext) -> None:
 def peer_options(name: str, context: StepContext) -> dict[str, str]:
     member = context.wanted.member(name)
     options = member_options(context.wanted, member, InitialCluster("new", "probe", ()))
-    own = {
-        key: value
-        for key, value in options.items()
-        if key.startswith(("peer-", "listen-peer-", "initial-adv"))
-    }
-    more = {
-        key: value
-        for key, value in options.items()
-        if key in ("cipher-suites", "tls-min-version", "logger")
-    }
-    return own | more
+    prefixes = ("peer-", "listen-peer-", "initial-adv")
+    shared = ("cipher-suites", "tls-min-version", "logger")
+    return {key: options[key] for key in options if key.startswith(prefixes) or key in shared}
 
 
 async def until_it_listens(step: ProbePeer, shown: ClientPair | None, context: StepContext) -> None:
@@ -177,11 +170,7 @@ def identity(name: str, folder: Path, context: StepContext) -> ClientPair | None
         made = issuer_of(spec.authority, wanted, context.state)(spec, context.clock.now())
     except KeyError:
         return None
-    shown = ClientPair(folder / f"{name}.crt", folder / f"{name}.key")
-    shown.certificate.write_bytes(made.certificate_pem)
-    shown.key.touch(mode=0o600)
-    shown.key.write_bytes(made.key_pem)
-    return shown
+    return written_pair(made, folder, name)
 
 
 def barred(way: Way, context: StepContext, why: str) -> HostFailed:

@@ -12,14 +12,13 @@ from dataclasses import replace
 from datetime import datetime
 from typing import TYPE_CHECKING, assert_never
 
-from etcdpilot.applying.ca_signer import kept_key, signer_pair
-from etcdpilot.applying.certificates import authority_spec, write_operator
+from etcdpilot.applying.certificates import new_authority, write_operator
 from etcdpilot.applying.trust import all_accept, all_refuse, all_show
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
 from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation, IssueOperatorCertificate
 from etcdpilot.observing.recorded_state import authority, authority_beside, operator, trust_digest
-from etcdpilot.state.directory import KeptPair, LockedState
+from etcdpilot.state.directory import LockedState
 from etcdpilot.state.records import AUTHORITIES, NEXT_AUTHORITIES
 from etcdpilot.state.rotation import note_rotation, retire_authority
 
@@ -71,18 +70,10 @@ def noted(step: AdvanceCaRotation, wanted: ClusterSpec, state: LockedState, now:
 
 def make_next(names: Iterable[str], wanted: ClusterSpec, state: LockedState, now: datetime) -> None:
     """Create the next authorities, except those that an interrupted run has already created."""
-    from etcdpilot.pki.authority import make_authority
 
     for name in names:
         if not state.has(NEXT_AUTHORITIES.pair(name)):
-            if signer := wanted.tls.issuer.signer_of(name):
-                pair = signer_pair(signer, wanted)
-            else:
-                made = make_authority(authority_spec(name, wanted), now)
-                pair = KeptPair(
-                    made.certificate_pem.decode(), kept_key(made.key_pem().decode(), wanted)
-                )
-            state.write_pair(NEXT_AUTHORITIES.pair(name), pair)
+            state.write_pair(NEXT_AUTHORITIES.pair(name), new_authority(name, wanted, now))
 
 
 def settle(names: tuple[str, ...], state: LockedState, began: str, now: datetime) -> None:

@@ -30,6 +30,7 @@ from etcdpilot.state.records import NEXT_AUTHORITIES
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
+    from etcdpilot.pki.authority import Issued
 
 DEADLINE = 20.0
 NO_WAY = (HandshakeOutcome.REFUSED, HandshakeOutcome.UNREACHABLE, HandshakeOutcome.TIMEOUT)
@@ -117,20 +118,16 @@ async def meet_all(place: Family | None, context: StepContext) -> list[tuple[Lis
             key: await asyncio.to_thread(probe, place, each, Path(folder), context)
             for key, each in visitors.items()
         }
-        targets = [
-            HandshakeTarget(
-                each.url,
-                anchors(each.authority, context),
-                shown[each.role, each.visitor],
-                each.server_name,
-            )
-            for each in wanted
-        ]
-        met = await asyncio.gather(*(shake_hands(target) for target in targets))
-    found = list(zip(wanted, met, strict=True))
+
+        async def meet(each: Listener) -> tuple[Listener, Handshake]:
+            signers, pair = anchors(each.authority, context), shown[each.role, each.visitor]
+            target = HandshakeTarget(each.url, signers, pair, each.server_name)
+            return each, await shake_hands(target)
+
+        met = await asyncio.gather(*map(meet, wanted))
     return [
         (each, answer)
-        for each, answer in found
+        for each, answer in met
         if each.role == "client" or answer.outcome not in NO_WAY
     ]
 
@@ -158,25 +155,13 @@ def listeners(context: StepContext) -> Iterator[Listener]:
     for member in wanted.members:
         endpoint = context.connection.endpoints[member.name]
         name = endpoint.name or endpoint.host
-        yield Listener(
-            member.name,
-            "client",
-            client_authority(wanted),
-            f"https://{endpoint.address}",
-            name,
-            ROOT,
-        )
+        url = f"https://{endpoint.address}"
+        yield Listener(member.name, "client", client_authority(wanted), url, name, ROOT)
         options = dict(member.options) | tls_options(wanted, member)
         if "peer-cert-allowed-hostname" not in options:  # it only accepts clients from that address
             visitor = options.get("peer-cert-allowed-cn", member.name).partition(",")[0]
-            yield Listener(
-                member.name,
-                "peer",
-                peer_authority(wanted),
-                member.advertise_peer_urls[0],
-                "",
-                visitor,
-            )
+            url = member.advertise_peer_urls[0]
+            yield Listener(member.name, "peer", peer_authority(wanted), url, "", visitor)
 
 
 def anchors(name: str, context: StepContext) -> bytes:
@@ -196,12 +181,12 @@ def probe(
         listener.visitor, authority=listener.authority, lifetime=PROBE_LIFETIME
     )
     issued = issuing(listener.authority, pair, context.wanted)(spec, context.clock.now())
-    stem = f"{listener.role}-{listener.visitor}"
-    identity = ClientPair(folder / f"{stem}.crt", folder / f"{stem}.key")
-    for path, data in (
-        (identity.certificate, issued.certificate_pem),
-        (identity.key, issued.key_pem),
-    ):
-        path.touch(mode=0o600)
-        path.write_bytes(data)
-    return identity
+    return written_pair(issued, folder, f"{listener.role}-{listener.visitor}")
+
+
+def written_pair(issued: Issued, folder: Path, name: str) -> ClientPair:
+    pair = ClientPair(folder / f"{name}.crt", folder / f"{name}.key")
+    pair.certificate.write_bytes(issued.certificate_pem)
+    pair.key.touch(mode=0o600)
+    pair.key.write_bytes(issued.key_pem)
+    return pair

@@ -16,7 +16,6 @@ WRITES = re.compile(
     r"""|open\((.*, )?["'][wax][b+]*["']|O_CREAT|(?<!api)\.replace\([\w./ ]+\)"""
 )
 TEMPORARY_FILES_CACHES_AND_LOCKS = (
-    "applying/peer_probe.py",
     "applying/trust.py",
     "applying/upgrades.py",
     "backups/catalogue.py",
