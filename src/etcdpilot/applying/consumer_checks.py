@@ -9,6 +9,7 @@ from etcdpilot.hosts.consumer_host import ConsumerHost
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.consumers import ConsumerSpec
+from etcdpilot.rendering.consumer_commands import check_command
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
@@ -26,25 +27,31 @@ async def until_it_works(
     consumer: ConsumerSpec, host: ConsumerHost, check: str, context: StepContext
 ) -> None:
     """HostFailed if it takes too long. The next program is not touched then."""
-    deadline = context.clock.monotonic() + WORKS_SECONDS
-    while why := await host.why_not(check):
-        if context.clock.monotonic() > deadline:
-            raise HostFailed(
-                consumer.title,
-                f"{consumer.title} does not work after it was reloaded.",
-                why=f"{why}\nOther consumers and the cluster were not changed after that.",
-                remedy="Read the log of the consumer, and correct the cause. Then run the same command again. It checks this "
-                "program first. If it does work, set a `check` of your own for it.\n"
-                "To change the cluster before the consumer works, remove it from `consumers` in the "
-                "cluster file." + (RESUME if consumer.pauses else ""),
-            )
+    if why := await lasting_failure(consumer, host, check, WORKS_SECONDS, context):
+        raise HostFailed(
+            consumer.title,
+            f"{consumer.title} does not work after it was reloaded.",
+            why=f"{why}\nOther consumers and the cluster were not changed after that.",
+            remedy="Read the log of the consumer, and correct the cause. Then run the same command again. It checks this "
+            "program first. If it does work, set a `check` of your own for it.\n"
+            "To change the cluster before the consumer works, remove it from `consumers` in the "
+            "cluster file." + (RESUME if consumer.pauses else ""),
+        )
+
+
+async def lasting_failure(
+    consumer: ConsumerSpec, host: ConsumerHost, check: str, seconds: float, context: StepContext
+) -> str:
+    """Repeat a check until it succeeds. Return why it still fails after so many seconds."""
+    deadline = context.clock.monotonic() + seconds
+    while (why := await host.why_not(check)) and context.clock.monotonic() <= deadline:
         context.show_wait(f"{consumer.title}: {why.splitlines()[-1].removeprefix('> ')}")
         await asyncio.sleep(AGAIN_SECONDS)
+    return why
 
 
-async def read_settings_file(consumer: ConsumerSpec, host: ConsumerHost) -> str:
-    """Empty if there is none."""
-    if not consumer.file:
-        return ""
-    found = await host.look((consumer.file,), (consumer.file,))
-    return found[0].text if found else ""
+async def check_since(since: int, consumer: ConsumerSpec, host: ConsumerHost) -> str:
+    """Return the script that checks, by its present settings, that it has worked since then."""
+    files = await host.look((consumer.file,), (consumer.file,)) if consumer.file else ()
+    settings = files[0].text if files else ""
+    return f"export SINCE={since}\n{check_command(consumer, settings)}"

@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.applying.certificates import files_of
-from etcdpilot.applying.consumer_checks import AGAIN_SECONDS, until_it_works
+from etcdpilot.applying.consumer_checks import lasting_failure, until_it_works
 from etcdpilot.applying.failover import pause
 from etcdpilot.hosts.consumer_host import ConsumerHost, open_consumer
 from etcdpilot.model.advice import Command, Remedy
@@ -109,24 +109,21 @@ async def until_it_may_restart(
 ) -> None:
     """HostFailed unless this Patroni is paused, or has no primary to lose. The step that pauses it
     may have been skipped, because it reaches etcd only with its new certificate."""
-    if not await host.why_not(may_restart_command(consumer, settings)):
+    check = may_restart_command(consumer, settings)
+    if not await host.why_not(check):
         return
     await pause(PauseFailover((consumer.name,)), context)
-    deadline = context.clock.monotonic() + PAUSED_SECONDS
-    while why := await host.why_not(may_restart_command(consumer, settings)):
-        if context.clock.monotonic() > deadline:
-            raise HostFailed(
-                consumer.title,
-                f"{consumer.title} was not restarted, because that could cause a failover.",
-                why=f"{why}\nIt has new settings, which it reads at its next start.",
-                remedy=Remedy(
-                    "Run the same command again, which pauses it first. If it cannot be paused, stop Patroni "
-                    "on this host before, and start it afterwards. That stops PostgreSQL:",
-                    Command.shell("systemctl stop {}", consumer.unit),
-                ),
-            )
-        context.show_wait(f"{consumer.title}: {why.splitlines()[-1].removeprefix('> ')}")
-        await asyncio.sleep(AGAIN_SECONDS)
+    if why := await lasting_failure(consumer, host, check, PAUSED_SECONDS, context):
+        raise HostFailed(
+            consumer.title,
+            f"{consumer.title} was not restarted, because that could cause a failover.",
+            why=f"{why}\nIt has new settings, which it reads at its next start.",
+            remedy=Remedy(
+                "Run the same command again, which pauses it first. If it cannot be paused, stop Patroni "
+                "on this host before, and start it afterwards. That stops PostgreSQL:",
+                Command.shell("systemctl stop {}", consumer.unit),
+            ),
+        )
 
 
 async def update_kubeadm(step: UpdateKubeadm, context: StepContext) -> None:

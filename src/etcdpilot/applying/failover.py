@@ -5,14 +5,14 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from etcdpilot.applying.consumer_checks import read_settings_file, until_it_works
+from etcdpilot.applying.consumer_checks import check_since, until_it_works
 from etcdpilot.hosts.consumer_host import ConsumerHost, open_consumer
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.spec.consumers import RESTART_NEEDED, ConsumerSpec
 from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover
 from etcdpilot.observing.installed.consumer_files import look_at_consumer
-from etcdpilot.rendering.consumer_commands import check_command, stopped_command
+from etcdpilot.rendering.consumer_commands import stopped_command
 from etcdpilot.rendering.failover_note import is_noted_as_paused, note_file
 from etcdpilot.rendering.patroni_commands import (
     IS_PAUSED,
@@ -98,9 +98,8 @@ async def resume(step: ResumeFailover, context: StepContext) -> None:
                 async with open_consumer(consumer) as host:
                     if why := await why_not_running(consumer, host):
                         continue
-                    since = await host.clock()
-                    check = check_command(consumer, await read_settings_file(consumer, host))
-                    await until_it_works(consumer, host, f"export SINCE={since}\n{check}", context)
+                    check = await check_since(await host.clock(), consumer, host)
+                    await until_it_works(consumer, host, check, context)
                     await host.do("resuming its automatic failover", patronictl(consumer, RESUME))
                     await note_on(host, consumer, context, paused=False)
             except HostFailed as error:
@@ -155,5 +154,4 @@ async def why_not_running(consumer: ConsumerSpec, host: ConsumerHost, since: int
     """Empty if Patroni answers, and has reached etcd after that time."""
     if not await host.why_not(stopped_command(consumer)):
         return "It does not run."
-    check = check_command(consumer, await read_settings_file(consumer, host))
-    return await host.why_not(f"export SINCE={since}\n{check}")
+    return await host.why_not(await check_since(since, consumer, host))

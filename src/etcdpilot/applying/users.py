@@ -7,13 +7,13 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, assert_never
 
 from etcdpilot.applying import root_password
-from etcdpilot.applying.consumer_checks import read_settings_file
+from etcdpilot.applying.consumer_checks import check_since, lasting_failure
 from etcdpilot.etcd.errors import Denied, NotFound, Rejected
 from etcdpilot.hosts.consumer_host import open_consumer
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
@@ -31,7 +31,7 @@ from etcdpilot.model.steps.user_steps import (
     StartWithoutLogin,
     UserStep,
 )
-from etcdpilot.rendering.consumer_commands import check_command, stopped_command
+from etcdpilot.rendering.consumer_commands import stopped_command
 from etcdpilot.state.users import (
     digest_of,
     keep_root_password,
@@ -47,7 +47,6 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.auth import Auth
 
 STILL_WORKS_SECONDS = 40.0  # Patroni asks etcd every 10 s
-AGAIN_SECONDS = 0.5
 TIMES = 10  # that the role root is taken back
 
 
@@ -60,7 +59,7 @@ def change_users(step: UserStep, context: StepContext) -> Awaitable[None]:
         case RemoveUser():
             return remove_user(step, context)
         case RemoveRole():
-            return once(lambda: auth_of(context).delete_role(step.role), NotFound)
+            return unless_gone(auth_of(context).delete_role(step.role))
         case EnableAuthentication():
             return enable(step, context)
         case DisableAuthentication():
@@ -77,19 +76,27 @@ def auth_of(context: StepContext) -> Auth:
     return context.connection.client().auth
 
 
-async def once(call: Callable[[], Awaitable[None]], done: type[Rejected]) -> None:
-    """`done`: the error that says that an earlier attempt has succeeded."""
+async def is_added(adding: Awaitable[None]) -> bool:
+    """False if there is such a user or role already: an interrupted attempt has created it, or,
+    before authentication was enabled, anybody, with a password of their own."""
     try:
-        await call()
-    except done as error:
-        if done is Rejected and "already exist" not in error.text:
+        await adding
+    except Rejected as error:
+        if "already exist" not in error.text:
             raise
+        return False
+    return True
+
+
+async def unless_gone(removing: Awaitable[None]) -> None:
+    with suppress(NotFound):  # an earlier attempt has succeeded
+        await removing
 
 
 async def save_role(step: SaveRole, context: StepContext) -> None:
     auth = auth_of(context)
     if step.new:
-        await once(lambda: auth.add_role(step.role), Rejected)
+        await is_added(auth.add_role(step.role))
     for grant in step.grants:
         key, end = (part.encode(errors="surrogateescape") for part in grant.keys)
         await auth.permit(step.role, grant.access, key, range_end=end)
@@ -123,7 +130,7 @@ async def set_login(user: UserSpec, context: StepContext, *, new: bool) -> None:
     password = provide_password(state, user) if by_password else ""
     if user.name == ROOT:  # after an interruption, its file may be edited again
         keep_root_password(state, password, works=False)
-    if not (new and await is_added(user.name, password, auth)):
+    if not (new and await is_added(auth.add_user(user.name, password or None))):
         # The old password must not work any more once the user has a certificate.
         await auth.change_password(user.name, password or secrets.token_urlsafe(24))
         if by_password and not await accepts(user.name, password, auth):
@@ -131,18 +138,6 @@ async def set_login(user: UserSpec, context: StepContext, *, new: bool) -> None:
     if user.name == ROOT:
         keep_root_password(state, password, works=True)
     note_login(state, user.name, digest_of(context.recorded.cluster_id, password))
-
-
-async def is_added(user: str, password: str, auth: Auth) -> bool:
-    """False if there is such a user already: an interrupted attempt has created it, or, before
-    authentication was enabled, anybody, with a password of their own."""
-    try:
-        await auth.add_user(user, password or None)
-    except Rejected as error:
-        if "already exist" not in error.text:
-            raise
-        return False
-    return True
 
 
 async def accepts(user: str, password: str, auth: Auth) -> bool:
@@ -168,7 +163,7 @@ async def create_again(user: UserSpec, password: str, auth: Auth) -> None:
 async def remove_user(step: RemoveUser, context: StepContext) -> None:
     if step.user in await administrators(context):
         await take_back_root(step.user, context)
-    await once(lambda: auth_of(context).delete_user(step.user), NotFound)
+    await unless_gone(auth_of(context).delete_user(step.user))
     note_login(context.state, step.user, "")
 
 
@@ -211,7 +206,7 @@ async def enable(step: EnableAuthentication, context: StepContext) -> None:
             context.show_wait(
                 f"waiting until {listed(tuple(each.title for each, _ in running))} can use etcd"
             )
-            await asyncio.gather(*(require_works(each, since) for each, since in running))
+            await asyncio.gather(*(require_works(each, since, context) for each, since in running))
     except BaseException:
         await asyncio.shield(disable_again(context))
         raise
@@ -280,25 +275,22 @@ async def require_access(context: StepContext) -> None:
                 ) from error
 
 
-async def require_works(consumer: ConsumerSpec, since: int) -> None:
+async def require_works(consumer: ConsumerSpec, since: int, context: StepContext) -> None:
     """HostFailed if the program does not reach etcd any more."""
-    deadline = asyncio.get_running_loop().time() + STILL_WORKS_SECONDS
     async with open_consumer(consumer) as host:
         # For other programs, that time means that they must have started since then.
         is_own = consumer.check and consumer.program is not Program.KUBE_APISERVER
         since = since if is_own or consumer.program is Program.PATRONI else 0
-        check = check_command(consumer, await read_settings_file(consumer, host))
-        while why := await host.why_not(f"export SINCE={since}\n{check}"):
-            if asyncio.get_running_loop().time() > deadline:
-                raise HostFailed(
-                    consumer.title,
-                    f"{consumer.title} lost its access to etcd, so authentication was disabled again.",
-                    why=why,
-                    remedy=f"Perhaps the roles of the user {consumer.etcd_user} do not permit all keys that the "
-                    "program uses, or the consumer has not read its new settings. Correct that, then run the "
-                    "same command again.",
-                )
-            await asyncio.sleep(AGAIN_SECONDS)
+        check = await check_since(since, consumer, host)
+        if why := await lasting_failure(consumer, host, check, STILL_WORKS_SECONDS, context):
+            raise HostFailed(
+                consumer.title,
+                f"{consumer.title} lost its access to etcd, so authentication was disabled again.",
+                why=why,
+                remedy=f"Perhaps the roles of the user {consumer.etcd_user} do not permit all keys that the "
+                "program uses, or the consumer has not read its new settings. Correct that, then run the "
+                "same command again.",
+            )
 
 
 async def disable_again(context: StepContext) -> None:

@@ -88,7 +88,7 @@ class Machine:
 def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Machine:
     monkeypatch.setenv("HERE", str(tmp_path))
     monkeypatch.setattr(shell_words, "PREAMBLE", f"export PATH={tmp_path}\n")
-    monkeypatch.setattr(failover, "read_settings_file", no_settings)
+    monkeypatch.setattr(failover, "check_since", no_settings)
     return Machine(tmp_path)
 
 
