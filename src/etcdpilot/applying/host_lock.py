@@ -29,7 +29,6 @@ import asyncio
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
-from typing import Protocol
 
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.lock import STALE_SECONDS, HostLock
@@ -79,22 +78,26 @@ class Moment:
         return max(later.running - self.running, later.wall - self.wall)
 
 
-class HeldLock(Protocol):
+class HeldLock:
     """A lock on a cluster while a command holds it, wherever it is kept. Its methods raise LockLost
     if another command may have taken it over."""
 
-    before: Holder | None  # who held it and had stopped
+    before: Holder | None = None  # who held it and had stopped
 
-    async def confirm(self) -> None: ...
+    async def confirm(self) -> None:
+        """Ask whoever keeps it. A lock of the kernel needs no question."""
 
-    async def require(self) -> None: ...
+    async def require(self) -> None:
+        await self.confirm()
 
-    async def begin(self, progress: Progress, *, first_start: bool = False) -> None: ...
+    async def begin(self, progress: Progress, *, first_start: bool = False) -> None:
+        await self.confirm()
 
-    def end(self) -> None: ...
+    def end(self) -> None:
+        """Note that no step is under way."""
 
 
-class ClusterLock:
+class ClusterLock(HeldLock):
     """The lock as one command holds it.
 
     `names` are the members whose hosts count for a majority. Those in `leaving` are locked too, as
@@ -117,7 +120,6 @@ class ClusterLock:
         way_out: Command = RECOVER,
     ) -> None:
         self.names, self.all_names = names, (*names, *leaving)
-        self.before: Holder | None = None  # who held it and had stopped
         self._hosts, self._clock, self._expires = hosts, clock, expires
         self._voters, self._without, self._way_out = voters, without, way_out
         self._lock = HostLock(lock.cluster, lock.owner, self.require, controller=lock.controller)

@@ -47,10 +47,8 @@ ONLY_HERE = (
 )
 
 
-class KeyLock:
+class KeyLock(HeldLock):
     """The lock as one command holds it. `client` is its own: its calls wait for no lock."""
-
-    before: Holder | None = None  # a key whose command has stopped is gone
 
     def __init__(self, client: CoreClient, lease: KeptLease, owner: str) -> None:
         self._client, self._lease, self._owner = client, lease, owner
@@ -81,9 +79,6 @@ class KeyLock:
                 why = f"Another etcdpilot has taken over: {holder_of(found.value).owner}."
             raise LockLost(STOPPED, why=why, remedy=LOOK_FIRST)
 
-    async def require(self) -> None:
-        await self.confirm()
-
     async def begin(self, progress: Progress, *, first_start: bool = False) -> None:
         """Confirm the lock before a step, which others can read in the key."""
         await self.confirm()
@@ -91,51 +86,19 @@ class KeyLock:
             ours = (If(KEY, Aspect.LEASE, "=", self._lease.id),)
             await self._client.kv.txn(ours, (self._key(progress.line),), timeout=ANSWER_SECONDS)
 
-    def end(self) -> None:
-        """Nothing: the key goes with its lease."""
-
     def _key(self, step: str) -> Put:
         return Put(KEY, json.dumps({"owner": self._owner, "step": step}), self._lease.id)
 
 
-class FileLock:
-    """The kernel keeps it for as long as this process runs, so there is nothing to confirm."""
-
-    before: Holder | None = None
-
-    async def confirm(self) -> None:
-        return
-
-    async def require(self) -> None:
-        return
-
-    async def begin(self, progress: Progress, *, first_start: bool = False) -> None:
-        return
-
-    def end(self) -> None:
-        return
-
-
-class NoLock:
+class NoLock(HeldLock):
     """In place of one that etcd could not give. The plan tells why nothing can be changed; if it
     does not, the first change ends with `error`."""
-
-    before: Holder | None = None
 
     def __init__(self, error: ClusterFailed) -> None:
         self._error = error
 
     async def confirm(self) -> None:
         raise self._error
-
-    async def require(self) -> None:
-        raise self._error
-
-    async def begin(self, progress: Progress, *, first_start: bool = False) -> None:
-        raise self._error
-
-    def end(self) -> None:
-        return
 
 
 @asynccontextmanager
@@ -177,7 +140,7 @@ async def locked_cluster(
             refuse_if_there(await key_there(client), clock)
             stack.enter_context(locked_file(file, owner, clock))
             tell(ONLY_HERE)
-            held = FileLock()
+            held = HeldLock()
         yield held
 
 

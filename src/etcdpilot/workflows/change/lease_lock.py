@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
+from etcdpilot.applying.host_lock import HeldLock
+
 if TYPE_CHECKING:
     from etcdpilot.model.state.locks import Progress
     from etcdpilot.state.lease import ClusterLease
 
 
-class LeaseLock:
+class LeaseLock(HeldLock):
     def __init__(self, lease: ClusterLease) -> None:
         self._lease, self.before = lease, lease.before
 
