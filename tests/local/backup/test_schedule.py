@@ -188,13 +188,13 @@ async def test_a_timer_that_cannot_be_replaced_keeps_the_secrets_that_it_needs(
 ) -> None:
     units, secrets = places
     job = Job("backup", "dev", ("/bin/true",), "6h", "", str(secrets / "backup.env"))
-    await systemd_timer.install(job, {"AWS_ACCESS_KEY_ID": "id"})
+    systemd_timer.install(job, {"AWS_ACCESS_KEY_ID": "id"})
     with monkeypatch.context() as now:
         now.setattr(systemd_timer, "UNITS", units / "missing")
         with pytest.raises(HostFailed, match="could not be written"):
-            await systemd_timer.install(replace(job, environment_file=""), {})
+            systemd_timer.install(replace(job, environment_file=""), {})
     assert (secrets / "backup.env").exists()
-    await systemd_timer.install(replace(job, environment_file=""), {})
+    systemd_timer.install(replace(job, environment_file=""), {})
     assert not (secrets / "backup.env").exists()
 
 
@@ -211,7 +211,7 @@ async def test_the_secrets_of_a_local_timer_are_readable_by_root_only(
         str(secrets / "etcdpilot-backup-dev.env"),
     )
     given = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "s3cret"}
-    installed = await systemd_timer.install(job, given)
+    installed = systemd_timer.install(job, given)
     assert (
         secrets / "etcdpilot-backup-dev.env"
     ).read_text() == 'AWS_ACCESS_KEY_ID="id"\nAWS_SECRET_ACCESS_KEY="s3cret"\n'
@@ -225,7 +225,7 @@ async def test_the_secrets_of_a_local_timer_are_readable_by_root_only(
         < asked.index("enable")
         < asked.index("restart etcdpilot-backup-dev.timer")
     )
-    assert len(await systemd_timer.remove("etcdpilot-backup-dev")) == 3
+    assert len(systemd_timer.remove("etcdpilot-backup-dev")) == 3
     assert not list(units.iterdir()) and not list(secrets.iterdir())
 
 

@@ -311,7 +311,7 @@ def test_the_password_of_a_proxy_is_not_written_into_the_unit(
 ) -> None:
     written: list[tuple[Job, dict[str, str]]] = []
 
-    async def install(job: Job, secrets: dict[str, str]) -> Installed:
+    def install(job: Job, secrets: dict[str, str]) -> Installed:
         written.append((job, secrets))
         return Installed("u.timer", (), "")
 

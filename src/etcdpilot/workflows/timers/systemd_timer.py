@@ -3,7 +3,6 @@ running."""
 
 from __future__ import annotations
 
-import asyncio
 import os
 import pwd
 import shutil
@@ -13,6 +12,7 @@ import tempfile
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
+from subprocess import CompletedProcess
 
 from etcdpilot import __version__
 from etcdpilot.applying.client_files import make_directory_for
@@ -56,6 +56,10 @@ class Installed:
     next: str
 
 
+def run(*words: str, seconds: int = SECONDS, cwd: str | None = None) -> CompletedProcess[str]:
+    return subprocess.run(words, capture_output=True, text=True, timeout=seconds, cwd=cwd)
+
+
 def own_command() -> str:
     """The path of the command etcdpilot. SpecError if it is missing, or another version."""
     beside = Path(sys.executable).with_name("etcdpilot")
@@ -66,9 +70,7 @@ def own_command() -> str:
             "The command etcdpilot was not found, so a timer cannot start it.",
             remedy="Install it. In the directory with its source, run:\n    pipx install .",
         )
-    done = subprocess.run(
-        [found, "version"], capture_output=True, text=True, timeout=SECONDS, check=False
-    )
+    done = run(found, "version")
     if done.returncode or __version__ not in done.stdout:
         raise SpecError(
             f"{found} is another etcdpilot than the one that runs now.",
@@ -142,12 +144,8 @@ def make_writable(job: Job) -> None:
         make_directory_for(Path(folder), owner)
 
 
-async def install(job: Job, secrets: Mapping[str, str]) -> Installed:
+def install(job: Job, secrets: Mapping[str, str]) -> Installed:
     """Check the units with systemd-analyze, write them, and start the timer."""
-    return await asyncio.to_thread(_install, job, secrets)
-
-
-def _install(job: Job, secrets: Mapping[str, str]) -> Installed:
     texts = {f"{job.unit}.service": service_text(job)}
     texts |= {} if job.runs_always else {f"{job.unit}.timer": timer_text(job)}
     written = []
@@ -174,13 +172,9 @@ def _install(job: Job, secrets: Mapping[str, str]) -> Installed:
     return Installed(timer, tuple(written), "" if job.runs_always else next_run(timer))
 
 
-async def try_in_unit(job: Job, secrets: Mapping[str, str], *words: str) -> str:
+def try_in_unit(job: Job, secrets: Mapping[str, str], *words: str) -> str:
     """Run the command of the job with additional `words` as its service would run it: as its user,
     with its environment and its restrictions. Returns what it printed; HostFailed if it failed."""
-    return await asyncio.to_thread(_try_in_unit, job, secrets, words)
-
-
-def _try_in_unit(job: Job, secrets: Mapping[str, str], words: tuple[str, ...]) -> str:
     unit = f"{job.unit}-check.service"
     place, output = RUNTIME_UNITS / unit, RUNTIME / f"{unit}.output"
     passing = RUNTIME / f"{unit}.env"
@@ -195,13 +189,7 @@ def _try_in_unit(job: Job, secrets: Mapping[str, str], words: tuple[str, ...]) -
         printing = f"StandardOutput=file:{output}\nStandardError=file:{output}\n"
         write_private(place, (service_text(trial) + printing).encode(), 0o644)
         systemctl("daemon-reload")
-        told = subprocess.run(
-            ["systemctl", "start", unit],
-            capture_output=True,
-            text=True,
-            timeout=CHECK_SECONDS,
-            check=False,
-        )
+        told = run("systemctl", "start", unit, seconds=CHECK_SECONDS)
         said = output.read_text(errors="replace").strip() if output.exists() else ""
         if told.returncode:
             why = said or told.stderr.strip()[:500]
@@ -210,7 +198,7 @@ def _try_in_unit(job: Job, secrets: Mapping[str, str], words: tuple[str, ...]) -
     finally:
         for path in (place, output, passing):
             path.unlink(missing_ok=True)
-        subprocess.run(["systemctl", "reset-failed", unit], capture_output=True, check=False)
+        run("systemctl", "reset-failed", unit)
         systemctl("daemon-reload")
 
 
@@ -223,14 +211,7 @@ def require_sound(texts: Mapping[str, str]) -> None:
         for name, text in texts.items():
             (Path(folder) / name).write_text(text)
         names = [str(Path(folder) / name) for name in texts]
-        done = subprocess.run(
-            [analyze, "verify", *names],
-            capture_output=True,
-            text=True,
-            timeout=SECONDS,
-            check=False,
-            cwd=folder,
-        )
+        done = run(analyze, "verify", *names, cwd=folder)
         # It also reports other units of this machine.
         ours = [line for line in done.stderr.splitlines() if any(name in line for name in texts)]
         if done.returncode and ours:
@@ -238,9 +219,7 @@ def require_sound(texts: Mapping[str, str]) -> None:
 
 
 def systemctl(*words: str) -> str:
-    done = subprocess.run(
-        ["systemctl", *words], capture_output=True, text=True, timeout=SECONDS, check=False
-    )
+    done = run("systemctl", *words)
     if done.returncode:
         raise HostFailed(HERE, f"systemctl {words[0]} failed.", why=done.stderr.strip()[:500])
     return done.stdout
@@ -251,12 +230,8 @@ def next_run(timer: str) -> str:
     return systemctl("show", "--value", "-p", "NextElapseUSecRealtime", timer).strip()
 
 
-async def remove(unit: str) -> tuple[str, ...]:
+def remove(unit: str) -> tuple[str, ...]:
     """Stop the timer, or the service that has none. Returns its files, which are deleted."""
-    return await asyncio.to_thread(_remove, unit)
-
-
-def _remove(unit: str) -> tuple[str, ...]:
     places = (UNITS / f"{unit}.timer", UNITS / f"{unit}.service", SECRETS / f"{unit}.env")
     there = tuple(str(place) for place in places if place.exists())
     if enabled := next((each.name for each in places[:2] if each.exists()), ""):

@@ -49,7 +49,7 @@ async def try_out(chosen: SelectedCluster, job: Job) -> str:
     await require_store_credentials(chosen.wanted, chosen.state)
     systemd_timer.make_writable(job)
     job, variables = systemd_timer.with_environment(job, os.environ, chosen.wanted)
-    return await systemd_timer.try_in_unit(job, variables, "--check")
+    return systemd_timer.try_in_unit(job, variables, "--check")
 
 
 async def install_timer(
@@ -71,20 +71,20 @@ async def install_timer(
         if not job.user:
             require_files_of_root(chosen, job.writer)
         job, variables = systemd_timer.with_environment(job, os.environ, chosen.wanted)
-        installed = await systemd_timer.install(job, variables)
+        installed = systemd_timer.install(job, variables)
         replaces = job.unit == upkeep and is_installed(backups)
-        removed = await systemd_timer.remove(backups) if replaces else ()
+        removed = systemd_timer.remove(backups) if replaces else ()
         done = TimerChange(edited, installed=installed, removed=removed)
-        return await with_recorder(done, chosen, job) if job.unit == upkeep else done
+        return with_recorder(done, chosen, job) if job.unit == upkeep else done
 
 
-async def with_recorder(done: TimerChange, chosen: SelectedCluster, upkeep: Job) -> TimerChange:
+def with_recorder(done: TimerChange, chosen: SelectedCluster, upkeep: Job) -> TimerChange:
     """Install or remove the service for `backup stream`, as the cluster file says."""
     if (job := stream_job(chosen, upkeep)) is None:
-        files = await systemd_timer.remove(stream_service(upkeep.cluster))
+        files = systemd_timer.remove(stream_service(upkeep.cluster))
         return replace(done, recorder_removed=files)
     job, variables = systemd_timer.with_environment(job, os.environ, chosen.wanted)
-    return replace(done, recorder=await systemd_timer.install(job, variables))
+    return replace(done, recorder=systemd_timer.install(job, variables))
 
 
 async def remove_timer(
@@ -102,7 +102,7 @@ async def remove_timer(
             note_cron_line(state, "")
         units = (unit,) if of_backups else (stream_service(name), unit)
         there = units if is_installed(unit) else ()
-        removed = tuple([file for each in there for file in await systemd_timer.remove(each)])
+        removed = tuple(file for each in there for file in systemd_timer.remove(each))
         edited = of_backups and await end_schedule_in(
             chosen.file, chosen.wanted, state, on_members=False
         )
