@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import yaml
@@ -196,12 +196,7 @@ def urls_of(member: FoundMember, *, encrypted: bool) -> dict[str, Any]:
         "listen-peer-urls": [f"{own}:2380"],
         "advertise-peer-urls": [f"{own}:2380"],
     }
-    found = {
-        "listen-client-urls": member.urls("listen-client-urls"),
-        "advertise-client-urls": member.urls("advertise-client-urls"),
-        "listen-peer-urls": member.urls("listen-peer-urls"),
-        "advertise-peer-urls": peer,
-    }
+    found = {key: member.urls(key) for key in expected} | {"advertise-peer-urls": peer}
     written: dict[str, Any] = {} if address == member.login.host else {"address": address}
     differ = {key: urls for key, urls in found.items() if urls != expected[key]}
     return written | differ
@@ -209,27 +204,13 @@ def urls_of(member: FoundMember, *, encrypted: bool) -> dict[str, Any]:
 
 def require_manageable(member: FoundMember) -> None:
     """Refused with the first reason why etcdpilot could not restart this member as it is."""
-    for is_so, why, remedy in HINDRANCES:
-        if is_so(member):
-            raise Refused(
-                f"{quoted(member.name)} on {member.login.host} cannot be managed by etcdpilot.",
-                why=why,
-                remedy=remedy,
-                code="REF-035",
-            )
-
-
-HINDRANCES: tuple[tuple[Callable[[FoundMember], bool], str, str], ...] = (
-    (
-        lambda member: (
-            member.options.get("auto-tls") == "true" and "cert-file" not in member.options
-        ),
-        "It creates its own certificates (auto-tls), which no client can check.",
-        "Give it certificates, or set auto-tls to false.",
-    ),
-    (
-        lambda member: "cert-file" in member.options and not member.authority,
-        "The CA of its server certificate was not found, so etcdpilot cannot check that certificate.",
-        "Copy the CA certificate to ca.pem, in the directory of its cert-file.",
-    ),
-)
+    if member.options.get("auto-tls") == "true" and "cert-file" not in member.options:
+        why = "It creates its own certificates (auto-tls), which no client can check."
+        remedy = "Give it certificates, or set auto-tls to false."
+    elif "cert-file" in member.options and not member.authority:
+        why = "The CA of its server certificate was not found, so etcdpilot cannot check that certificate."
+        remedy = "Copy the CA certificate to ca.pem, in the directory of its cert-file."
+    else:
+        return
+    what = f"{quoted(member.name)} on {member.login.host} cannot be managed by etcdpilot."
+    raise Refused(what, why=why, remedy=remedy, code="REF-035")

@@ -34,16 +34,14 @@ class RoleSection(Section):
     """A role, which users can share."""
 
     name: SubjectPart = Field(description="Name of the role.")
-    permissions: list[PermissionSection] | None = Field(None, description="What it permits.")
+    permissions: list[PermissionSection] | None = optional("What it permits.")
 
 
 class UserSection(Section):
     """A user. Its name is also the common name of its certificate."""
 
     name: SubjectPart = Field(description="Name of the user.")
-    roles: list[SubjectPart] | None = Field(
-        None, description="Its roles. `root` permits everything."
-    )
+    roles: list[SubjectPart] | None = optional("Its roles. `root` permits everything.")
     login: Literal["certificate", "password"] | None = optional(
         "certificate: log in with a certificate. password: log in with a password, also through etcd's HTTP API. Default:"
         " certificate. Without TLS, and for Patroni and APISIX: password."
@@ -62,8 +60,8 @@ class AuthSection(Section):
     enabled: Flag | None = optional(
         "false: users and roles are prepared, but every client can use all keys. Default: true."
     )
-    roles: list[RoleSection] | None = Field(None, description="Roles, and what they permit.")
-    users: list[UserSection] | None = Field(None, description="Users, and their roles.")
+    roles: list[RoleSection] | None = optional("Roles, and what they permit.")
+    users: list[UserSection] | None = optional("Users, and their roles.")
 
 
 def fill_auth(

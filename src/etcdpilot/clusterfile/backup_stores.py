@@ -61,7 +61,3 @@ class CopySection(StoreSection):
     """A second store, which gets a copy of each backup."""
 
     store: Store = Field(description="Its path or URL, as in `backup.store`.")
-
-
-def as_copy(value: Any) -> Any:
-    return {"store": value} if isinstance(value, str) else value

@@ -13,24 +13,8 @@ from etcdpilot.model.advice import mention
 
 TLS: Path = ("tls",)
 # Settings that have no effect on given certificates.
-WITHOUT_EFFECT = {
-    "given": (
-        "profile",
-        "authorities",
-        "authority_name",
-        "key",
-        "authority_key",
-        "lifetime",
-        "authority_passphrase",
-    ),
-    "requested": (
-        "authorities",
-        "authority_name",
-        "authority_key",
-        "lifetime",
-        "authority_passphrase",
-    ),
-}
+OF_SIGNING = ("authorities", "authority_name", "authority_key", "lifetime", "authority_passphrase")
+WITHOUT_EFFECT = {"given": ("profile", "key", *OF_SIGNING), "requested": OF_SIGNING}
 
 
 def check_certificates(file: schema.ClusterFile, draft: ClusterDraft, report: Report) -> None:

@@ -10,8 +10,9 @@ from pydantic import AfterValidator, Field
 
 from etcdpilot.clusterfile import fields
 from etcdpilot.clusterfile.draft import ClusterDraft
+from etcdpilot.clusterfile.fields import matching
 from etcdpilot.clusterfile.logins import absolute_path, fill_ssh
-from etcdpilot.clusterfile.pods import OBJECT_NAME, ObjectName, matching, namespace_name
+from etcdpilot.clusterfile.pods import OBJECT_NAME, ObjectName, namespace_name
 from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.clusterfile.sections import (
     Host,

@@ -12,6 +12,7 @@ from __future__ import annotations
 import ipaddress
 import re
 import unicodedata
+from collections.abc import Callable
 from datetime import timedelta
 
 from etcdpilot.files.misplaced_secrets import NOT_A_PATH, is_secret
@@ -80,10 +81,7 @@ def visible(text: str) -> str:
     """Raise ValueError if the text has invisible characters: control, zero-width, bidirectional,
     private or broken ones."""
     for character in text:
-        if unicodedata.category(character)[0] == "C" or unicodedata.category(character) in (
-            "Zl",
-            "Zp",
-        ):
+        if unicodedata.category(character).startswith(("C", "Zl", "Zp")):
             raise ValueError(
                 f"{shown(text)} contains the invisible character U+{ord(character):04X}"
             )
@@ -98,13 +96,42 @@ def matched(pattern: re.Pattern[str], text: str, what: str, rule: str) -> str:
     return text
 
 
+def matching(pattern: re.Pattern[str], what: str, rule: str) -> Callable[[str], str]:
+    return lambda text: matched(pattern, text, what, rule)
+
+
+def without_double_dot(pattern: re.Pattern[str], text: str, what: str, rule: str) -> str:
+    if ".." in matched(pattern, text, what, rule):
+        raise ValueError(f"{shown(text)} is not {what}; remove the double dot")
+    return text
+
+
+ssh_user = matching(SSH_USER, "a user name", "use letters, digits, dots, hyphens and underscores")
+system_user = matching(
+    SYSTEM_USER, "a system user", "use up to 31 small letters, digits, hyphens and underscores"
+)
+interface = matching(
+    INTERFACE, "a network interface", "write it as `ip link` shows it, such as eth0"
+)
+package = matching(
+    PACKAGE, "a package name", "write it as the distribution does, such as etcd-server"
+)
+setting_value = matching(
+    SETTING_VALUE, "a plain value", "do not use quotes, $, \\ and % (systemd expands them)"
+)
+option_value = matching(
+    OPTION_VALUE, "a plain value", "do not use quotes, $, \\ and % (systemd and shells expand them)"
+)
+any_address = matching(
+    WEB_ADDRESS, "an address", "write https://host/path, without quotes, spaces, $ or %"
+)
+
+
 def name(text: str) -> str:
     """A member's or the cluster's name. etcd itself accepts `$(id)` and newlines, and fails later
     if a name contains `=` or `,`."""
     rule = "use 1 to 63 small letters, digits, dots, hyphens or underscores, a letter or digit at both ends"
-    if ".." in matched(NAME, text, "a name", rule):
-        raise ValueError(f"{shown(text)} is not a name; remove the double dot")
-    return text
+    return without_double_dot(NAME, text, "a name", rule)
 
 
 def host(text: str) -> str:
@@ -207,9 +234,7 @@ def archive(text: str) -> str:
     if "://" not in text:
         local_path(placeholders)
         return text
-    matched(
-        WEB_ADDRESS, text, "an address", "write https://host/path, without quotes, spaces, $ or %"
-    )
+    any_address(text)
     if "{" in placeholders or "}" in placeholders:
         raise ValueError(
             f"{shown(text)} contains braces; only {{version}} and {{arch}} are replaced"
@@ -220,24 +245,7 @@ def archive(text: str) -> str:
 def web_address(text: str) -> str:
     if "{" in text or not text.startswith(("http://", "https://")):
         raise ValueError(f"{shown(text)} is not an address; write https://host/path")
-    return matched(
-        WEB_ADDRESS, text, "an address", "write https://host/path, without quotes, spaces, $ or %"
-    )
-
-
-def ssh_user(text: str) -> str:
-    return matched(
-        SSH_USER, text, "a user name", "use letters, digits, dots, hyphens and underscores"
-    )
-
-
-def system_user(text: str) -> str:
-    return matched(
-        SYSTEM_USER,
-        text,
-        "a system user",
-        "use up to 31 small letters, digits, hyphens and underscores",
-    )
+    return any_address(text)
 
 
 def jump(text: str) -> str:
@@ -290,21 +298,9 @@ def unit(text: str) -> str:
     )
 
 
-def interface(text: str) -> str:
-    return matched(
-        INTERFACE, text, "a network interface", "write it as `ip link` shows it, such as eth0"
-    )
-
-
 def file_name(text: str) -> str:
-    if ".." in matched(
-        FILE_NAME,
-        no_secret(text),
-        "a file name",
-        "use letters, digits and . _ - only, and no directory",
-    ):
-        raise ValueError(f"{shown(text)} is not a file name; remove the double dot")
-    return text
+    rule = "use letters, digits and . _ - only, and no directory"
+    return without_double_dot(FILE_NAME, no_secret(text), "a file name", rule)
 
 
 def file_name_or_path(text: str) -> str:
@@ -312,25 +308,13 @@ def file_name_or_path(text: str) -> str:
 
 
 def word(text: str) -> str:
-    if ".." in matched(WORD, text, "a plain word", "use letters, digits and . _ - only"):
-        raise ValueError(f"{shown(text)} is not a plain word; remove the double dot")
-    return text
-
-
-def package(text: str) -> str:
-    return matched(
-        PACKAGE, text, "a package name", "write it as the distribution does, such as etcd-server"
-    )
+    return without_double_dot(WORD, text, "a plain word", "use letters, digits and . _ - only")
 
 
 def member_id(text: str) -> str:
     """A member's ID as etcdctl prints it: hex without leading zeros."""
-    matched(
-        MEMBER_ID,
-        text,
-        "a member ID",
-        f"write it as {mention('status')} shows it, such as 8e9e05c52164694d",
-    )
+    rule = f"write it as {mention('status')} shows it, such as 8e9e05c52164694d"
+    matched(MEMBER_ID, text, "a member ID", rule)
     if not int(text, 16):
         raise ValueError("no member has the ID 0")
     return f"{int(text, 16):x}"
@@ -349,7 +333,10 @@ def version(text: str) -> str:
 
 def digest_or_published(text: str) -> str:
     """A SHA-256, or `published`, which means the list next to etcd's archives."""
-    return text if text == PUBLISHED else digest(text)
+    rule = "write the 64 hex digits that `sha256sum` prints"
+    if text == PUBLISHED:
+        return text
+    return matched(DIGEST, printable(text).lower(), "a SHA-256", rule)
 
 
 def store(text: str) -> str:
@@ -384,22 +371,8 @@ def recovery_key(text: str) -> str:
     a passphrase."""
     if not RECOVERY_KEY.fullmatch(text) and text.lower().startswith(("age", "ssh-")):
         return recipient(text)
-    matched(
-        RECOVERY_KEY,
-        text,
-        "a recovery key",
-        f"write the line that {mention('state new-key')} prints",
-    )
-    return text
-
-
-def digest(text: str) -> str:
-    return matched(
-        DIGEST,
-        printable(text).lower(),
-        "a SHA-256",
-        "write the 64 hex digits that `sha256sum` prints",
-    )
+    rule = f"write the line that {mention('state new-key')} prints"
+    return matched(RECOVERY_KEY, text, "a recovery key", rule)
 
 
 def organisation(text: str) -> str:
@@ -437,25 +410,7 @@ def duration(text: str) -> timedelta:
     return length
 
 
-def setting_value(text: str) -> str:
-    return matched(
-        SETTING_VALUE,
-        text,
-        "a plain value",
-        "do not use quotes, $, \\ and % (systemd expands them)",
-    )
-
-
 def command_line(text: str) -> str:
     """A program on a host with its arguments. What needs more belongs in a script there."""
     rule = "write a program and plain arguments; put anything else into a script on the host"
     return matched(COMMAND_LINE, text, "a command", rule)
-
-
-def option_value(text: str) -> str:
-    return matched(
-        OPTION_VALUE,
-        text,
-        "a plain value",
-        "do not use quotes, $, \\ and % (systemd and shells expand them)",
-    )

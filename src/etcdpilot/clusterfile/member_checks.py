@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterator
 from dataclasses import asdict
 
 from etcdpilot.clusterfile import schema
@@ -77,53 +77,26 @@ def check_paths(path: Path, member: MemberSpec, local: bool, report: Report) -> 
 def check_members_differ(draft: ClusterDraft, valid_members: ValidMembers, report: Report) -> None:
     """Check for values that members must not share. `valid_members`: those without invalid values,
     with their positions."""
-    check_unique(
-        valid_members,
-        lambda m: [(("name",), m.name)],
-        "is also the name of {0}; each member needs its own name",
-        report,
-    )
-    for key in ("advertise-peer-urls", "advertise-client-urls"):
-        check_unique(
-            valid_members, listed(key), "{1} is also used by {0}; each member needs its own", report
-        )
-    if draft.kind is HostKind.LOCAL:
-        check_unique(
-            valid_members,
-            lambda m: [(("paths", "data"), m.paths.data)],
-            "{1} is also the data directory of {0}",
-            report,
-        )
-    else:
-        check_unique(
-            valid_members,
-            lambda m: [(("host",), machine(m))],
-            "is also the host of {0}; each member needs its own",
-            report,
-        )
+    owner: dict[tuple[str | int, str], int] = {}
+    for place, member in valid_members:
+        for inner, value, sentence in own_values(member, draft):
+            first = owner.setdefault((inner[0], value), place)
+            if first != place:
+                problem = sentence.format(f"members[{first}]", value)
+                report.error(("members", place, *inner), problem)
     check_ports(draft, valid_members, report)
 
 
-def check_unique(
-    valid_members: ValidMembers,
-    values: Callable[[MemberSpec], Iterable[tuple[Path, str]]],
-    sentence: str,
-    report: Report,
-) -> None:
-    """Each value must belong to one member only. A problem is reported at the second one."""
-    owner: dict[str, int] = {}
-    for place, member in valid_members:
-        for inner, value in values(member):
-            first = owner.setdefault(value, place)
-            if first != place:
-                report.error(
-                    ("members", place, *inner), sentence.format(f"members[{first}]", value)
-                )
-
-
-def listed(key: str) -> Callable[[MemberSpec], list[tuple[Path, str]]]:
-    field = key.replace("-", "_")
-    return lambda member: [((key, place), url) for place, url in enumerate(getattr(member, field))]
+def own_values(member: MemberSpec, draft: ClusterDraft) -> Iterator[tuple[Path, str, str]]:
+    """Yield what must belong to one member only, with the problem to report at the second one."""
+    yield ("name",), member.name, "is also the name of {0}; each member needs its own name"
+    for key in ("advertise-peer-urls", "advertise-client-urls"):
+        for place, url in enumerate(getattr(member, key.replace("-", "_"))):
+            yield (key, place), url, "{1} is also used by {0}; each member needs its own"
+    if draft.kind is HostKind.LOCAL:
+        yield ("paths", "data"), member.paths.data, "{1} is also the data directory of {0}"
+    else:
+        yield ("host",), machine(member), "is also the host of {0}; each member needs its own"
 
 
 def machine(member: MemberSpec) -> str:

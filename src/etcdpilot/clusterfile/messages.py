@@ -78,11 +78,7 @@ def explain_error(error: Mapping[str, Any], path: Path) -> str:
 
 def described(path: Path) -> str:
     model = model_at(path[:-1])
-    field = (
-        next((one for key, one in keys_of(model).items() if key == path[-1]), None)
-        if model
-        else None
-    )
+    field = keys_of(model).get(str(path[-1])) if model else None
     return (
         f": {field.description[0].lower()}{field.description[1:]}"
         if field and field.description

@@ -80,7 +80,8 @@ def check_timers(file: schema.ClusterFile, draft: ClusterDraft, report: Report) 
     for place, member in enumerate(draft.members):
         timers = {**ETCD_DEFAULT_TIMERS, **dict(member.options)}
         heartbeat, election = int(timers["heartbeat-interval"]), int(timers["election-timeout"])
-        path = timer_path(file, place)
+        written = option_path(file, place, "election-timeout", "heartbeat-interval")
+        path = written or ("etcd", "timers")
         if election < 5 * heartbeat:
             problem = f"election-timeout {election} must be at least five times heartbeat-interval {heartbeat}"
             report.error(path, f"{problem}; write {5 * heartbeat} or more, or a shorter heartbeat")
@@ -100,30 +101,19 @@ def check_timers(file: schema.ClusterFile, draft: ClusterDraft, report: Report) 
 def check_combinations(file: schema.ClusterFile, draft: ClusterDraft, report: Report) -> None:
     """Check options that cannot be combined. Problems in `etcd.options` are reported once, not for
     each member."""
-    reported = set[tuple[Path, str]]()
     for place, member in enumerate(draft.members):
         for name, why in check_together(dict(member.options)).items():
-            own = file.members[place].options or {}
-            path: Path = (
-                ("members", place, "options", name) if name in own else ("etcd", "options", name)
-            )
-            if (path, why) not in reported:
-                reported.add((path, why))
-                report.error(path, why)
+            report.error(option_path(file, place, name) or ("etcd", "options", name), why)
 
 
-def timer_path(file: schema.ClusterFile, place: int) -> Path:
-    """Where the timers of a member are written, so that the problem is reported there."""
-    own, shared = (
-        file.members[place].options or {},
-        (file.etcd.options if file.etcd else None) or {},
-    )
-    for key in ("election-timeout", "heartbeat-interval"):
-        if key in own:
+def option_path(file: schema.ClusterFile, place: int, *keys: str) -> Path | None:
+    """Find where the first of these options is written for a member, to report a problem there."""
+    for key in keys:
+        if key in (file.members[place].options or {}):
             return ("members", place, "options", key)
-        if key in shared:
+        if file.etcd and key in (file.etcd.options or {}):
             return ("etcd", "options", key)
-    return ("etcd", "timers")
+    return None
 
 
 def why_unknown(key: str, version: Version | None) -> str:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
 from typing import Annotated, Any, Literal
 
 from pydantic import AfterValidator, Field, WithJsonSchema
 
 from etcdpilot.clusterfile import fields
+from etcdpilot.clusterfile.fields import matching
 from etcdpilot.clusterfile.logins import absolute_path
 from etcdpilot.clusterfile.report import Report
 from etcdpilot.clusterfile.sections import Flag, Host, LocalPath, Section, optional
@@ -31,10 +31,6 @@ LABEL_KEY = re.compile(rf"({OBJECT_NAME.pattern}/)?(?=.){LABEL_VALUE.pattern}")
 IMAGE = re.compile(r"[A-Za-z0-9](\{version\}|[A-Za-z0-9._:/@+-]){0,400}")
 CONTEXT = re.compile(r"[A-Za-z0-9][A-Za-z0-9 ._:/@+=-]{0,252}")
 OUR_LABELS = (f"{GROUP}/", "app.kubernetes.io/component")
-
-
-def matching(pattern: re.Pattern[str], what: str, rule: str) -> Callable[[str], str]:
-    return lambda text: fields.matched(pattern, text, what, rule)
 
 
 namespace_name = matching(

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from datetime import timedelta
 from typing import Annotated, Any, Literal
 
@@ -24,16 +25,9 @@ def read_flag(value: Any) -> Any:
     return FLAGS.get(value.lower(), value) if isinstance(value, str) else value
 
 
-def read_port(value: Any) -> Any:
-    return fields.port(value) if isinstance(value, str) else value
-
-
-def read_count(value: Any) -> Any:
-    return fields.count(value) if isinstance(value, str) else value
-
-
-def read_duration(value: Any) -> Any:
-    return fields.duration(value) if isinstance(value, str) else value
+def from_text(read: Callable[[str], object]) -> BeforeValidator:
+    """Convert a value that is written as one text. Lists and mappings stay as they are."""
+    return BeforeValidator(lambda value: read(value) if isinstance(value, str) else value)
 
 
 def joined(value: Any) -> Any:
@@ -51,20 +45,6 @@ def split_at_commas(value: Any) -> Any:
     return value
 
 
-def as_map(value: Any) -> Any:
-    """One digest for every version and architecture."""
-    return {"": value} if isinstance(value, str) else value
-
-
-def as_choice(value: Any) -> Any:
-    """`wheel` is short for `{wheel: true}`."""
-    return {value: "true"} if isinstance(value, str) else value
-
-
-def as_package(value: Any) -> Any:
-    return {"names": [value]} if isinstance(value, str) else value
-
-
 def _pattern(expression: str) -> Any:
     return Field(json_schema_extra={"pattern": f"^({expression})$"})
 
@@ -75,9 +55,9 @@ Host = Annotated[str, AfterValidator(fields.host)]
 CertificateName = Annotated[str, AfterValidator(fields.certificate_name)]
 Url = Annotated[str, AfterValidator(fields.url), _pattern("https?://[^/]+:[0-9]+/?")]
 Port = Annotated[
-    int, BeforeValidator(read_port), Field(json_schema_extra={"minimum": 1, "maximum": 65535})
+    int, from_text(fields.port), Field(json_schema_extra={"minimum": 1, "maximum": 65535})
 ]
-Count = Annotated[int, BeforeValidator(read_count), Field(json_schema_extra={"minimum": 1})]
+Count = Annotated[int, from_text(fields.count), Field(json_schema_extra={"minimum": 1})]
 RemotePath = Annotated[str, AfterValidator(fields.remote_path), _pattern(r"/[A-Za-z0-9._+@/-]+")]
 OwnDirectory = Annotated[
     str, AfterValidator(fields.own_directory), _pattern(r"/[A-Za-z0-9._+@/-]+")
@@ -110,7 +90,7 @@ OptionValue = Annotated[
 ]
 Duration = Annotated[
     timedelta,
-    BeforeValidator(read_duration),
+    from_text(fields.duration),
     WithJsonSchema(
         {
             "type": "string",

@@ -53,11 +53,7 @@ def client_listener_problem(url: MemberUrl, encrypted: bool) -> str:
         return why
     if encrypted and url.scheme == "http" and not url.is_loopback:
         return "would allow access without a certificate; write https, or set tls.mode to off"
-    return (
-        ""
-        if encrypted or url.scheme == "http"
-        else "needs certificates, but tls.mode is off; write http"
-    )
+    return "" if encrypted else wrong_scheme(url, encrypted)
 
 
 def peer_listener_problem(url: MemberUrl, encrypted: bool) -> str:
