@@ -70,32 +70,27 @@ def differing(
 
 
 def differs(file: FileSpec, host: FilesOfHost, recorded: RecordedState, renewed: set[str]) -> bool:
-    there = host.file(file.path)
     match file.content:
-        case Text(text) if there is not None and is_marker(text):
-            return attributes_differ(file, there) or without_last_run(there.text) != text
-        case Text(text) if text == GUARD and there is not None and there.sha256 == GUARD_SHA256:
-            return attributes_differ(file, there)
-        case Text() as text:
-            return attributes_differ(file, there) or there is None or there.sha256 != text.sha256
-        case AuthorityBundle(authorities):
-            return (
-                attributes_differ(file, there)
-                or there is None
-                or there.sha256 != bundle_hash(authorities, recorded)
-            )
-        case ProvidedFile() as given:
-            return (
-                attributes_differ(file, there)
-                or there is None
-                or not recorded.given.is_installed(given, there)
-            )
         case InstalledFile():
             return False
         case LeafCertificate():
             return file.path in renewed
         case LeafKey(certificate_path):
             return certificate_path in renewed
+    there = host.file(file.path)
+    if there is None or attributes_differ(file, there):
+        return True
+    match file.content:
+        case Text(text) if is_marker(text):
+            return without_last_run(there.text) != text
+        case Text(text) if text == GUARD and there.sha256 == GUARD_SHA256:
+            return False
+        case Text() as text:
+            return there.sha256 != text.sha256
+        case AuthorityBundle(authorities):
+            return there.sha256 != bundle_hash(authorities, recorded)
+        case ProvidedFile() as given:
+            return not recorded.given.is_installed(given, there)
         case _:
             assert_never(file.content)
 
@@ -121,6 +116,7 @@ def key_is_wrong(file: FileSpec, key: LeafKey, host: FilesOfHost, recorded: Reco
 
 
 def attributes_differ(file: FileSpec, there: FileObservation | None) -> bool:
+    """Local files have no wanted owner: they belong to the user who runs etcdpilot."""
     return (
         there is None or there.mode != file.mode or bool(file.owner and there.owner != file.owner)
     )

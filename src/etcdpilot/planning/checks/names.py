@@ -68,11 +68,8 @@ def warnings_of_names(wanted: ClusterSpec, observed: NamesObservation) -> tuple[
 
 def leads_to(target: SrvTarget, member: MemberSpec, observed: NamesObservation) -> bool:
     url = MemberUrl.parse(member.advertise_peer_urls[0])
-    if (url.scheme, url.port) != (target.scheme, target.port):
-        return False
-    return target.name == url.host.lower() or bool(
-        set(target.addresses) & set(observed.own.get(member.name, ()))
-    )
+    is_at_port = (url.scheme, url.port) == (target.scheme, target.port)
+    return is_at_port and shares(target, member, observed)
 
 
 def name_findings(wanted: ClusterSpec, observed: NamesObservation) -> tuple[Finding, ...]:
@@ -115,12 +112,9 @@ def missing(wanted: ClusterSpec, observed: NamesObservation) -> Iterator[Finding
 
 def near(member: MemberSpec, observed: NamesObservation) -> str:
     """A similar record, with the right address but another port or scheme."""
-    url, own = (
-        MemberUrl.parse(member.advertise_peer_urls[0]),
-        set(observed.own.get(member.name, ())),
-    )
+    url = MemberUrl.parse(member.advertise_peer_urls[0])
     for target in observed.targets:
-        if target.name == url.host or own & set(target.addresses):
+        if shares(target, member, observed):
             wrong = "its scheme differs" if target.scheme != url.scheme else "its port differs"
             return f"; there is {target.url}, {wrong}"
     return ""
@@ -142,7 +136,7 @@ def surplus(wanted: ClusterSpec, observed: NamesObservation) -> Iterator[Finding
 
 
 def shares(target: SrvTarget, member: MemberSpec, observed: NamesObservation) -> bool:
-    host = MemberUrl.parse(member.advertise_peer_urls[0]).host
+    host = MemberUrl.parse(member.advertise_peer_urls[0]).host.lower()
     return target.name == host or bool(
         set(target.addresses) & set(observed.own.get(member.name, ()))
     )

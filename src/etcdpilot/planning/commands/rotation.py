@@ -234,9 +234,7 @@ def rotation_plan(
         found,
         refusals=(*found.refusals, *unreachable_consumers(inputs), *stranded_consumers(inputs)),
     )
-    if allow_client_lockout or not drops_old_authority(found):
-        return found
-    if not old:
+    if allow_client_lockout or not old or not drops_old_authority(found):
         return found
     refusal = lockout_refusal(old, can_renew=signs_new(recorded))
     return replace(found, refusals=(*found.refusals, refusal))
@@ -272,9 +270,7 @@ def no_rotation_now(inputs: PlanningInput) -> Refusal | None:
         )
     for refusal in unreachable_refusals(wanted.names, inputs.observed):
         return replace(refusal, remedy=USE_REPAIR)
-    if refusal := as_found_refusal(inputs):
-        return refusal
-    return None
+    return as_found_refusal(inputs)
 
 
 def later_phases(

@@ -20,6 +20,7 @@ from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.steps import Step, WriteFiles
 from etcdpilot.planning.checks.certificates import due
+from etcdpilot.planning.checks.files import attributes_differ
 from etcdpilot.rendering.marker import is_marker, without_last_run
 
 # The cluster token is not a secret (docs/guide/security.md).
@@ -52,26 +53,21 @@ def change_of(
         return FileChange(member, file.path, "new")
     match file.content:
         case Text(text) if text != there.text:
-            also = "" if has_attributes(there, file) else f", was {attributes(there)}"
+            also = f", was {attributes(there)}" if attributes_differ(file, there) else ""
             before = without_last_run(there.text) if is_marker(text) else there.text
             return FileChange(member, file.path, f"changed{also}", unified(file.path, before, text))
         case LeafCertificate(spec) if why := due(spec, host.certificate(file.path), recorded, now):
             return FileChange(member, file.path, f"replaces the present certificate, because {why}")
         case ProvidedFile(path) as given if not recorded.given.is_installed(given, there):
             return FileChange(member, file.path, f"changed: {path}")
-        case AuthorityBundle() if has_attributes(there, file):
+        case AuthorityBundle() if not attributes_differ(file, there):
             return FileChange(member, file.path, "changed: the trusted CAs")
-        case _ if not has_attributes(there, file):
+        case _ if attributes_differ(file, there):
             return FileChange(
                 member, file.path, f"was {attributes(there)}, becomes {attributes(file)}"
             )
         case _:
             return FileChange(member, file.path, "replaced")
-
-
-def has_attributes(there: FileObservation, file: FileSpec) -> bool:
-    """Local files have no wanted owner: they belong to the user who runs etcdpilot."""
-    return there.mode == file.mode and file.owner in ("", there.owner)
 
 
 def attributes(file: FileObservation | FileSpec) -> str:
