@@ -73,12 +73,8 @@ async def require_safe_leases(
 async def cluster_version_reached(context: StepContext) -> None:
     """Some seconds after the last member has a new minor release, the leader raises the cluster
     version. Only then is that upgrade complete, and the next one may begin."""
-    statuses = (await ask(context.connection)).statuses
-    lines = {
-        name: Version.parse(each.value.version).line
-        for name, each in statuses
-        if isinstance(each, Known)
-    }
+    statuses = (await ask(context.connection)).answers
+    lines = {name: Version.parse(each.version).line for name, each in statuses.items()}
     line, wanted, clock = min(lines.values(), default=None), context.wanted.version, context.clock
     if line is None or wanted is None or wanted.line <= line:
         return

@@ -114,12 +114,8 @@ async def caught_up(name: str, context: StepContext) -> None:
     """Wait until it has received the writes that it missed."""
 
     async def behind() -> str:
-        statuses = (await ask(context.connection)).statuses
-        applied = {
-            other: status.value.raft_applied_index
-            for other, status in statuses
-            if isinstance(status, Known)
-        }
+        statuses = (await ask(context.connection)).answers
+        applied = {other: status.raft_applied_index for other, status in statuses.items()}
         if name in applied and max(applied.values()) - applied[name] <= LAGGING:
             return ""
         return f"waiting until {name} has caught up"

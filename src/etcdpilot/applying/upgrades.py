@@ -179,12 +179,8 @@ async def enable_downgrade(step: EnableDowngrade, context: StepContext) -> None:
         return ""
 
     async def newer() -> str:
-        statuses = (await ask(context.connection)).statuses
-        return ", ".join(
-            name
-            for name, status in statuses
-            if isinstance(status, Known) and stores_newer(status, line)
-        )
+        statuses = (await ask(context.connection)).answers
+        return ", ".join(name for name, status in statuses.items() if stores_newer(status, line))
 
     def too_late(names: str) -> ClusterFailed:
         return ClusterFailed(
@@ -290,6 +286,6 @@ async def downgrades(context: StepContext) -> dict[str, tuple[int, int]]:
     }
 
 
-def stores_newer(status: Known[MemberStatus], line: tuple[int, int]) -> bool:
-    stored = status.value.storage_version
+def stores_newer(status: MemberStatus, line: tuple[int, int]) -> bool:
+    stored = status.storage_version
     return bool(stored) and Version.parse(stored or "").line > line

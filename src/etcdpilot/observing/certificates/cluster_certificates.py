@@ -21,7 +21,6 @@ from etcdpilot.model.reports.certificate_rows import (
     CertificateRow,
     is_blocking,
 )
-from etcdpilot.model.reports.handshakes import Handshake
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.consumers import ConsumerSpec
@@ -303,9 +302,7 @@ async def look_at_listeners(
         targets[member.name, Purpose.PEER.value] = HandshakeTarget(
             member.advertise_peer_urls[0], trusted
         )
-    met: list[Handshake] = list(
-        await asyncio.gather(*(shake_hands(each) for each in targets.values()))
-    )
+    met = await asyncio.gather(*map(shake_hands, targets.values()))
     return {
         place: read_certificate(answer.chain[0])
         for place, answer in zip(targets, met, strict=True)

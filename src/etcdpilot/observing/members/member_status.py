@@ -68,14 +68,7 @@ async def ask(connection: ClusterConnection, patience: float = ANSWER_SECONDS) -
     observed = await ask_all(connection, listening, within)
     if patience >= DECIDING_SECONDS or connection.without_quorum:
         connection.without_quorum = not observed.answers
-    # A member that uses the other scheme answers with an error at once. One that hangs is not
-    # asked again.
-    other_scheme = {
-        name
-        for name, status in observed.statuses
-        if name in listening and may_use_other_scheme(name, status, connection)
-    }
-    if await redetect_schemes(connection, other_scheme, within):
+    if await corrects_schemes(connection, observed.statuses, listening, within):
         return await ask_all(connection, listening, within)
     return observed
 
@@ -92,12 +85,7 @@ async def ask_only(connection: ClusterConnection, names: tuple[str, ...]) -> Etc
     within = time_to_answer(connection, ANSWER_SECONDS)
     await redetect_schemes(connection, connection.changed_scheme & listening, within)
     statuses = await statuses_of(connection, known, listening, within, once_it_follows=True)
-    other_scheme = {
-        name
-        for name, each in statuses
-        if name in listening and may_use_other_scheme(name, each, connection)
-    }
-    if await redetect_schemes(connection, other_scheme, within):
+    if await corrects_schemes(connection, statuses, listening, within):
         statuses = await statuses_of(connection, known, listening, within, once_it_follows=True)
     return EtcdObservation(Unknown("it was not asked"), statuses)
 
@@ -123,16 +111,18 @@ async def redetect_schemes(connection: ClusterConnection, names: Set[str], withi
     return any(await asyncio.gather(*(connection.redetect_scheme(name, within) for name in names)))
 
 
-def may_use_other_scheme(
-    name: str, status: Known[MemberStatus] | Unknown, connection: ClusterConnection
+async def corrects_schemes(
+    connection: ClusterConnection, statuses: Statuses, listening: Set[str], within: float
 ) -> bool:
-    """A member that is known to change its scheme is always asked: on a busy machine its error may
-    come too late."""
-    if isinstance(status, OfFormerCluster):
-        return False
-    return isinstance(status, Unknown) and (
-        status.kind is not NoAnswer.HANGING or name in connection.maybe_plain
-    )
+    """A member that uses the other scheme answers with an error at once. One that hangs is asked
+    again only if it is known to change its scheme: on a busy machine its error may come late."""
+    suspects = {
+        name
+        for name, status in statuses
+        if isinstance(status, Unknown) and not isinstance(status, OfFormerCluster)
+        if status.kind is not NoAnswer.HANGING or name in connection.maybe_plain
+    }
+    return await redetect_schemes(connection, suspects & listening, within)
 
 
 async def ask_all(

@@ -7,6 +7,7 @@ import secrets
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from etcdpilot.backups.source import choose_source
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.health import Proof, ProofOf
 from etcdpilot.state.directory import StateFolder
@@ -24,9 +25,9 @@ async def check_access(cluster: MaintainedCluster) -> tuple[Proof, ...]:
     async with cluster.opened() as context:
         if cluster.wanted.abilities.uses_ssh:
             names = [member.name for member in cluster.wanted.members]
-            logins = (proof(ProofOf.LOG_IN, name, log_in(context, name)) for name in names)
+            logins = (proof(ProofOf.LOG_IN, name, context.hosts.reach(name)) for name in names)
             found += await asyncio.gather(*logins)
-        found.append(await proof("ask the members", "", ask_members(context)))
+        found.append(await proof("ask the members", "", choose_source(context.connection)))
         if cluster.wanted.has_hosts:
             where = "in Kubernetes" if cluster.wanted.pods else "on its hosts"
             found.append(await proof(f"recognise the cluster {where}", "", plan(context)))
@@ -35,22 +36,12 @@ async def check_access(cluster: MaintainedCluster) -> tuple[Proof, ...]:
     return tuple(found)
 
 
-async def proof(what: str, where: str, trying: Awaitable[None]) -> Proof:
+async def proof(what: str, where: str, trying: Awaitable[object]) -> Proof:
     try:
         await trying
     except EtcdpilotError as error:
         return Proof(what, where, False, error.whole)
     return Proof(what, where, True)
-
-
-async def log_in(context: ClusterContext, name: str) -> None:
-    await context.hosts.reach(name)
-
-
-async def ask_members(context: ClusterContext) -> None:
-    from etcdpilot.backups.source import choose_source
-
-    await choose_source(context.connection)
 
 
 async def plan(context: ClusterContext) -> None:
