@@ -5,7 +5,7 @@ It asks only for metrics that every release of etcd has, and for those of `monit
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from etcdpilot.diagnosing.thresholds import (
@@ -38,11 +38,11 @@ class Panel:
 
     title: str
     about: str
-    unit: str
-    queries: tuple[tuple[str, str], ...]
+    queries: Mapping[str, str]
     steps: Steps = ((GREEN, None),)
     words: tuple[tuple[str, str], ...] = ()  # shown in place of values
     shows_name: bool = False
+    unit: str = "none"
 
 
 def dashboard_document(cluster: MonitoredCluster, *, export: bool = True) -> dict[str, Any]:
@@ -134,7 +134,7 @@ def panel_document(panel: Panel, kind: str, number: int) -> dict[str, Any]:
                 "instant": kind == "stat",
                 "range": kind != "stat",
             }
-            for place, (legend, query) in enumerate(panel.queries)
+            for place, (legend, query) in enumerate(panel.queries.items())
         ],
         "fieldConfig": {"defaults": defaults, "overrides": []},
         "options": options,
@@ -150,31 +150,28 @@ def member_tiles(cluster: MonitoredCluster) -> Iterator[Panel]:
     yield Panel(
         "Failures tolerated",
         "How many more members may fail before the cluster refuses writes.",
-        "none",
-        (("", f"{working} - floor({voters} / 2) - 1"),),
+        {"": f"{working} - floor({voters} / 2) - 1"},
         ((RED, None), (GREEN, 1 if usual else 0)),
     )
     yield Panel(
         "Members",
         "Whether Prometheus reaches them.",
-        "none",
-        (("{{member}}", of("up")),),
+        {"{{member}}": of("up")},
         ((RED, None), (GREEN, 1)),
         (("0", "down"), ("1", "up")),
     )
     yield Panel(
         "Leader",
         "It receives all writes.",
-        "none",
-        (("{{member}}", f"{of('etcd_server_is_leader')} == 1"),),
+        {"{{member}}": f"{of('etcd_server_is_leader')} == 1"},
         shows_name=True,
     )
     yield Panel(
         "Quota in use",
         "Of the fullest database. At its quota, the whole cluster refuses writes.",
-        "percentunit",
-        (("", f"max({of(SIZE)} / {of(QUOTA)})"),),
+        {"": f"max({of(SIZE)} / {of(QUOTA)})"},
         ((GREEN, None), (YELLOW, QUOTA_WARNING), (RED, QUOTA_ERROR)),
+        unit="percentunit",
     )
 
 
@@ -183,18 +180,16 @@ def export_tiles(cluster: MonitoredCluster) -> Iterator[Panel]:
     yield Panel(
         "Findings",
         f"Errors and warnings of doctor. To see them: {cluster.line(Command('doctor'))}",
-        "none",
-        (
-            ("errors", f'etcdpilot_findings{{cluster="{cluster.name}", severity="critical"}}'),
-            ("warnings", f'etcdpilot_findings{{cluster="{cluster.name}", severity="warning"}}'),
-        ),
+        {
+            "errors": f'etcdpilot_findings{{cluster="{cluster.name}", severity="critical"}}',
+            "warnings": f'etcdpilot_findings{{cluster="{cluster.name}", severity="warning"}}',
+        },
         ((GREEN, None), (YELLOW, 1)),
     )
     yield Panel(
         "Alarms",
         "With any alarm, the cluster refuses writes.",
-        "none",
-        (("{{type}}", of.recorded("etcdpilot_alarms")),),
+        {"{{type}}": of.recorded("etcdpilot_alarms")},
         ((GREEN, None), (RED, 1)),
     )
     if any(target.secure for target in cluster.targets):
@@ -202,31 +197,30 @@ def export_tiles(cluster: MonitoredCluster) -> Iterator[Panel]:
         yield Panel(
             "First certificate expires in",
             f"All of them: {cluster.line(Command('pki status'))}",
-            "s",
-            (("", f"min({expires}) - time()"),),
+            {"": f"min({expires}) - time()"},
             ((RED, None), (YELLOW, 14 * DAY), (GREEN, 30 * DAY)),
+            unit="s",
         )
     if cluster.managed:
         yield Panel(
             "Newest backup",
             "Age of the newest verified backup. 56 years: there is none.",
-            "s",
-            (("", f"time() - {of.recorded('etcdpilot_backup_timestamp_seconds')}"),),
+            {"": f"time() - {of.recorded('etcdpilot_backup_timestamp_seconds')}"},
             ((GREEN, None), (RED, OLDEST_BACKUP.total_seconds())),
+            unit="s",
         )
         yield Panel(
             "Last test restore",
             "Time since a backup was restored as a test. 56 years: never.",
-            "s",
-            (("", f"time() - {of.recorded('etcdpilot_restore_test_timestamp_seconds')}"),),
+            {"": f"time() - {of.recorded('etcdpilot_restore_test_timestamp_seconds')}"},
             ((GREEN, None), (YELLOW, 90 * DAY)),
+            unit="s",
         )
     if len(cluster.targets) > 1:
         yield Panel(
             "Same data",
             "Whether all members hold the same keys and values.",
-            "none",
-            (("", of.recorded("etcdpilot_data_equal")),),
+            {"": of.recorded("etcdpilot_data_equal")},
             ((RED, None), (GREEN, 1)),
             (("0", "no"), ("1", "yes")),
         )
@@ -237,34 +231,28 @@ def graphs_of(cluster: MonitoredCluster) -> Iterator[Panel]:
     yield Panel(
         "Requests",
         "By method, of all members together.",
-        "reqps",
-        (
-            (
-                "{{grpc_method}}",
-                f"topk(8, sum by (grpc_method) ({recent(of('grpc_server_started_total'))}))",
-            ),
-        ),
+        {
+            "{{grpc_method}}": f"topk(8, sum by (grpc_method) ({recent(of('grpc_server_started_total'))}))"
+        },
+        unit="reqps",
     )
     yield Panel(
         "Changes",
         "Keys that were written and deleted, as the leader and all others apply them.",
-        "ops",
-        (
-            ("puts", f"max({recent(of('etcd_mvcc_put_total'))})"),
-            ("deletes", f"max({recent(of('etcd_mvcc_delete_total'))})"),
-        ),
+        {
+            "puts": f"max({recent(of('etcd_mvcc_put_total'))})",
+            "deletes": f"max({recent(of('etcd_mvcc_delete_total'))})",
+        },
+        unit="ops",
     )
     yield Panel(
         "Traffic with clients",
         "What members send and receive.",
-        "Bps",
-        tuple(
-            (
-                f"{{{{member}}}} {name}",
-                f"{recent(of(f'etcd_network_client_grpc_{name}_bytes_total'))}",
-            )
+        {
+            f"{{{{member}}}} {name}": recent(of(f"etcd_network_client_grpc_{name}_bytes_total"))
             for name in ("sent", "received")
-        ),
+        },
+        unit="Bps",
     )
     yield slowest(
         of,
@@ -293,43 +281,39 @@ def graphs_of(cluster: MonitoredCluster) -> Iterator[Panel]:
         "Database",
         "Size of the file, and what is in use inside. "
         f"`{cluster.line(Command('defrag'))}` returns the rest.",
-        "bytes",
-        (("{{member}}", of(SIZE)), ("{{member}} in use", of(USED)), ("quota", f"min({of(QUOTA)})")),
+        {"{{member}}": of(SIZE), "{{member}} in use": of(USED), "quota": f"min({of(QUOTA)})"},
+        unit="bytes",
     )
     yield Panel(
         "Leader changes",
         f"Within 15 minutes. {MANY_ELECTIONS} are too many.",
-        "none",
-        (("{{member}}", f"increase({of('etcd_server_leader_changes_seen_total')}[15m])"),),
+        {"{{member}}": f"increase({of('etcd_server_leader_changes_seen_total')}[15m])"},
         ((GREEN, None), (RED, MANY_ELECTIONS)),
     )
     yield Panel(
         "Waiting writes",
         "Proposals that a quorum has not committed yet.",
-        "none",
-        (("{{member}}", of("etcd_server_proposals_pending")),),
+        {"{{member}}": of("etcd_server_proposals_pending")},
         ((GREEN, None), (RED, MANY_PENDING)),
     )
     yield Panel(
         "Processor",
         "Seconds of processor time a second: 1 is one core.",
-        "none",
-        (("{{member}}", recent(of("process_cpu_seconds_total"))),),
+        {"{{member}}": recent(of("process_cpu_seconds_total"))},
     )
     yield Panel(
         "Memory",
         "In use by etcd.",
-        "bytes",
-        (("{{member}}", of("process_resident_memory_bytes")),),
+        {"{{member}}": of("process_resident_memory_bytes")},
+        unit="bytes",
     )
     yield Panel(
         "Keys and watchers",
         "",
-        "none",
-        (
-            ("keys", f"max({of('etcd_debugging_mvcc_keys_total')})"),
-            ("{{member}} watchers", of("etcd_debugging_mvcc_watcher_total")),
-        ),
+        {
+            "keys": f"max({of('etcd_debugging_mvcc_keys_total')})",
+            "{{member}} watchers": of("etcd_debugging_mvcc_watcher_total"),
+        },
     )
 
 
@@ -343,5 +327,9 @@ def slowest(
     buckets = f"sum by (le, member) (rate({of(metric + '_bucket')}[{period}]))"
     query = f"histogram_quantile(0.99, {buckets})"
     return Panel(
-        f"{title}: slowest 1 %", about, "s", (("{{member}}", query),), ((GREEN, None), (RED, limit))
+        f"{title}: slowest 1 %",
+        about,
+        {"{{member}}": query},
+        ((GREEN, None), (RED, limit)),
+        unit="s",
     )

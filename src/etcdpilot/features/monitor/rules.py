@@ -66,8 +66,8 @@ class Alert:
     severity: str
     summary: str
     description: str
-    command: str
     codes: tuple[str, ...] = ()
+    command: str = ""  # to type next, unless that is `doctor`
 
 
 def rules_document(cluster: MonitoredCluster, *, export: bool = True) -> dict[str, Any]:
@@ -101,7 +101,7 @@ def alert_document(alert: Alert, cluster: MonitoredCluster) -> dict[str, Any]:
         "annotations": {
             "summary": alert.summary,
             "description": alert.description,
-            "command": alert.command,
+            "command": alert.command or cluster.line(Command("doctor")),
         },
     }
 
@@ -170,7 +170,6 @@ def member_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         CRITICAL,
         f"{cluster.name} has no quorum and refuses writes.",
         "Too few members work, or Prometheus cannot reach them.",
-        cluster.line(Command("doctor")),
         ("CLU-003", "CLU-022"),
     )
     yield Alert(
@@ -180,7 +179,6 @@ def member_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         CRITICAL,
         f"If one more member of {cluster.name} fails, it refuses writes.",
         "At least one member is down or has no connection to the others.",
-        cluster.line(Command("doctor")),
         ("CLU-004",),
     )
     yield Alert(
@@ -192,19 +190,18 @@ def member_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         "It does not answer, or has no connection to the other members. If its machine is gone for good: "
         f"{cluster.line(Command('member replace {}', member))}. If it was removed, write the configuration of "
         f"Prometheus again: {cluster.line(Command('monitor scrape'))}",
-        cluster.line(Command("apply") if cluster.managed else Command("doctor")),
         ("CLU-004", "DATA-001"),
+        command=cluster.line(Command("apply") if cluster.managed else Command("doctor")),
     )
     yield elections_alert(cluster)
     restarts = f"changes({of('process_start_time_seconds')}[15m])"
     yield Alert(
         "EtcdManyRestarts",
-        f"max {EACH} ({restarts}) >= {2 * MANY_RESTARTS}",  # some changes need two or three
+        f"max {EACH} ({restarts}) >= {2 * MANY_RESTARTS}",
         timedelta(),
         WARNING,
         "{{ $labels.member }} restarts again and again.",
         "It started {{ $value }} times within 15 minutes. Its log says why it ended.",
-        cluster.line(Command("doctor")),
         ("HOST-003",),
     )
     versions = f"count by (cluster, server_version) ({of('etcd_server_version')})"
@@ -215,8 +212,8 @@ def member_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         WARNING,
         f"The members of {cluster.name} run different releases of etcd.",
         "This is meant for the time of an upgrade only.",
-        cluster.line(Command("apply") if cluster.managed else Command("status")),
         ("VER-002",),
+        command=cluster.line(Command("apply") if cluster.managed else Command("status")),
     )
 
 
@@ -236,7 +233,6 @@ def elections_alert(cluster: MonitoredCluster) -> Alert:
         f"The leader of {cluster.name} changes often.",
         f"It changed {{{{ $value | humanize }}}} times within {period}. Slow disks, a slow network and busy "
         "processors cause this. During an election, etcd accepts no writes.",
-        cluster.line(Command("doctor")),
         ("CLU-012",),
     )
 
@@ -258,7 +254,6 @@ def speed_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
             f"{what} p99 is above {slow * 1000:.0f} ms, or it takes more than "
             f"{recommended * 1000:.0f} ms on average. When disks stall, the cluster elects a new leader. Give etcd an "
             "SSD of its own, and check what else writes to this disk.",
-            cluster.line(Command("doctor")),
             ("DISK-002", "CLU-013"),
         )
     enough = f"sum {EACH} (increase({of(ROUND_TRIP + '_count')}[15m])) >= 20"
@@ -269,7 +264,6 @@ def speed_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         WARNING,
         "Messages between {{ $labels.member }} and other members take long.",
         f"Peer round trip p90 is above {SLOW_ROUND_TRIP * 1000:.0f} ms. Each write needs one.",
-        cluster.line(Command("doctor")),
         ("CLU-019",),
     )
     yield Alert(
@@ -280,8 +274,8 @@ def speed_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         "Writes wait at {{ $labels.member }}.",
         "{{ $value }} writes wait to be committed. The cluster gets more of them than its disks and its network can "
         "handle.",
-        cluster.line(Command("top")),
         ("CLU-020",),
+        command=cluster.line(Command("top")),
     )
     yield Alert(
         "EtcdFewFiles",
@@ -291,7 +285,6 @@ def speed_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         "{{ $labels.member }} runs out of files.",
         "etcd has {{ $value | humanizePercentage }} of the files and connections open that it may open. At the limit it "
         "accepts no connections any more. Raise `LimitNOFILE` in its service.",
-        cluster.line(Command("doctor")),
         ("HOST-002",),
     )
 
@@ -320,8 +313,8 @@ def space_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         WARNING,
         "The database of {{ $labels.member }} fills {{ $value | humanizePercentage }} of its quota.",
         f"{full} Defragmentation returns what is free inside.",
-        cluster.line(Command("defrag")),
         ("DATA-006",),
+        command=cluster.line(Command("defrag")),
     )
     yield Alert(
         "EtcdDatabaseNearlyFull",
@@ -330,8 +323,8 @@ def space_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         CRITICAL,
         "The database of {{ $labels.member }} fills {{ $value | humanizePercentage }} of its quota.",
         f"{full} Free space now.",
-        cluster.line(Command("recover nospace")),
         ("DATA-006",),
+        command=cluster.line(Command("recover nospace")),
     )
     period, ahead = span(GROWTH_PERIOD), f"{FULL_SOON.total_seconds():.0f}"
     grown = f"max {EACH} (predict_linear({of(USED)}[{period}], {ahead}))"
@@ -342,7 +335,7 @@ def space_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         WARNING,
         f"The database of {{{{ $labels.member }}}} will be full in less than {FULL_SOON.days} days.",
         f"It grows as it did in the last {period}. Find out which keys grow, and delete those that are not needed.",
-        cluster.line(Command("top")),
+        command=cluster.line(Command("top")),
     )
     yield Alert(
         "EtcdDatabaseFragmented",
@@ -352,8 +345,8 @@ def space_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         "Much of the database of {{ $labels.member }} is free space.",
         "{{ $value | humanizePercentage }} of it. Free space counts towards the quota, and makes backups and restarts "
         "slower.",
-        cluster.line(Command("defrag")),
         ("DATA-007",),
+        command=cluster.line(Command("defrag")),
     )
 
 
@@ -369,7 +362,7 @@ def monitoring_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         WARNING,
         f"Prometheus has no metrics of {{{{ $labels.member }}}} ({cluster.name}).",
         "Its configuration lacks the member, or names another port. Write the configuration again.",
-        cluster.line(Command("monitor scrape")),
+        command=cluster.line(Command("monitor scrape")),
     )
 
 
@@ -433,7 +426,7 @@ def export_alerts(cluster: MonitoredCluster, known: tuple[str, ...]) -> Iterator
         WARNING,
         f"There is no recent backup of {cluster.name}.",
         f"The newest verified backup is older than {OLDEST_BACKUP.days} days, or there is none.",
-        cluster.line(Command("backup save")),
+        command=cluster.line(Command("backup save")),
     )
     looked = of.recorded("etcdpilot_look_timestamp_seconds")
     yield Alert(
@@ -443,7 +436,7 @@ def export_alerts(cluster: MonitoredCluster, known: tuple[str, ...]) -> Iterator
         WARNING,
         f"Alarms, certificates and backups of {cluster.name} are not monitored.",
         f"The metrics of {mention('monitor export')} are missing or old. Start it, and see that Prometheus reaches it.",
-        cluster.line(Command("monitor export")),
+        command=cluster.line(Command("monitor export")),
     )
 
 
@@ -458,5 +451,5 @@ def of_finding(
         "",
         f"{cluster.name}, {{{{ $labels.member }}}}: {{{{ $labels.title }}}}.",
         f"{description} More: {cluster.line(Command('doctor'))}",
-        "{{ $labels.remedy }}",
+        command="{{ $labels.remedy }}",
     )
