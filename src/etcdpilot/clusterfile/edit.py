@@ -17,6 +17,7 @@ import yaml
 
 from etcdpilot.clusterfile.defaults import listen_address
 from etcdpilot.clusterfile.load import load
+from etcdpilot.clusterfile.loaded import FilePlace
 from etcdpilot.clusterfile.yamltree import Path, Value, read_tree
 from etcdpilot.libs.yaml_text import (
     Setting,
@@ -42,29 +43,27 @@ from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.pods import numbered_members
 
 RELEASE = re.compile(r"\d+\.\d+\.\d+")
+HERE = FilePlace("cluster.yaml", ".")
 
 
-def with_edit(
-    text: str, edit: SpecEdit, *, file_name: str = "cluster.yaml", folder: str = "."
-) -> str:
+def with_edit(text: str, edit: SpecEdit, place: FilePlace = HERE) -> str:
     """Return the file with the edit of a remedy."""
-    place = {"file_name": file_name, "folder": folder}
     if edit.member and not edit.key:
-        return remove_member(text, edit.member, **place)
+        return remove_member(text, edit.member, place)
     if edit.member and edit.key == "host":
-        return set_host(text, edit.member, str(edit.value), **place)
+        return set_host(text, edit.member, str(edit.value), place)
     if edit.member:
-        return set_member(text, edit.member, edit.key, edit.value, **place)
+        return set_member(text, edit.member, edit.key, edit.value, place)
     if edit.key == "etcd.version":
-        return set_version(text, str(edit.value), **place)
+        return set_version(text, str(edit.value), place)
     *sections, key = edit.key.split(".")
     if sections == ["etcd", "options"] and edit.value is None:
-        return remove_option(text, key, **place)
-    return set_value(text, (*sections, key), edit.value, **place)
+        return remove_option(text, key, place)
+    return set_value(text, (*sections, key), edit.value, place)
 
 
 def set_value(
-    text: str, path: tuple[str, ...], setting: Setting | None, *, file_name: str, folder: str
+    text: str, path: tuple[str, ...], setting: Setting | None, place: FilePlace = HERE
 ) -> str:
     """Return the file with this value, below sections that are added. None removes the key."""
 
@@ -75,48 +74,44 @@ def set_value(
         _assign(value, path[-1], setting)
 
     new = without_value(text, path) if setting is None else with_value(text, path, setting)
-    return _edited(text, new, wanted, file_name, folder)
+    return _edited(text, new, wanted, place)
 
 
-def add_member(
-    text: str, member: Mapping[str, Setting], *, file_name: str = "cluster.yaml", folder: str = "."
-) -> str:
+def add_member(text: str, member: Mapping[str, Setting], place: FilePlace = HERE) -> str:
     """The file with one more member, `{"name": "etcd-3", "host": "10.0.1.13"}`, in the style of the
     last one."""
-    names = [each.name for each in load(text, file_name, folder).spec.members]
+    names = [each.name for each in load(text, *place).spec.members]
     if _is_counted(text):
-        return _with_members(text, [*({"name": x} for x in names), member], file_name, folder)
+        return _with_members(text, [*({"name": x} for x in names), member], place)
 
     def wanted(value: Any) -> None:
         value["members"].append(_as_read(member))
 
-    return _edited(text, _insert_item(text, member), wanted, file_name, folder)
+    return _edited(text, _insert_item(text, member), wanted, place)
 
 
-def remove_member(
-    text: str, name: str, *, file_name: str = "cluster.yaml", folder: str = "."
-) -> str:
+def remove_member(text: str, name: str, place: FilePlace = HERE) -> str:
     """The file without that member; comments around its entry stay, those within it go."""
-    spec = load(text, file_name, folder).spec
-    place = _position(text, name, file_name)
+    spec = load(text, *place).spec
+    position = _position(text, name, place)
     if len(spec.members) == 1:
         remedy = Remedy("To stop the cluster, run:", Command("down"))
         raise SpecError(
-            f"{name} is the only member of {file_name}.",
+            f"{name} is the only member of {place.name}.",
             why="A cluster needs at least one member.",
             remedy=remedy,
         )
     if _is_counted(text):
         staying = [{"name": each.name} for each in spec.members if each.name != name]
-        return _with_members(text, staying, file_name, folder)
+        return _with_members(text, staying, place)
     if spec.abilities.picks_ports:
-        for member in spec.members[place + 1 :]:
-            text = _with_ports(text, member, file_name, folder)
+        for member in spec.members[position + 1 :]:
+            text = _with_ports(text, member, place)
 
     def wanted(value: Any) -> None:
-        del value["members"][place]
+        del value["members"][position]
 
-    return _edited(text, _remove_item(text, place), wanted, file_name, folder)
+    return _edited(text, _remove_item(text, position), wanted, place)
 
 
 def _is_counted(text: str) -> bool:
@@ -124,9 +119,7 @@ def _is_counted(text: str) -> bool:
     return isinstance(value_of(root_of(text), "members"), yaml.ScalarNode)
 
 
-def _with_members(
-    text: str, members: Sequence[Mapping[str, Setting]], file_name: str, folder: str
-) -> str:
+def _with_members(text: str, members: Sequence[Mapping[str, Setting]], place: FilePlace) -> str:
     """In place of the short form: another number if that says the same, and otherwise a list."""
     is_numbered = list(members) == [{"name": name} for name in numbered_members(len(members))]
     count, node = str(len(members)), value_of(root_of(text), "members")
@@ -136,15 +129,15 @@ def _with_members(
         value["members"] = count if is_numbered else [_as_read(each) for each in members]
 
     new = text[: node.start_mark.index] + setting + text[end_of(node) :]
-    return _edited(text, new, wanted, file_name, folder)
+    return _edited(text, new, wanted, place)
 
 
-def _with_ports(text: str, member: MemberSpec, file_name: str, folder: str) -> str:
+def _with_ports(text: str, member: MemberSpec, place: FilePlace) -> str:
     """Write the ports of a local member. Without them, they depend on its place in the file."""
     ports = {"client-port": member.listen_client_urls, "peer-port": member.listen_peer_urls}
     for key, urls in ports.items():
         port = MemberUrl.parse(urls[0]).port
-        text = set_member(text, member.name, key, port, file_name=file_name, folder=folder)
+        text = set_member(text, member.name, key, port, place)
     return text
 
 
@@ -153,29 +146,24 @@ def set_member(
     name: str,
     key: str,
     setting: str | int | tuple[str, ...] | None,
-    *,
-    file_name: str = "cluster.yaml",
-    folder: str = ".",
+    place: FilePlace = HERE,
 ) -> str:
     """The file with one key of one member changed, added, or (with None) removed: host, retire,
     client-port, …"""
-    load(text, file_name, folder)
-    place = _position(text, name, file_name)
+    node = _entry(text, name, place)
 
     def wanted(value: Any) -> None:
-        _assign(value["members"][place], key, setting)
+        _assign(value["members"][_position(text, name, place)], key, setting)
 
-    node = value_of(value_of(root_of(text), "members"), place)
-    return _edited(text, set_key(text, node, key, setting), wanted, file_name, folder)
+    return _edited(text, set_key(text, node, key, setting), wanted, place)
 
 
-def set_host(text: str, name: str, host: str, *, file_name: str, folder: str) -> str:
+def set_host(text: str, name: str, host: str, place: FilePlace = HERE) -> str:
     """The file with another machine for one member. URLs that name the old one, as `adopt` writes
     them, name the new one."""
-    load(text, file_name, folder)
-    entry = value_of(value_of(root_of(text), "members"), _position(text, name, file_name))
+    entry = _entry(text, name, place)
     old = value_of(entry, "host")
-    text = set_member(text, name, "host", host, file_name=file_name, folder=folder)
+    text = set_member(text, name, "host", host, place)
     for key, urls in entry.value:
         if (
             old is None
@@ -191,25 +179,22 @@ def set_host(text: str, name: str, host: str, *, file_name: str, folder: str) ->
             moved = tuple(
                 str(url) for url in after if url.host == "0.0.0.0" or url.port not in everywhere
             )
-            text = set_member(text, name, key.value, moved, file_name=file_name, folder=folder)
+            text = set_member(text, name, key.value, moved, place)
     return text
 
 
-def move_member(text: str, name: str, host: str, *, file_name: str, folder: str) -> str:
+def move_member(text: str, name: str, host: str, place: FilePlace = HERE) -> str:
     """The file with another address for one member. If etcd's address is not the one to log in to,
     only etcd's changes."""
-    load(text, file_name, folder)
-    entry = value_of(value_of(root_of(text), "members"), _position(text, name, file_name))
+    entry = _entry(text, name, place)
     if value_of(entry, "address") is None:
-        return set_member(text, name, "host", host, file_name=file_name, folder=folder)
+        return set_member(text, name, "host", host, place)
     login = value_of(entry, "host")
     address = None if login is not None and login.value == host else host
-    return set_member(text, name, "address", address, file_name=file_name, folder=folder)
+    return set_member(text, name, "address", address, place)
 
 
-def set_version(
-    text: str, version: str, *, file_name: str = "cluster.yaml", folder: str = "."
-) -> str:
+def set_version(text: str, version: str, place: FilePlace = HERE) -> str:
     """The file with another etcd.version. Options that have another name in that release are
     renamed.
 
@@ -233,12 +218,10 @@ def set_version(
         new = set_key(text, root, "etcd", {"version": version})
     for path in _option_paths(root):
         new = _translate(new, path, release)
-    return _edited(text, new, wanted, file_name, folder)
+    return _edited(text, new, wanted, place)
 
 
-def set_source_directory(
-    text: str, directory: str, *, file_name: str = "cluster.yaml", folder: str = "."
-) -> str:
+def set_source_directory(text: str, directory: str, place: FilePlace = HERE) -> str:
     """The file with another etcd.source.directory. Raises SpecError if it names another kind of
     source."""
     etcd = value_of(root_of(text), "etcd")
@@ -247,24 +230,20 @@ def set_source_directory(
     has_directory = isinstance(source, yaml.MappingNode) and value_of(source, "directory")
     if not (has_no_source or has_directory):
         raise SpecError(
-            f"{file_name} does not take etcd from a directory.",
+            f"{place.name} does not take etcd from a directory.",
             remedy="In its section `etcd`, replace `source` with this line, or add the line if there is no "
             f"`source`:\n    source: {{directory: {directory}}}",
         )
     path = ("etcd", "source", "directory")
-    return set_value(text, path, directory, file_name=file_name, folder=folder)
+    return set_value(text, path, directory, place)
 
 
-def set_option(
-    text: str, name: str, setting: Setting, *, file_name: str = "cluster.yaml", folder: str = "."
-) -> str:
+def set_option(text: str, name: str, setting: Setting, place: FilePlace = HERE) -> str:
     """The file with this option of etcd under etcd.options, which is added if there is none."""
-    return set_value(text, ("etcd", "options", name), setting, file_name=file_name, folder=folder)
+    return set_value(text, ("etcd", "options", name), setting, place)
 
 
-def remove_option(
-    text: str, name: str, *, file_name: str = "cluster.yaml", folder: str = "."
-) -> str:
+def remove_option(text: str, name: str, place: FilePlace = HERE) -> str:
     """The file without this option of etcd, for the cluster and for every member."""
     paths = [path for path in _option_paths(root_of(text)) if name in _options_at(text, path)]
     # An empty block is no mapping, so it goes with its last option.
@@ -277,16 +256,10 @@ def remove_option(
     new = text
     for *owner, key in gone:
         new = set_key(new, _at(root_of(new), tuple(owner)), str(key), None)
-    return _edited(text, new, wanted, file_name, folder)
+    return _edited(text, new, wanted, place)
 
 
-def set_backup(
-    text: str,
-    settings: Mapping[str, Setting],
-    *,
-    file_name: str = "cluster.yaml",
-    folder: str = ".",
-) -> str:
+def set_backup(text: str, settings: Mapping[str, Setting], place: FilePlace = HERE) -> str:
     """The file with these keys of its section `backup`, which is added if there is none."""
 
     def wanted(value: Any) -> None:
@@ -304,12 +277,10 @@ def set_backup(
             new = set_key(new, section, key, setting)
         else:
             new = set_key(new, root_of(new), "backup", {key: setting})
-    return _edited(text, new, wanted, file_name, folder)
+    return _edited(text, new, wanted, place)
 
 
-def remove_schedule(
-    text: str, key: str = "schedule", *, file_name: str = "cluster.yaml", folder: str = "."
-) -> str:
+def remove_schedule(text: str, key: str = "schedule", *, place: FilePlace = HERE) -> str:
     """The file without `schedule` or `on-members` in its section `backup`, and without this section
     if it is empty then."""
     path: tuple[str, ...] = ("backup", key)
@@ -317,7 +288,7 @@ def remove_schedule(
         return text
     while len(path) > 1 and len(_at(root_of(text), path[:-1]).value) == 1:
         path = path[:-1]
-    return set_value(text, path, None, file_name=file_name, folder=folder)
+    return set_value(text, path, None, place)
 
 
 def _option_paths(root: Any) -> tuple[Path, ...]:
@@ -376,7 +347,7 @@ def _translated(options: dict[str, Any], release: Version | None) -> dict[str, A
     return translated(options, release)
 
 
-def _edited(text: str, new: str, wanted: Callable[[Any], None], file_name: str, folder: str) -> str:
+def _edited(text: str, new: str, wanted: Callable[[Any], None], place: FilePlace) -> str:
     """Return the new text, after checking that it is valid and has exactly the wanted change."""
     before = read_tree(text)
     value: Value = copy.deepcopy(before.value)
@@ -390,20 +361,26 @@ def _edited(text: str, new: str, wanted: Callable[[Any], None], file_name: str, 
     if not is_edited:
         remedy = "Change the entry in the file yourself, then run the same command again."
         raise SpecError(
-            f"{file_name} is written in a way that etcdpilot cannot edit.", remedy=remedy
+            f"{place.name} is written in a way that etcdpilot cannot edit.", remedy=remedy
         )
-    load(new, file_name, folder)
+    load(new, *place)
     return new
 
 
-def _position(text: str, name: str, file_name: str) -> int:
+def _entry(text: str, name: str, place: FilePlace) -> Any:
+    """Return the node of a member, after checking that the file is valid."""
+    load(text, *place)
+    return _at(root_of(text), ("members", _position(text, name, place)))
+
+
+def _position(text: str, name: str, place: FilePlace) -> int:
     members = value_of(root_of(text), "members").value
     if _is_counted(text):
         names = numbered_members(int(members))
     else:
         names = [value_of(member, "name").value for member in members]
     if name not in names:
-        raise SpecError(f"{file_name} has no member {name!r}.", why=f"It has {', '.join(names)}.")
+        raise SpecError(f"{place.name} has no member {name!r}.", why=f"It has {', '.join(names)}.")
     return names.index(name)
 
 
@@ -420,10 +397,12 @@ def _insert_item(text: str, member: Mapping[str, Setting]) -> str:
     return insert_line(text, end_of(last), f"{dash}- " + f"\n{dash}  ".join(lines))
 
 
-def _remove_item(text: str, place: int) -> str:
+def _remove_item(text: str, position: int) -> str:
     members = value_of(root_of(text), "members")
     parts = [(member.start_mark.index, end_of(member)) for member in members.value]
-    return cut_flow(text, parts, place) if members.flow_style else cut_lines(text, *parts[place])
+    return (
+        cut_flow(text, parts, position) if members.flow_style else cut_lines(text, *parts[position])
+    )
 
 
 def _dash_column(text: str, node: Any) -> int:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import Problem
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -13,3 +15,10 @@ class Loaded:
 
     spec: ClusterSpec
     warnings: tuple[Problem, ...]
+
+
+class FilePlace(NamedTuple):
+    """The name of a cluster file for messages, and the folder for its relative paths."""
+
+    name: str
+    folder: str

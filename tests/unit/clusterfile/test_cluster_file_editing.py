@@ -213,7 +213,7 @@ def test_a_member_that_moves_keeps_the_address_to_log_in_if_etcd_has_another_one
     entry: str, host: str, after: str
 ) -> None:
     text = "name: x\netcd: {version: 3.5.30}\nmembers:\n  - "
-    moved = move_member(f"{text}{entry}\n", "a", host, file_name="cluster.yaml", folder=".")
+    moved = move_member(f"{text}{entry}\n", "a", host)
     assert moved == f"{text}{after}\n"
 
 
@@ -407,6 +407,6 @@ def test_the_urls_of_a_member_follow_it_to_its_new_host(host: str, bound: list[s
         "    listen-client-urls:\n      - https://10.0.0.1:2379\n      - https://127.0.0.1:2379\n"
         "    advertise-client-urls: [https://10.0.0.1:2379]\n"
     )
-    member = yaml.safe_load(set_host(text, "a", host, file_name="c.yaml", folder="."))["members"][0]
+    member = yaml.safe_load(set_host(text, "a", host))["members"][0]
     assert member["listen-client-urls"] == [f"https://{each}:2379" for each in bound]
     assert member["advertise-client-urls"] == [f"https://{host}:2379"]

@@ -57,7 +57,7 @@ def set_schedule(schedule: str, keep: Mapping[str, int], *, on_members: bool) ->
             settings = {"on-members": {"schedule": named}}
         if keep:
             settings["keep"] = keep
-        text = set_backup(file.text, settings, **file.place)
+        text = set_backup(file.text, settings, file.place)
         after = cluster_file.interpret(text, file.path)[0].backup
         if on_members and after is not None and after.on_members.schedule != named:
             raise SpecError(
@@ -85,12 +85,12 @@ def end_schedule(*, here: bool, on_members: bool) -> Edit:
         own = backup.get("on-members")
         is_shared = "schedule" in backup and own is not None and "schedule" not in own
         if on_members:
-            text = remove_schedule(text, "on-members", **file.place)
+            text = remove_schedule(text, "on-members", place=file.place)
         elif here and is_shared:
             path = ("backup", "on-members", "schedule")
-            text = set_value(text, path, backup["schedule"], **file.place)
+            text = set_value(text, path, backup["schedule"], file.place)
         if here and (is_shared or not on_members):
-            text = remove_schedule(text, **file.place)
+            text = remove_schedule(text, place=file.place)
         return text
 
     return edit

@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from pathlib import Path
 
+from etcdpilot.clusterfile.loaded import FilePlace
 from etcdpilot.files.atomic_writes import write_again
 from etcdpilot.files.user_files import folder_of, read_bytes, read_text
 from etcdpilot.libs.saved_text import saved_like
@@ -85,13 +86,11 @@ def forget_replaced(path: Path, text: str, wanted: ClusterSpec) -> str:
         return text  # without importing the parser of cluster files, which takes 0.2 s
     from etcdpilot.clusterfile.edit import set_member
 
-    folder = str(folder_of(path))
+    place = FilePlace(str(path), str(folder_of(path)))
     cleaned = text
     for member in wanted.members:
         if member.retire:
-            cleaned = set_member(
-                cleaned, member.name, "retire", None, file_name=str(path), folder=folder
-            )
+            cleaned = set_member(cleaned, member.name, "retire", None, place)
     with suppress(StalePlanError):  # edited by somebody meanwhile; the next command removes it
         replace_text(path, text, cleaned)
     return cleaned

@@ -7,6 +7,7 @@ from enum import Enum, auto
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
+from etcdpilot.clusterfile.loaded import FilePlace
 from etcdpilot.files.user_files import folder_of
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import ClusterFailed, LeftUnhealthy
@@ -31,13 +32,8 @@ class CurrentFile:
     state: StateFolder
 
     @property
-    def folder(self) -> str:
-        return str(folder_of(self.path))
-
-    @property
-    def place(self) -> dict[str, str]:
-        """Return the keyword arguments for the functions that edit the file."""
-        return {"file_name": str(self.path), "folder": self.folder}
+    def place(self) -> FilePlace:
+        return FilePlace(str(self.path), str(folder_of(self.path)))
 
 
 Planner = Callable[[ClusterContext], Awaitable[Plan]]

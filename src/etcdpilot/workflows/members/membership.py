@@ -78,7 +78,7 @@ def with_member(
     }
     if extra_names:
         entry["extra-names"] = extra_names
-    return add_member(file.text, entry, **file.place)
+    return add_member(file.text, entry, file.place)
 
 
 def require_chosen_hosts(wanted: ClusterSpec, instead: Command) -> None:
@@ -112,7 +112,7 @@ def remove(name: str) -> Change:
             machine.get("name") == name for machine in file.state.read(MACHINES)
         ):
             return file.text  # an interrupted run has removed it from the file already
-        return remove_member(file.text, name, **file.place)
+        return remove_member(file.text, name, file.place)
 
     return Change(
         f"member remove {name}",
@@ -149,8 +149,8 @@ def replace(name: str, host: str | None, waived: frozenset[str]) -> Change:
         if name in file.wanted.names:
             note_second_replacement(file.wanted.member(name), host, old, file.state)
         if old:
-            text = set_member(text, name, "retire", old, **file.place)
-        return set_host(text, name, host, **file.place) if host else text
+            text = set_member(text, name, "retire", old, file.place)
+        return set_host(text, name, host, file.place) if host else text
 
     def record(context: LockedContext) -> None:
         if not context.wanted.has_hosts:
@@ -247,7 +247,7 @@ def move(name: str, place: str) -> Change:
                     Command("apply"),
                 ),
             )
-        return move_member(file.text, name, host, **file.place)
+        return move_member(file.text, name, host, file.place)
 
     plan = planner(partial(external_members.move, name=name, host=place))
     return Change(f"member update {name}", plan, edit)

@@ -43,13 +43,13 @@ def migration(to: Sequence[str], wait_for_clients: Callable[[], Awaitable[None]]
                 continue
             name = next_name(names) if is_unnamed(host, to) else host.name
             names.append(name)
-            text = add_member(text, entry(name, host), **file.place)
+            text = add_member(text, entry(name, host), file.place)
         return text
 
     async def remove_old(file: CurrentFile) -> str:
         text = file.text
         for member in others(file.wanted, kept):
-            text = remove_member(text, member.name, **file.place)
+            text = remove_member(text, member.name, file.place)
         return text
 
     async def leave(context: ClusterContext, joined: ChangeOutcome) -> Change:

@@ -105,9 +105,9 @@ def rehearsing(stage: Change, way: Sequence[Version]) -> Change:
     """An option that a later release does not have is reported before anything changes."""
 
     async def edit(file: CurrentFile) -> str:
-        text = remove_option(file.text, ENABLE_V2, **file.place)
+        text = remove_option(file.text, ENABLE_V2, file.place)
         for release in way:
-            text = set_version(text, str(release), **file.place)
+            text = set_version(text, str(release), file.place)
         return await stage.edit(file) if stage.edit else file.text
 
     return replace(stage, edit=edit)
@@ -120,7 +120,7 @@ def upgrade_to(version: str, directory: str | None) -> Change:
     async def edit(file: CurrentFile) -> str:
         text = file.text
         if directory is not None:
-            named = seen_from(file.folder, directory)
+            named = seen_from(file.place.folder, directory)
         elif file.wanted.abilities.runs_binaries_in_place and file.wanted.version != Version.parse(
             version
         ):
@@ -128,13 +128,13 @@ def upgrade_to(version: str, directory: str | None) -> Change:
         else:
             named = None
         if named is not None:
-            text = set_source_directory(text, named, **file.place)
+            text = set_source_directory(text, named, file.place)
         if not available(ENABLE_V2, Version.parse(version)) and has_to_end_v2(file.wanted):
             # If members still serve the API, the plan is refused.
-            text = remove_option(text, ENABLE_V2, **file.place)
-        text = set_version(text, version, **file.place)
+            text = remove_option(text, ENABLE_V2, file.place)
+        text = set_version(text, version, file.place)
         if would_lose_v2(file.wanted, Version.parse(version)):
-            text = set_option(text, ENABLE_V2, "true", **file.place)
+            text = set_option(text, ENABLE_V2, "true", file.place)
         return text
 
     return Change(f"upgrade {version}", edit=edit)

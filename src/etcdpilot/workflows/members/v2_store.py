@@ -103,10 +103,8 @@ async def turn_off(file: CurrentFile) -> str:
         return file.text
     text = file.text
     if not has_option(file.wanted, SNAPSHOT_COUNT[0]):
-        text = set_option(text, *SNAPSHOT_COUNT, **file.place)
-    return set_option(
-        remove_option(text, ENABLE_V2, **file.place), ENABLE_V2, "false", **file.place
-    )
+        text = set_option(text, *SNAPSHOT_COUNT, file.place)
+    return set_option(remove_option(text, ENABLE_V2, file.place), ENABLE_V2, "false", file.place)
 
 
 async def forget_entries(context: ClusterContext) -> Plan:

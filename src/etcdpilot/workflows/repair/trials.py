@@ -114,7 +114,7 @@ def after_edits(change: Change, edits: Sequence[SpecEdit]) -> Change:
 
         text = file.text
         for each in edits:
-            text = with_edit(text, each, **file.place)
+            text = with_edit(text, each, file.place)
         if change.edit is None:
             return text
         wanted, _ = interpret(text, file.path)

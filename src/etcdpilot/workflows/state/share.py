@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from etcdpilot.clusterfile.loaded import FilePlace
 from etcdpilot.files.user_files import folder_of, read_text
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
@@ -217,7 +218,7 @@ def write_signer(path: Path, text: str, vault: Vault, signer: str) -> None:
 
     if vault.settings.signed_by != signer:
         key = ("state", "signed-by")
-        edited = set_value(text, key, signer, file_name=str(path), folder=str(folder_of(path)))
+        edited = set_value(text, key, signer, FilePlace(str(path), str(folder_of(path))))
         replace_text(path, text, edited)
         vault.settings = replace(vault.settings, signed_by=signer)
 

@@ -208,7 +208,7 @@ def remove_learner(change: AutomaticChange) -> Change:
     async def edit(file: CurrentFile) -> str:
         if change.member not in file.wanted.names:
             return file.text
-        return edit_file.remove_member(file.text, change.member, **file.place)
+        return edit_file.remove_member(file.text, change.member, file.place)
 
     async def plan(context: ClusterContext) -> Plan:
         inputs = await planning_input.look(context, remember_identity(context.identity))
@@ -238,8 +238,8 @@ def replace_dead_member(change: AutomaticChange) -> Change:
             is_written = True  # by an interrupted run
             return file.text
         note_second_replacement(now, host, change.member_id, file.state)
-        text = edit_file.set_member(file.text, name, "retire", change.member_id, **file.place)
-        return edit_file.set_host(text, name, host, **file.place)
+        text = edit_file.set_member(file.text, name, "retire", change.member_id, file.place)
+        return edit_file.set_host(text, name, host, file.place)
 
     async def plan(context: ClusterContext) -> Plan:
         nonlocal is_written
