@@ -30,9 +30,8 @@ def open_to_every_client(evidence: ClusterEvidence) -> Iterator[Finding]:
         and not is_local(member.url)
     ]
     if names:
-        yield Finding(
+        yield Finding.warning(
             "AUTH-001",
-            Severity.WARNING,
             listed(tuple(names)),
             "The client URLs use http, without encryption and without client certificates.",
             "Anyone on the network can read the traffic, including passwords and tokens."
@@ -58,9 +57,8 @@ def open_to_peers(evidence: ClusterEvidence) -> Iterator[Finding]:
     names = [name for name, each in urls.items() if not all(map(is_local, each))]
     encrypted = any(urlsplit(member.url).scheme == "https" for member in evidence.members)
     if names and encrypted:  # otherwise `open_to_every_client` says enough
-        yield Finding(
+        yield Finding.warning(
             "AUTH-003",
-            Severity.WARNING,
             listed(tuple(names)),
             "Clients use TLS, but the members talk to each other over http.",
             "All keys and values pass the network without encryption, and anyone who reaches the peer ports can act as a "
@@ -82,9 +80,8 @@ def without_certificates(evidence: ClusterEvidence) -> Iterator[Finding]:
     )
     names = tuple(dict.fromkeys((*evidence.admission.without_certificate, *by_options)))
     if names and not evidence.auth_enabled:
-        yield Finding(
+        yield Finding.warning(
             "AUTH-002",
-            Severity.WARNING,
             listed(names),
             "Clients need no certificate: `client-cert-auth` is not set.",
             without_auth(evidence),
@@ -108,9 +105,8 @@ def denied(evidence: ClusterEvidence) -> Iterator[Finding]:
     refused = refused_login(evidence)
     for why, remedy in reasons.items():
         advice = Remedy(remedy + " For example: --user root", IF_LOST)
-        yield Finding(
+        yield Finding.error(
             "AUTH-004",
-            Severity.ERROR,
             CLUSTER,
             why,
             "The members run, but this client is not allowed to read their state.",

@@ -7,7 +7,7 @@ from datetime import timedelta
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.stream import SILENT_AFTER, Recording
 from etcdpilot.model.units import plural, time_text
@@ -36,11 +36,11 @@ def not_recording(evidence: ClusterEvidence) -> Iterator[Finding]:
     why = f"The recorder has last reported: {noted.trouble}" if noted.trouble else ""
     if noted.until is None:
         what = "The cluster file asks for `backup.stream`, but nothing was recorded from here."
-        yield Finding("BAK-005", Severity.WARNING, CLUSTER, what, why, remedy)
+        yield Finding.warning("BAK-005", CLUSTER, what, why, remedy)
     else:
         what = f"No changes were recorded since {time_text(noted.until)}, at revision {noted.revision}."
         why = why or "Later moments cannot be restored. After the next compaction, there is a gap."
-        yield Finding("BAK-005", Severity.ERROR, CLUSTER, what, why, remedy)
+        yield Finding.error("BAK-005", CLUSTER, what, why, remedy)
 
 
 def gaps_in_recording(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -52,9 +52,8 @@ def gaps_in_recording(evidence: ClusterEvidence) -> Iterator[Finding]:
         return
     gap = gaps[-1]
     more = f" There were {plural(len(gaps), 'gap')} in the last day." if gaps[1:] else ""
-    yield Finding(
+    yield Finding.warning(
         "BAK-006",
-        Severity.WARNING,
         CLUSTER,
         f"The recorded changes have a gap from {time_text(gap.since)} to {time_text(gap.until)}.{more}",
         f"The cause: {gap.why}. The moments between revisions {gap.last} and {gap.resumed} cannot be restored. "
@@ -67,9 +66,8 @@ def not_copying(evidence: ClusterEvidence) -> Iterator[Finding]:
     noted = recording_of(evidence)
     since = noted.uncopied_since if noted else None
     if noted is not None and since is not None and evidence.now - since > SILENT_AFTER:
-        yield Finding(
+        yield Finding.warning(
             "BAK-005",
-            Severity.WARNING,
             CLUSTER,
             f"One of the two stores has got no recorded changes since {time_text(since)}.",
             noted.copy_trouble,

@@ -160,7 +160,7 @@ def gateway_full(evidence: ClusterEvidence) -> Iterator[Finding]:
             what = f"The HTTP gateway hangs: watches use all {limit} streams of its connection."
             todo = "Upgrade etcd" if is_old else f"Remove `{STREAMS}`"
             todo += ", or let fewer clients watch through the gateway of this member."
-            yield Finding("CONS-004", Severity.ERROR, name, what, who_fails(evidence), todo)
+            yield Finding.error("CONS-004", name, what, who_fails(evidence), todo)
 
 
 def common_name_refused(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -209,9 +209,8 @@ def v2_api(evidence: ClusterEvidence) -> Iterator[Finding]:
         return
     is_empty = set(serving.values()) == {V2Store.EMPTY}
     keys = ", and has keys" if V2Store.HAS_KEYS in serving.values() else ""
-    yield Finding(
+    yield Finding.warning(
         "VER-004",
-        Severity.WARNING,
         listed(tuple(serving)),
         f"The v2 API is on{', but lists no keys' if is_empty else keys}.",
         "Its keys are not in etcd's snapshots. etcd 3.6 does not have this API, and does not start with its data.",
@@ -226,9 +225,8 @@ def v2_api(evidence: ClusterEvidence) -> Iterator[Finding]:
 def api_not_served(evidence: ClusterEvidence) -> Iterator[Finding]:
     if set(v2_stores(evidence).values()) == {V2Store.OFF}:
         for consumer in consumers_of(evidence, ClientApi.V2):
-            yield Finding(
+            yield Finding.error(
                 "CONS-006",
-                Severity.ERROR,
                 consumer.where,
                 f"{consumer.program} uses the v2 API, but no member serves it.",
                 "It is off by default since etcd 3.4, and gone since 3.6. Keys that were written through it are not "
@@ -239,9 +237,8 @@ def api_not_served(evidence: ClusterEvidence) -> Iterator[Finding]:
     prefixes = {each.prefix for each in gateways_in(evidence, GatewayState.WORKS).values()}
     for consumer in consumers_of(evidence, ClientApi.GATEWAY):
         if consumer.program == "APISIX" and prefixes - {PREFIX}:
-            yield Finding(
+            yield Finding.error(
                 "CONS-006",
-                Severity.ERROR,
                 consumer.where,
                 f"APISIX uses {PREFIX}/…, but this release of etcd has its gateway at {min(prefixes - {PREFIX})}/….",
                 "APISIX needs etcd 3.4 or newer.",
@@ -260,9 +257,8 @@ def advertised_urls(evidence: ClusterEvidence) -> Iterator[Finding]:
             if not is_wrong(url, obstacle, member.url, listening):
                 from_here[member.name].append(f"{quoted(url)} ({obstacle.value})")
                 continue
-            yield Finding(
+            yield Finding.warning(
                 "CLU-029",
-                Severity.WARNING,
                 member.name,
                 f"The member advertises {quoted(url)} to clients, but {obstacle.value}. It answers at {member.url}.",
                 "Clients that take their endpoints from the member list cannot use it, such as Patroni and "

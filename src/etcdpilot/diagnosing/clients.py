@@ -28,9 +28,8 @@ def leaked_watchers(evidence: ClusterEvidence) -> Iterator[Finding]:
         if not has_too_many_watchers(metrics):
             continue
         memory = f" It uses {size(metrics.memory)} of memory." if metrics.memory else ""
-        yield Finding(
+        yield Finding.warning(
             "CONS-007",
-            Severity.WARNING,
             member.name,
             f"The member has {metrics.watchers} watchers on {plural(metrics.watch_streams or 0, 'stream')}, "
             f"for {plural(metrics.keys or 0, 'key')}.{memory}",
@@ -63,9 +62,8 @@ def has_too_many_watchers(metrics: MemberMetrics) -> bool:
 def slow_watchers(evidence: ClusterEvidence) -> Iterator[Finding]:
     for member, metrics in measured(evidence):
         if metrics.has_watch_backlog:
-            yield Finding(
+            yield Finding.warning(
                 "CONS-008",
-                Severity.WARNING,
                 member.name,
                 f"Watchers do not keep up with the writes: {metrics.slow_watchers} of {metrics.watchers}, on "
                 f"{plural(metrics.watch_streams or 0, 'stream')}. Events that wait to be sent: {metrics.pending_events}.",
@@ -97,9 +95,8 @@ def leaked_leases(evidence: ClusterEvidence) -> Iterator[Finding]:
             f"{unused} of {counted.total} leases have no key.{ttl_text(counted.ttls)}",
             Remedy(),
         )
-    yield Finding(
+    yield Finding.warning(
         "CONS-009",
-        Severity.WARNING,
         CLUSTER,
         what,
         "Probably a client grants a new lease for each write or retry, and never revokes it. Leases take memory and "

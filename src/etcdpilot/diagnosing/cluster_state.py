@@ -10,7 +10,7 @@ from etcdpilot.diagnosing.managers import for_manager
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.etcd.learners import without_learners
-from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence, MemberMetrics
@@ -81,9 +81,8 @@ def lost_data_finding(name: str, what: str, quorum: Quorum) -> Finding:
     replacement = "Replace it; it copies the data from the others: " + Command(
         "member replace {}", name
     )
-    return Finding(
+    return Finding.critical(
         "DATA-001",
-        Severity.CRITICAL,
         name,
         f"The member is down, and its data is {what}.",
         "If it started like this, it could help elect a leader that lacks acknowledged writes, and they would be lost.",
@@ -113,13 +112,8 @@ def is_one_cluster(evidence: ClusterEvidence) -> bool:
 
 def refusal_finding(refusal: Refusal) -> Finding:
     """What `apply` would refuse to do, as a finding."""
-    return Finding(
-        refusal.invariant or "TOOL-003",
-        Severity.ERROR,
-        CLUSTER,
-        refusal.what,
-        refusal.why,
-        refusal.remedy,
+    return Finding.error(
+        refusal.invariant or "TOOL-003", CLUSTER, refusal.what, refusal.why, refusal.remedy
     )
 
 
@@ -164,9 +158,8 @@ def shared_places(
     quorum = quorum_of(evidence)
     for place, names in by_place.items():
         if place and len(names) > 1 and quorum.voters - len(names) < quorum.needed:
-            yield Finding(
+            yield Finding.warning(
                 "CLU-010",
-                Severity.WARNING,
                 CLUSTER,
                 sentence.format(members=listed(tuple(names)), place=place),
                 "If it fails, the cluster loses its quorum.",

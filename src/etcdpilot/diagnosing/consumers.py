@@ -41,9 +41,8 @@ def outdated_endpoints(evidence: ClusterEvidence) -> Iterator[Finding]:
             missing = ()  # it reaches the member of its own machine at 127.0.0.1
         if len(wrong) == len(remote) or not (wrong or missing):
             continue  # it uses another cluster, or everything is right
-        yield Finding(
+        yield Finding.warning(
             "CONS-001",
-            Severity.WARNING,
             consumer.where,
             f"{consumer.program} uses {listed(tuple(map(quoted, wrong)))}, which is not the address of a member."
             if wrong

@@ -61,13 +61,12 @@ def undecodable_objects(evidence: ClusterEvidence) -> Iterator[Finding]:
         what = (
             f"Kubernetes cannot decode this value, written at revision {each.revision}: {each.why}."
         )
-        yield Finding("DATA-014", Severity.ERROR, key, what, why, repair_of(each))
+        yield Finding.error("DATA-014", key, what, why, repair_of(each))
     if others := contents.undecodable[WITH_COMMANDS:]:
         keys = ", ".join(printable(each.key) for each in others)
         unlisted = contents.undecodable_count - len(contents.undecodable)
-        yield Finding(
+        yield Finding.error(
             "DATA-014",
-            Severity.ERROR,
             CLUSTER,
             f"Kubernetes cannot decode {plural(len(others) + unlisted, 'more value')}: {keys}"
             + (f", and {unlisted} others." if unlisted else "."),
@@ -105,9 +104,8 @@ def failed_write(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Report a failed test write, unless an alarm explains it."""
     write = evidence.write
     if write is not None and write.checked and not write.holds and not raised(evidence):
-        yield Finding(
+        yield Finding.error(
             "DATA-015",
-            Severity.ERROR,
             CLUSTER,
             f"A test write failed: {str(write.why).rstrip('.')}.",
             "Members answer reads, but the writes of clients probably fail too.",

@@ -47,9 +47,8 @@ def digests_in(evidence: ClusterEvidence) -> dict[str, Digest]:
 def different_data(evidence: ClusterEvidence) -> Iterator[Finding]:
     for difference in differences(digests_in(evidence)):
         outliers = difference.outliers
-        yield Finding(
+        yield Finding.critical(
             "DATA-002",
-            Severity.CRITICAL,
             listed(outliers) if outliers else CLUSTER,
             f"The members hold different keys or values. {difference.text[0].upper()}{difference.text[1:]}.",
             "What a client reads depends on the member that it asks. etcd itself does not notice this.",
@@ -74,9 +73,8 @@ def different_revisions(evidence: ClusterEvidence) -> Iterator[Finding]:
         if len(set(revisions.values())) < 2:
             continue
         revisions_text = ", ".join(f"{name} {revision}" for name, revision in revisions.items())
-        yield Finding(
+        yield Finding.critical(
             "DATA-003",
-            Severity.CRITICAL,
             CLUSTER,
             f"The members hold different data. Revisions after log entry {index}: {revisions_text}.",
             "Members that have applied the same log entries must have the same revision.",
@@ -90,9 +88,8 @@ def corrupt(evidence: ClusterEvidence) -> Iterator[Finding]:
         return
     names = listed(tuple(dict.fromkeys(name_of(alarm, evidence) for alarm in alarms)))
     known = not any(alarm.member_id == 0 for alarm in alarms)
-    yield Finding(
+    yield Finding.critical(
         "DATA-004",
-        Severity.CRITICAL,
         names if known else CLUSTER,
         "etcd found that members hold different data, and raised the alarm CORRUPT.",
         "The cluster refuses writes until the alarm is disarmed.",
@@ -114,9 +111,8 @@ def no_space(evidence: ClusterEvidence) -> Iterator[Finding]:
             for name, status in statuses_of(evidence).items()
         )
         history = long_history(evidence)
-        yield Finding(
+        yield Finding.critical(
             "DATA-005",
-            Severity.CRITICAL,
             listed(names),
             f"The cluster refuses writes, because a database was full (alarm NOSPACE). Sizes: {sizes}.",
             f"{history} A larger or emptier disk does not help. The limit is the quota of the database, "
@@ -131,9 +127,8 @@ def no_space(evidence: ClusterEvidence) -> Iterator[Finding]:
         )
     unknown = [as_hex(each.member_id) for each in alarms if is_unknown(each, evidence)]
     if unknown:
-        yield Finding(
+        yield Finding.critical(
             "DATA-005",
-            Severity.CRITICAL,
             CLUSTER,
             f"The cluster refuses writes because of an alarm NOSPACE of {listed(tuple(unknown))}, which is not a member.",
             "The alarm came with a backup that was taken while the database was full.",
@@ -261,9 +256,8 @@ def fragmented(evidence: ClusterEvidence) -> Iterator[Finding]:
     sizes = ", ".join(
         f"{name} {size(unused)} of {size(all_)}" for name, (unused, all_) in worth.items()
     )
-    yield Finding(
+    yield Finding.warning(
         "DATA-007",
-        Severity.WARNING,
         listed(tuple(worth)),
         f"Much of the database is free space: {sizes}.",
         "It counts towards the quota, and makes backups and restarts slower.",
@@ -275,9 +269,8 @@ def large_quota(evidence: ClusterEvidence) -> Iterator[Finding]:
     for name, status in statuses_of(evidence).items():
         quota = quota_of(name, status, evidence)
         if quota is not None and quota > LARGEST_QUOTA:
-            yield Finding(
+            yield Finding.warning(
                 "DATA-011",
-                Severity.WARNING,
                 name,
                 f"The quota of the database is {size(quota)}; etcd recommends 8 GiB at most.",
                 "With a larger database, members take long to start, to join and to recover.",

@@ -33,18 +33,16 @@ def not_built(evidence: ClusterEvidence) -> Iterator[Finding]:
     if evidence.desired is None or evidence.desired.exists:
         return
     if any(each.answers for each in evidence.members):
-        yield Finding(
+        yield Finding.error(
             "TOOL-004",
-            Severity.ERROR,
             CLUSTER,
             "Members answer, but the state directory has no record of their cluster.",
             "Its creation was interrupted, or it belongs to another state directory.",
             "Finish the creation, or find out whose it is: " + Command("apply"),
         )
     elif any(each.handshake or each.signs.client_port.accepts for each in evidence.members):
-        yield Finding(
+        yield Finding.error(
             "TOOL-004",
-            Severity.ERROR,
             CLUSTER,
             "Something listens at the addresses of members, but the state directory has no record of their cluster.",
             "It was built from another machine or directory, or its creation was interrupted.",
@@ -56,9 +54,8 @@ def not_built(evidence: ClusterEvidence) -> Iterator[Finding]:
             ),
         )
     else:
-        yield Finding(
+        yield Finding.error(
             "TOOL-004",
-            Severity.ERROR,
             CLUSTER,
             "The cluster does not exist.",
             "There is a cluster file, but its cluster was not created yet, or it was destroyed.",
@@ -70,9 +67,8 @@ def not_built(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 def unfinished_restore(evidence: ClusterEvidence) -> Iterator[Finding]:
     if evidence.desired and (verb := evidence.desired.restoring):
-        yield Finding(
+        yield Finding.critical(
             "TOOL-001",
-            Severity.CRITICAL,
             CLUSTER,
             f"{mention(verb)} is not finished.",
             "It has stopped the old cluster, and has not seen the new one start yet.",
@@ -84,7 +80,7 @@ def unusable_state(evidence: ClusterEvidence) -> Iterator[Finding]:
     if evidence.desired and evidence.desired.state_problem:
         what, why, remedy = evidence.desired.state_problem
         why = f"{why} Changes are refused. This diagnosis relies on the last copy on this machine."
-        yield Finding("TOOL-006", Severity.WARNING, CLUSTER, what, why.strip(), remedy)
+        yield Finding.warning("TOOL-006", CLUSTER, what, why.strip(), remedy)
 
 
 def lost_data(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -141,9 +137,8 @@ def shared_zone(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 def weak_hardware(evidence: ClusterEvidence) -> Iterator[Finding]:
     for names, shortcoming in evidence.desired.hardware if evidence.desired else ():
-        yield Finding(
+        yield Finding.warning(
             "HOST-007",
-            Severity.WARNING,
             names,
             f"{shortcoming[0].upper()}{shortcoming[1:]}.",
             "",
@@ -162,9 +157,8 @@ def backups(evidence: ClusterEvidence) -> Iterator[Finding]:
     if found.on_members:
         purpose = "Fetch and verify the backups that the members took"
     if found.overdue and found.age is None:
-        yield Finding(
+        yield Finding.warning(
             "BAK-001",
-            Severity.WARNING,
             CLUSTER,
             "There is no verified backup yet.",
             "If the data is lost now, it cannot be restored.",
@@ -173,9 +167,8 @@ def backups(evidence: ClusterEvidence) -> Iterator[Finding]:
     elif found.overdue and found.age is not None:
         hours = in_words(found.age)
         every = in_words(found.wanted_every or found.age).removeprefix("1 ")
-        yield Finding(
+        yield Finding.error(
             "BAK-001",
-            Severity.ERROR,
             CLUSTER,
             f"The newest verified backup is {hours} old. The cluster file asks for one every {every}.",
             "What was written after it cannot be restored.",
@@ -184,7 +177,7 @@ def backups(evidence: ClusterEvidence) -> Iterator[Finding]:
         )
     for missing in found.missing_schedules:
         remedy = "Install it: " + missing.command
-        yield Finding("BAK-003", Severity.WARNING, CLUSTER, missing.what, "", remedy)
+        yield Finding.warning("BAK-003", CLUSTER, missing.what, "", remedy)
 
 
 def backup_stores(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -194,7 +187,7 @@ def backup_stores(evidence: ClusterEvidence) -> Iterator[Finding]:
     if found.damage:
         what = "Backups or recorded changes are damaged or missing in a store."
         why = "\n".join(f"{where}: {fault}" for where, fault in found.damage[-5:])
-        yield Finding("BAK-011", Severity.WARNING, CLUSTER, what, why, repair_advice())
+        yield Finding.warning("BAK-011", CLUSTER, what, why, repair_advice())
     copy = found.copy
     if copy is not None and copy.behind_since is not None:
         lag = max(evidence.now - copy.behind_since, timedelta(0))
@@ -209,9 +202,8 @@ def backup_stores(evidence: ClusterEvidence) -> Iterator[Finding]:
                 + Command("backup save"),
             )
     for url in found.unencrypted:
-        yield Finding(
+        yield Finding.warning(
             "BAK-008",
-            Severity.WARNING,
             CLUSTER,
             f"The backups in {url} are not encrypted.",
             "Whoever can read them there has all keys and values, also the secrets of Kubernetes.",
@@ -219,9 +211,8 @@ def backup_stores(evidence: ClusterEvidence) -> Iterator[Finding]:
             + Command("state new-key FILE"),
         )
     if found.signers:
-        yield Finding(
+        yield Finding.warning(
             "BAK-009",
-            Severity.WARNING,
             CLUSTER,
             "The key that signs the backups is not in the cluster file.",
             "If this machine is lost, no other can tell them from forged ones.",

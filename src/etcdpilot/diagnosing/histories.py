@@ -120,9 +120,8 @@ def alone_by_mistake(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 def split_finding(histories: Sequence[History], evidence: ClusterEvidence) -> Finding:
     ids = {each[0].cluster_id for each in histories} - {""}
-    return Finding(
+    return Finding.critical(
         "CLU-001" if len(ids) > 1 else "CLU-002",
-        Severity.CRITICAL,
         CLUSTER,
         f"The members have the data of {len(histories)} different clusters. {'; '.join(map(summary_of, histories))}.",
         "Each may have keys that the others lack, also if their IDs are equal. etcd cannot merge them.",

@@ -90,9 +90,8 @@ def restarts(evidence: ClusterEvidence) -> Iterator[Finding]:
             continue  # systemd does not reset its counter while etcd runs
         if service.restarts >= MANY_RESTARTS:
             because = f" The last cause in its log: {host.cause}." if host.cause else ""
-            yield Finding(
+            yield Finding.error(
                 "HOST-003",
-                Severity.ERROR,
                 host.name,
                 f"etcd was restarted {service.restarts} times.{because}",
                 "It ends by itself again and again.",
@@ -103,9 +102,8 @@ def restarts(evidence: ClusterEvidence) -> Iterator[Finding]:
 def not_enabled(evidence: ClusterEvidence) -> Iterator[Finding]:
     for name, host in looked_at(evidence).items():
         if host.service.fragment and host.service.active == "active" and not host.service.enabled:
-            yield Finding(
+            yield Finding.warning(
                 "HOST-004",
-                Severity.WARNING,
                 name,
                 "The service of etcd runs, but is not enabled.",
                 "After a restart of the machine the member stays down.",
@@ -116,9 +114,8 @@ def not_enabled(evidence: ClusterEvidence) -> Iterator[Finding]:
 def failed_backup(evidence: ClusterEvidence) -> Iterator[Finding]:
     for name, host in looked_at(evidence).items():
         if host.failed_backup:
-            yield Finding(
+            yield Finding.error(
                 "BAK-004",
-                Severity.ERROR,
                 name,
                 "The last backup that the member took on its host failed.",
                 "This host has only older backups.",
@@ -141,9 +138,8 @@ def unknown_options(evidence: ClusterEvidence) -> Iterator[Finding]:
             if words in FORMER_NAMES and version.line < (3, 4):
                 continue
             meant = option(nearest(words, version) or "")
-            yield Finding(
+            yield Finding.error(
                 "HOST-005",
-                Severity.ERROR,
                 name,
                 f"{variable} is not an option of etcd, so it has no effect.",
                 "The intended setting is not active.",
@@ -156,9 +152,8 @@ def unknown_options(evidence: ClusterEvidence) -> Iterator[Finding]:
 def changed_program(evidence: ClusterEvidence) -> Iterator[Finding]:
     for name, host in looked_at(evidence).items():
         if isinstance(host.binary, Unknown):
-            yield Finding(
+            yield Finding.warning(
                 "HOST-011",
-                Severity.WARNING,
                 name,
                 f"The etcd binary could not be recognised: {host.binary.why}.",
                 "It may not start, or not be the release that was installed.",

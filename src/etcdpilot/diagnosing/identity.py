@@ -15,7 +15,7 @@ from etcdpilot.diagnosing.cluster_state import (
 )
 from etcdpilot.diagnosing.membership import is_hung, reason, restart_advice, why_down
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
@@ -40,9 +40,8 @@ def nobody_answers(evidence: ClusterEvidence) -> Iterator[Finding]:
         for member in evidence.members
         if member.handshake is not None and member.handshake.outcome in NOT_FOR_US
     ]
-    yield Finding(
+    yield Finding.critical(
         "CLU-022",
-        Severity.CRITICAL,
         CLUSTER,
         f"No member can be reached: {reasons}.",
         "Nothing is known about the cluster itself: it may work for other clients."
@@ -60,13 +59,8 @@ def all_down(evidence: ClusterEvidence) -> Finding:
         why, todo[member.name] = why_down(member, evidence)
         by_reason[why.removeprefix(", and").lstrip(":,. ")].append(member.name)
     reasons = "; ".join(f"{listed(tuple(names))}: {why}" for why, names in by_reason.items())
-    return Finding(
-        "CLU-022",
-        Severity.CRITICAL,
-        CLUSTER,
-        f"No member answers. {reasons}.",
-        "",
-        next(iter(todo.values()), ""),
+    return Finding.critical(
+        "CLU-022", CLUSTER, f"No member answers. {reasons}.", "", next(iter(todo.values()), "")
     )
 
 
@@ -93,9 +87,8 @@ def no_quorum(evidence: ClusterEvidence) -> Iterator[Finding]:
     effect = "etcd accepts no writes and no linearizable reads."
     if quorum.voters and len(unknown) >= quorum.needed:
         effect = f"Unless {listed(unknown)} still work together for other clients, {effect}"
-    yield Finding(
+    yield Finding.critical(
         "CLU-003",
-        Severity.CRITICAL,
         CLUSTER,
         f"The cluster has no quorum{counted}.",
         f"{described(failed)}. {effect}" if failed else effect,

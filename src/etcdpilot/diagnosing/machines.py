@@ -51,9 +51,8 @@ def host_findings(
 
 def weak_machine(host: HostCheck, load: Load) -> Iterator[Finding]:
     for shortcoming in shortcomings(host.machine, load):
-        yield Finding(
+        yield Finding.warning(
             "HOST-007",
-            Severity.WARNING,
             host.name,
             f"{shortcoming[0].upper()}{shortcoming[1:]}.",
             f"That is etcd's recommendation for a {load.value} load.",
@@ -97,9 +96,8 @@ def wrong_clock(host: HostCheck, hosts: tuple[HostCheck, ...]) -> Iterator[Findi
     middle = sorted(each.clock_ahead for each in hosts)[len(hosts) // 2]
     ahead = host.clock_ahead - middle
     if abs(ahead) > CLOCK_ERROR:
-        yield Finding(
+        yield Finding.error(
             "HOST-001",
-            Severity.ERROR,
             host.name,
             f"Its clock is {abs(ahead):.0f} s {'ahead of' if ahead > 0 else 'behind'} the others.",
             "Certificates that are valid elsewhere can be refused there, and leases end at the wrong time.",
@@ -109,9 +107,8 @@ def wrong_clock(host: HostCheck, hosts: tuple[HostCheck, ...]) -> Iterator[Findi
 
 def unknown_names(host: HostCheck) -> Iterator[Finding]:
     if host.unresolved:
-        yield Finding(
+        yield Finding.error(
             "HOST-012",
-            Severity.ERROR,
             host.name,
             f"It finds no address for {listed(host.unresolved)}.",
             "The member there could not reach the others.",
@@ -168,9 +165,8 @@ def opening(ports: list[int], name: str, firewall: Firewall | None) -> Advice:
 
 def unchecked_ports(links: tuple[Link, ...]) -> Iterator[Finding]:
     for source in dict.fromkeys(link.source for link in links if not link.ports_checked):
-        yield Finding(
+        yield Finding.warning(
             "CLU-011",
-            Severity.WARNING,
             source,
             "It was not checked whether it reaches the ports of the other members.",
             "Its sshd forwards no connections.",
@@ -183,9 +179,8 @@ def slow_links(links: tuple[Link, ...]) -> Iterator[Finding]:
     if slow:
         worst = max(slow, key=lambda link: link.round_trip or 0)
         took = milliseconds(worst.round_trip or 0)
-        yield Finding(
+        yield Finding.warning(
             "CLU-019",
-            Severity.WARNING,
             "cluster",
             f"A round trip from {worst.source} to {worst.target} takes {took}.",
             "Each write needs a round trip to a quorum. Delayed heartbeats cause elections.",

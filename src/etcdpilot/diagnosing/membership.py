@@ -219,9 +219,8 @@ def not_reached_from_here(evidence: ClusterEvidence) -> Iterator[Finding]:
     for member in () if evidence.entrances else members_of(evidence):
         state = standing(member, evidence)
         if state.is_out_of_reach and not advertises_localhost(member):
-            yield Finding(
+            yield Finding.warning(
                 "CLU-018",
-                Severity.WARNING,
                 member.name,
                 f"The member {'runs' if state.works else 'may run'}, but {member.url} {reason(member, evidence)}.",
                 "Clients on this machine cannot use this member.",
@@ -258,9 +257,8 @@ def missing_behind_proxy(evidence: ClusterEvidence) -> Iterator[Finding]:
     answering = {as_hex(each.member_id) for each in statuses_of(evidence).values()}
     missing = tuple(sorted(x for x in named - answering if not is_connected(x, evidence)))
     if missing:
-        yield Finding(
+        yield Finding.warning(
             "CLU-004",
-            Severity.WARNING,
             listed(missing),
             f"No member is connected to {listed(missing)} any more.",
             "The proxy hides the member list, so it is not known whether that is a failure or a removal.",
@@ -272,9 +270,8 @@ def advertised_localhost(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Clients on other machines get an address from the member list that leads to themselves."""
     for member in members_of(evidence):
         if member.entry is not None and advertises_localhost(member):
-            yield Finding(
+            yield Finding.error(
                 "CLU-024",
-                Severity.ERROR,
                 member.name,
                 f"The member advertises {', '.join(member.entry.client_urls)} to clients.",
                 "Clients that ask the cluster for its members, such as Patroni, then look for etcd on their own machine.",
@@ -348,9 +345,8 @@ def not_joined(evidence: ClusterEvidence) -> Iterator[Finding]:
         x.name for x in evidence.hosts if x.name in names and isinstance(x.observed, Unknown)
     )
     first = f"Start the machine of {listed(off)}, or name another host in the cluster file. "
-    yield Finding(
+    yield Finding.error(
         "TOOL-002",
-        Severity.ERROR,
         CLUSTER,
         f"The cluster file has members that are no voters of the cluster: {listed(names)}.",
         "The cluster may survive fewer failures than its file lets you expect.",
@@ -368,9 +364,8 @@ def stuck_learner(evidence: ClusterEvidence) -> Iterator[Finding]:
         remove = Command("member remove {}", member.name)
         if not isinstance(member.status, Known):
             if standing(member, evidence).has_failed:
-                yield Finding(
+                yield Finding.error(
                     "CLU-007",
-                    Severity.ERROR,
                     member.name,
                     f"The new member is a learner, and {member.url} {reason(member, evidence)}.",
                     blocks,
@@ -408,9 +403,8 @@ def removed_member_runs(evidence: ClusterEvidence) -> Iterator[Finding]:
     ids = {entry.id for entry in evidence.entries.value}
     for member in evidence.members:
         if isinstance(member.status, Known) and member.status.value.member_id not in ids:
-            yield Finding(
+            yield Finding.error(
                 "CLU-009",
-                Severity.ERROR,
                 member.name,
                 f"etcd runs at {member.url}, but the cluster does not list it as a member "
                 f"(ID {as_hex(member.status.value.member_id)}).",
@@ -429,9 +423,8 @@ def outdated_endpoint(evidence: ClusterEvidence) -> Iterator[Finding]:
         return  # it may be the URL or the forwarded port of a member that has failed
     for member in evidence.members:
         if member.entry is None and not member.answers:
-            yield Finding(
+            yield Finding.warning(
                 "CLU-023",
-                Severity.WARNING,
                 member.name,
                 f"This endpoint does not belong to any member, and {reason(member, evidence)}.",
                 "Clients that have it in their list lose time with it. When too many of their endpoints are outdated, "
@@ -453,9 +446,8 @@ def few_voters(evidence: ClusterEvidence) -> Iterator[Finding]:
         )
     elif quorum.holds and quorum.voters % 2 == 0:  # otherwise, no member can join or leave
         tolerance = quorum.voters - quorum.needed
-        yield Finding(
+        yield Finding.warning(
             "CLU-005",
-            Severity.WARNING,
             CLUSTER,
             f"The cluster has {quorum.voters} voting members, an even number.",
             f"{quorum.needed} of them must work, so {tolerance or 'none'} may fail. A cluster with "

@@ -8,7 +8,7 @@ from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, metrics_of, 
 from etcdpilot.diagnosing.hosts import looked_at
 from etcdpilot.diagnosing.option_edits import restart_with, with_places
 from etcdpilot.diagnosing.thresholds import NEVER_COMPACTED
-from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import quoted
@@ -55,9 +55,8 @@ def is_on(options: Mapping[str, str], name: str) -> bool:
 def force_new_cluster(evidence: ClusterEvidence) -> Iterator[Finding]:
     for name, options in with_files(evidence).items():
         if is_on(options, "force-new-cluster"):
-            yield Finding(
+            yield Finding.critical(
                 "CLU-014",
-                Severity.CRITICAL,
                 name,
                 "The member was started with `--force-new-cluster`.",
                 "At its next restart it removes all other members, and goes on alone.",
@@ -69,9 +68,8 @@ def force_new_cluster(evidence: ClusterEvidence) -> Iterator[Finding]:
 def no_fsync(evidence: ClusterEvidence) -> Iterator[Finding]:
     for name, options in with_files(evidence).items():
         if is_on(options, "unsafe-no-fsync"):
-            yield Finding(
+            yield Finding.critical(
                 "DATA-009",
-                Severity.CRITICAL,
                 name,
                 "The member was started with `--unsafe-no-fsync`.",
                 "It confirms writes before they are on the disk. A power cut loses them, and can damage its data.",
@@ -82,9 +80,8 @@ def no_fsync(evidence: ClusterEvidence) -> Iterator[Finding]:
 def no_strict_check(evidence: ClusterEvidence) -> Iterator[Finding]:
     for name, options in with_files(evidence).items():
         if options.get("strict-reconfig-check", "true").lower() in ("false", "0", "f"):
-            yield Finding(
+            yield Finding.error(
                 "HOST-006",
-                Severity.ERROR,
                 name,
                 "The member was started with `--strict-reconfig-check=false`.",
                 "etcd then accepts membership changes that cost the quorum.",
@@ -105,9 +102,8 @@ def would_start_alone(evidence: ClusterEvidence) -> Iterator[Finding]:
         initial = options.get("initial-cluster", "")
         begins = options.get("initial-cluster-state", "new") == "new"
         if len(members) > 1 and initial and "," not in initial and begins:
-            yield Finding(
+            yield Finding.warning(
                 "CLU-016",
-                Severity.WARNING,
                 name,
                 "If the member loses its data, it starts a new, empty cluster of its own.",
                 "Its `initial-cluster` names only itself, and `initial-cluster-state` is `new`. Clients would write to two "
@@ -141,9 +137,8 @@ def never_compacted(evidence: ClusterEvidence) -> Iterator[Finding]:
         return
     last = max(compacted)
     since = f"since revision {last}" if last > 0 else "since its members started"
-    yield Finding(
+    yield Finding.warning(
         "DATA-008",
-        Severity.WARNING,
         CLUSTER,
         f"The history was not compacted {since}. The revision is now {revision}.",
         "etcd keeps every old value until it compacts its history. The database grows until it is full.",
@@ -161,9 +156,8 @@ def no_pre_vote(evidence: ClusterEvidence) -> Iterator[Finding]:
     for name, options in options_of(evidence).items():
         if options.get("pre-vote", "").lower() not in ("false", "0", "f"):
             continue
-        yield Finding(
+        yield Finding.warning(
             "CLU-015",
-            Severity.WARNING,
             name,
             "The member was started with `--pre-vote=false`.",
             "When it returns after a network failure, it forces an election.",
@@ -187,9 +181,8 @@ def different_timers(evidence: ClusterEvidence) -> Iterator[Finding]:
         f"{name} {quoted(beat)} ms and {quoted(timeout)} ms"
         for name, (beat, timeout) in timers.items()
     )
-    yield Finding(
+    yield Finding.warning(
         "CLU-021",
-        Severity.WARNING,
         CLUSTER,
         f"The members have different values of `heartbeat-interval` and `election-timeout`: {timers_text}.",
         "Members with a short timeout start elections although the leader works.",

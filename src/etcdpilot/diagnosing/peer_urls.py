@@ -111,7 +111,7 @@ def with_moved_members(found: list[Finding], evidence: ClusterEvidence) -> list[
     repair = Command("repair") if evidence.installed else REPAIR_ON_HOSTS
     remedy = Remedy("Rebuild the cluster from their data:", repair)
     rest = (each for each in found if each.rule not in ("CLU-003", "CLU-004", "CLU-022", "CLU-023"))
-    return [Finding("CLU-028", Severity.CRITICAL, CLUSTER, what, why, remedy), *rest]
+    return [Finding.critical("CLU-028", CLUSTER, what, why, remedy), *rest]
 
 
 def unconfirmed_peer_urls(evidence: ClusterEvidence) -> Iterator[str]:

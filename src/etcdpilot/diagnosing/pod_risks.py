@@ -57,9 +57,8 @@ def patching(pods: PodsEvidence, introduction: str, **container: object) -> Reme
 def short_lived_data(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[Finding]:
     if affected := [each for each in pods.pods if each.data_volume]:
         in_container = affected[0].data_volume == "container"
-        yield Finding(
+        yield Finding.error(
             "POD-009",
-            Severity.ERROR,
             CLUSTER,
             f"The data of {names(affected)} is {'on no volume' if in_container else 'in an emptyDir'}.",
             f"A member loses it with its {'container' if in_container else 'pod'}, and cannot join again by itself. "
@@ -74,9 +73,8 @@ def short_lived_data(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[
 
 def leaving_hook(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[Finding]:
     if len(pods.pods) > 1 and any(each.leaves_on_stop for each in pods.pods):
-        yield Finding(
+        yield Finding.warning(
             "POD-010",
-            Severity.WARNING,
             CLUSTER,
             "A preStop hook removes the member whenever its pod stops.",
             "Each restart changes the member list. If the pod then fails to add its member again, it stays in a crash loop.",
@@ -114,9 +112,8 @@ def one_node(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[Finding]
         by_node[pod.node].append(pod)
     for node, together in by_node.items():
         if node and len(together) > max(1, tolerated(pods)):
-            yield Finding(
+            yield Finding.warning(
                 "CLU-010",
-                Severity.WARNING,
                 CLUSTER,
                 f"{names(together)} run on one node ({node}).",
                 "If it fails or is drained, the cluster loses its quorum.",
@@ -150,9 +147,8 @@ def no_budget(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[Finding
         remedy = remedy.plus("-p {}", json.dumps(change, separators=(",", ":")))
     else:
         return
-    yield Finding(
+    yield Finding.warning(
         "POD-008",
-        Severity.WARNING,
         CLUSTER,
         what,
         "Drains of nodes, as in an upgrade of Kubernetes, can stop so many members that the quorum is lost.",

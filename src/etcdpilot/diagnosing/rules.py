@@ -28,7 +28,7 @@ from etcdpilot.diagnosing.causes import merged, with_causes_first
 from etcdpilot.diagnosing.cluster_state import CLUSTER, with_workable_advice
 from etcdpilot.diagnosing.histories import with_histories, without_choosing_starts
 from etcdpilot.diagnosing.pod_rules import with_pod_findings
-from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.generations import Outdatedness
 
@@ -71,9 +71,7 @@ def found_by(rules: tuple[Rule, ...], evidence: ClusterEvidence) -> list[Finding
 def on_outdated_machine(evidence: ClusterEvidence, outdated: Outdatedness) -> tuple[Finding, ...]:
     """That comes first, because every remedy is refused until then. The cluster is not compared
     with the outdated file and records."""
-    first = Finding(
-        "TOOL-005", Severity.ERROR, CLUSTER, outdated.what, outdated.why, outdated.remedy
-    )
+    first = Finding.error("TOOL-005", CLUSTER, outdated.what, outdated.why, outdated.remedy)
     if not outdated.misleads:
         return (first, *diagnose(replace(evidence, desired=None)))
     found = found_by(OF_ANSWERS, replace(evidence, desired=None, hosts=()))

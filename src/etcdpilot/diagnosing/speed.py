@@ -92,9 +92,8 @@ def slow_leader(evidence: ClusterEvidence) -> Iterator[Finding]:
         return
     best = min(others, key=lambda name: others[name])
     if syncs[leader] >= SLOWER_THAN_BEST * max(others[best], 0.001):
-        yield Finding(
+        yield Finding.warning(
             "CLU-013",
-            Severity.WARNING,
             leader,
             f"The leader has a much slower disk than {best}: its WAL fsync p99 is above "
             f"{milliseconds(syncs[leader])}, and on {best} at most {milliseconds(measured[best].at_most(ONE_IN_A_HUNDRED))}.",
@@ -127,9 +126,8 @@ def slow_network(evidence: ClusterEvidence) -> Iterator[Finding]:
     pairs = "; ".join(
         f"{' and '.join(sorted(pair))} {milliseconds(found)}" for pair, found in latencies.items()
     )
-    yield Finding(
+    yield Finding.warning(
         "CLU-019",
-        Severity.WARNING,
         CLUSTER,
         f"Messages between members take long. 1 of 10 round trips takes longer than: {pairs}.",
         "Each write needs a round trip to a quorum. Delayed heartbeats cause elections.",
@@ -206,9 +204,8 @@ def different_clocks(evidence: ClusterEvidence) -> Iterator[Finding]:
     middle = sorted(clocks.values())[len(clocks) // 2]
     for name, ahead in clocks.items():
         if len(clocks) > 1 and abs(ahead - middle) > CLOCK_ERROR:
-            yield Finding(
+            yield Finding.error(
                 "HOST-001",
-                Severity.ERROR,
                 name,
                 f"Its clock is {abs(ahead - middle):.0f} s {'ahead of' if ahead > middle else 'behind'} the others.",
                 "New certificates are refused on a machine whose clock is behind, and leases end at the wrong time.",
@@ -221,9 +218,8 @@ def few_files(evidence: ClusterEvidence) -> Iterator[Finding]:
     for name, metrics in metrics_of(evidence).items():
         opened, most = metrics.open_files, metrics.most_files
         if opened and most and opened >= FILES_SHARE * most:
-            yield Finding(
+            yield Finding.error(
                 "HOST-002",
-                Severity.ERROR,
                 name,
                 f"etcd has {opened} files and connections open, and may open {most}.",
                 "At the limit it accepts no connections any more.",

@@ -88,9 +88,8 @@ def unmaintained(evidence: ClusterEvidence) -> Iterator[Finding]:
                 "Bugs and security holes are not fixed, and etcdpilot has no list of them. It has no learners, so "
                 "etcdpilot can neither add nor replace a member. From 3.4 on, the v2 API is off unless enable-v2 is set."
             )
-        yield Finding(
+        yield Finding.warning(
             "VER-005",
-            Severity.WARNING,
             listed(tuple(names)),
             f"etcd {version.major}.{version.minor} is no longer maintained.",
             why,

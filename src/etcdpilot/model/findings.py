@@ -41,5 +41,17 @@ class Finding:
     details: tuple[str, ...] = ()  # a list that is too long for the terminal; JSON has it
     isolates: tuple[str, ...] = ()  # members that it keeps from connecting to their peers
 
+    @staticmethod
+    def warning(rule: str, where: str, what: str, why: str = "", remedy: Advice = "") -> Finding:
+        return Finding(rule, Severity.WARNING, where, what, why, remedy)
+
+    @staticmethod
+    def error(rule: str, where: str, what: str, why: str = "", remedy: Advice = "") -> Finding:
+        return Finding(rule, Severity.ERROR, where, what, why, remedy)
+
+    @staticmethod
+    def critical(rule: str, where: str, what: str, why: str = "", remedy: Advice = "") -> Finding:
+        return Finding(rule, Severity.CRITICAL, where, what, why, remedy)
+
     def __str__(self) -> str:
         return f"{self.severity.value} {self.rule} {self.where}: {self.what}"

@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from etcdpilot.diagnosing.views.member import MemberViews, Mistake
-from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import clean, listed
 
@@ -49,4 +49,4 @@ def refused_clients(member: MemberViews) -> Iterator[Finding]:
             continue
         what = f"The member refuses a client at {address}: {clean(cause.sentence)}."
         why = f"Its log has {len(lines[address])} failed handshakes in the last two minutes."
-        yield Finding("CONS-012", Severity.WARNING, member.name, what, why, cause.entry.todo)
+        yield Finding.warning("CONS-012", member.name, what, why, cause.entry.todo)

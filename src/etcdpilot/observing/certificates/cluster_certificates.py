@@ -13,7 +13,7 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.reports.certificate_rows import (
     LIFETIME,
@@ -265,7 +265,7 @@ def client_findings(
     rotation = inputs.recorded.rotation
     if signer is None:
         what = "was signed by a CA that members no longer trust"
-        yield Finding("TLS-010", Severity.WARNING, where, what, "Members reject it.", remedy)
+        yield Finding.warning("TLS-010", where, what, "Members reject it.", remedy)
     elif (
         rotation
         and rotation.phase is RotationPhase.ISSUING
@@ -275,14 +275,14 @@ def client_findings(
             "was signed by the old CA",
             "Members will reject it after the next phase of the rotation.",
         )
-        yield Finding("TLS-010", Severity.WARNING, where, what, why, remedy)
+        yield Finding.warning("TLS-010", where, what, why, remedy)
     elif left < 30:
         what = (
             f"expired on {ends:%Y-%m-%d}"
             if left < 0
             else f"expires in {left} days, on {ends:%Y-%m-%d}"
         )
-        yield Finding("TLS-001", Severity.WARNING, where, what, "", remedy)
+        yield Finding.warning("TLS-001", where, what, "", remedy)
 
 
 async def look_at_listeners(

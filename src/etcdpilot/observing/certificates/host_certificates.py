@@ -206,9 +206,7 @@ def key_path(member: MemberSpec, path: str, given_role: str, wanted: ClusterSpec
 
 def missing(place: str, path: str, damaged: bool) -> Finding:
     what = "is not a certificate" if damaged else "is missing"
-    return Finding(
-        "TLS-009", Severity.ERROR, f"{place} {path}", what, "", "Write it: " + Command("apply")
-    )
+    return Finding.error("TLS-009", f"{place} {path}", what, "", "Write it: " + Command("apply"))
 
 
 def collect_bundle(
@@ -237,9 +235,8 @@ def collect_bundle(
             yield replace(foreign, findings=(unknown_authority(place, path, facts),))
     for fingerprint, kept in wanted.items():
         if fingerprint not in {facts.fingerprint for facts in inside}:
-            finding = Finding(
+            finding = Finding.error(
                 "TLS-010",
-                Severity.ERROR,
                 f"{place} {path}",
                 f"does not contain {kept.name}",
                 "After its next restart, the member rejects certificates of this CA.",
@@ -249,9 +246,8 @@ def collect_bundle(
 
 
 def unknown_authority(place: str, path: str, facts: CertificateFacts) -> Finding:
-    return Finding(
+    return Finding.warning(
         "TLS-010",
-        Severity.WARNING,
         f"{place} {path}",
         f"contains a CA that does not belong to this cluster: {facts.common_name}",
         "The member accepts every certificate that this CA signs.",

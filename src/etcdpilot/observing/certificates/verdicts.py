@@ -9,7 +9,7 @@ from datetime import datetime
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command
-from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.certificate_rows import (
     CertificateReport,
     CertificateRow,
@@ -58,9 +58,8 @@ def apply_rules(certificate: CollectedCertificate, now: datetime) -> Iterator[Fi
     else:
         yield from check_certificate(certificate.facts, use, now)
     if certificate.shown is False:
-        yield Finding(
+        yield Finding.warning(
             "TLS-011",
-            Severity.WARNING,
             use.where,
             "is not the certificate that the member shows",
             "etcd reads the file for every handshake, so it was started with another file.",

@@ -240,8 +240,8 @@ def loopback(line: str) -> bool:
 
 
 def error(where: str, what: str, why: str = "") -> Finding:
-    return Finding("DNS-001", Severity.ERROR, where, what, why, RECORDS)
+    return Finding.error("DNS-001", where, what, why, RECORDS)
 
 
 def warning(where: str, what: str, why: str) -> Finding:
-    return Finding("DNS-002", Severity.WARNING, where, what, why)
+    return Finding.warning("DNS-002", where, what, why)

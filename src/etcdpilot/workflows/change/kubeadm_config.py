@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Iterator
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -38,9 +38,8 @@ def kubeadm_findings(
         return  # `migrate` is not finished
     for where, config in {each.cluster: (x, each) for x, each in configs.items()}.values():
         if not config.names(wanted.client_urls):
-            yield Finding(
+            yield Finding.error(
                 OUTDATED,
-                Severity.ERROR,
                 where,
                 f"kubeadm's configuration names other members: {listed(config.endpoints)}."
                 if config.endpoints
@@ -49,9 +48,8 @@ def kubeadm_findings(
                 Remedy("Write the members into the ConfigMap kubeadm-config:", Command("apply")),
             )
         if known is not None and (new := tuple(x for x in config.api_servers if x not in known)):
-            yield Finding(
+            yield Finding.warning(
                 UNLISTED,
-                Severity.WARNING,
                 listed(new),
                 "A kube-apiserver runs there, and is not among the `consumers` of the cluster file.",
                 "Nothing renews its client certificate, or tells it about new members.",

@@ -19,7 +19,7 @@ from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.comparison import Effort
-from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import DesiredState, HostEvidence
@@ -495,9 +495,8 @@ def still_installed(
     """Hosts that were off when their member left, and that still have its etcd. Those from before a
     restore have a finding of their own."""
     return tuple(
-        Finding(
+        Finding.warning(
             RETURNED,
-            Severity.WARNING,
             machine.host,
             "The member on this host was removed from the cluster, but its etcd is still installed there.",
             "This etcd may wait for the other members at every boot, and then the host does not finish its boot.",

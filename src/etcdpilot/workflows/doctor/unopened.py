@@ -11,7 +11,7 @@ from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.hosts.cluster_hosts import hosts_of, open_tunnels
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -45,7 +45,7 @@ async def diagnose_unopened(wanted: ClusterSpec, root: Path, error: EtcdpilotErr
     diagnosis = diagnosis_of(replace(evidence, managed=True, hosts=on_hosts))
     if not any(host.value.data.has_member for _, host in seen if isinstance(host, Known)):
         error.advice = Remedy((await survey_stores(wanted, root)).advice, error.advice)
-    first = Finding("TOOL-007", Severity.ERROR, CLUSTER, error.what, error.why, error.advice)
+    first = Finding.error("TOOL-007", CLUSTER, error.what, error.why, error.advice)
     later = (replace(each, remedy="First solve TOOL-007.") for each in diagnosis.findings)
     unchecked = ("certificates, backups and the cluster file: see TOOL-007", *diagnosis.unchecked)
     return replace(diagnosis, findings=(first, *later), unchecked=unchecked)
