@@ -21,6 +21,18 @@ from etcdpilot.observing.certificates.given_certificates import (
     look_at_pair,
     uses,
 )
+from etcdpilot.pki.authority import make_request
+from etcdpilot.pki.certificate_parser import (
+    climb,
+    facts,
+    load_certificates,
+    pem,
+    read_certificate,
+    request_facts,
+)
+from etcdpilot.pki.checks import CertificateContext, lifetime
+from etcdpilot.pki.keys import load_key, public_key_digest
+from etcdpilot.pki.remedies import IssuedBy
 from etcdpilot.rendering.certificate_files import wanted_requests
 from etcdpilot.state.certificate_requests import RequestFolder
 from etcdpilot.state.directory import LockedState, StateFolder
@@ -101,8 +113,6 @@ def open_requests(
     wanted: ClusterSpec, folder: RequestFolder, now: datetime
 ) -> Iterator[SigningRequest]:
     """A waiting request keeps the addresses that are not in the cluster file."""
-    from etcdpilot.pki.certificate_parser import request_facts
-
     future = with_addresses(wanted, future_addresses(wanted, folder, folder.waiting()))
     present = {name: spec for _, name, spec in wanted_requests(wanted)}
     for _, name, future_spec in wanted_requests(future):
@@ -119,9 +129,6 @@ def open_requests(
 
 def make(name: str, spec: CertificateSpec, folder: RequestFolder, why: str) -> SigningRequest:
     """A waiting request keeps its key, because the CA may be signing it."""
-    from etcdpilot.pki.authority import make_request
-    from etcdpilot.pki.keys import load_key
-
     key, waiting = None, folder.request(name)
     if waiting is not None and asks_for(waiting[0], spec):
         return SigningRequest(name, folder.path(name), spec, "")
@@ -136,8 +143,6 @@ def make(name: str, spec: CertificateSpec, folder: RequestFolder, why: str) -> S
 
 def asks_for(request: bytes, spec: CertificateSpec) -> bool:
     """Whether the request and its key match the specification."""
-    from etcdpilot.pki.certificate_parser import request_facts
-
     found = request_facts(request)
     return (found.common_name, set(found.hosts), found.key) == (
         spec.common_name,
@@ -148,10 +153,6 @@ def asks_for(request: bytes, spec: CertificateSpec) -> bool:
 
 def why_needed(pair: tuple[bytes, bytes] | None, spec: CertificateSpec, now: datetime) -> str:
     """Why the imported certificate needs a successor; empty if it does not."""
-    from etcdpilot.pki.certificate_parser import read_certificate
-    from etcdpilot.pki.checks import CertificateContext, lifetime
-    from etcdpilot.pki.remedies import IssuedBy
-
     if pair is None:
         return WAS_MISSING
     facts = read_certificate(pair[0])
@@ -261,8 +262,6 @@ def newest(found: list[SignedLeaf]) -> list[SignedLeaf]:
 
 def sorted_out(files: Files) -> tuple[list[tuple[str, x509.Certificate]], list[x509.Certificate]]:
     """The leaves with the names of their files, and the CA certificates."""
-    from etcdpilot.pki.certificate_parser import facts, load_certificates
-
     loaded = []
     for name, text in files:
         try:
@@ -277,9 +276,6 @@ def match(
     file: str, leaf: x509.Certificate, wanted: ClusterSpec, folder: RequestFolder
 ) -> SignedLeaf:
     """The request of a signed certificate; SpecError if it does not belong to one."""
-    from etcdpilot.pki.certificate_parser import facts
-    from etcdpilot.pki.keys import load_key, public_key_digest
-
     digest = public_key_digest(leaf.public_key())
     for _, name, _ in wanted_requests(wanted):
         for pair in (folder.request(name), folder.pair(name)):
@@ -302,8 +298,6 @@ def handed_in(
     between: list[x509.Certificate],
 ) -> Iterator[tuple[str, bytes]]:
     """The files for the state directory: the certificate with its intermediates, and its key."""
-    from etcdpilot.pki.certificate_parser import climb, load_certificates, pem
-
     certificate, key = f"imported/{found.name}.crt", f"imported/{found.name}.key"
     role = (
         "peer_ca"

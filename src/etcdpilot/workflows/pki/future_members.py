@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.pki.certificate_parser import read_certificate, request_facts
 from etcdpilot.rendering.certificate_files import LOOPBACK
 from etcdpilot.state.certificate_requests import RequestFolder
 
@@ -34,8 +35,6 @@ def with_addresses(wanted: ClusterSpec, addresses: Addresses) -> ClusterSpec:
 def future_addresses(wanted: ClusterSpec, folder: RequestFolder, names: Iterable[str]) -> Addresses:
     """The addresses in those of these requests and certificates whose member is not in the cluster
     file. Loopback names are left out if there are others, because many CAs do not sign them."""
-    from etcdpilot.pki.certificate_parser import read_certificate, request_facts
-
     addresses = {}
     for name in names:
         member, _, role = name.rpartition("-")

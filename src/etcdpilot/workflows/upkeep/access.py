@@ -7,10 +7,16 @@ import secrets
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from etcdpilot.applying.ca_signer import try_outside_signers
+from etcdpilot.applying.certificates import load
+from etcdpilot.backups.interface import FileLocked
 from etcdpilot.backups.source import choose_source
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.health import Proof, ProofOf
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.workflows.backup.backups import stores_of
+from etcdpilot.workflows.change.plan_loop import require_no_refusals
+from etcdpilot.workflows.pki.certificates import renew_due
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable
@@ -46,16 +52,10 @@ async def proof(what: str, where: str, trying: Awaitable[object]) -> Proof:
 
 async def plan(context: ClusterContext) -> None:
     """Raises what a renewal of certificates would be refused for."""
-    from etcdpilot.workflows.change.plan_loop import require_no_refusals
-    from etcdpilot.workflows.pki.certificates import renew_due
-
     require_no_refusals(await renew_due(context))
 
 
 async def write_to_store(cluster: MaintainedCluster) -> None:
-    from etcdpilot.backups.interface import FileLocked
-    from etcdpilot.workflows.backup.backups import stores_of
-
     name = f"{cluster.wanted.name}/write-test-{secrets.token_hex(8)}"
     for store in stores_of(cluster.wanted, cluster.root):
         await store.put(name, b"etcdpilot deletes this file at once\n")
@@ -66,9 +66,6 @@ async def write_to_store(cluster: MaintainedCluster) -> None:
 async def read_keys(cluster: MaintainedCluster) -> None:
     """SpecError if they are encrypted, and their passphrase is not there or wrong, or if an
     outside signer does not work."""
-    from etcdpilot.applying.ca_signer import try_outside_signers
-    from etcdpilot.applying.certificates import load
-
     state = StateFolder(cluster.root)
     for name in state.authorities():
         load(name, state)
