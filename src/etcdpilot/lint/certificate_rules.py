@@ -91,7 +91,7 @@ def json_syntax(fragment: Fragment) -> Iterator[LintFinding]:
         except json.JSONDecodeError as error:
             what = f"is wrong: {json_mistake(fragment.text, error.pos) or error.msg}"
             place = fragment.place(error.pos, error.pos)
-            yield LintFinding("LINT-002", Severity.ERROR, place, "syntax", what)
+            yield LintFinding("LINT-002", place, "syntax", what)
         except ValueError:
             return  # a number with thousands of digits
 
@@ -105,7 +105,7 @@ def subjects(fragment: Fragment, node: Node) -> Iterator[LintFinding]:
         if known(scalar(value)) and (what := subject_problem(part, scalar(value))):
             why = f"{mention('pki gencert')} and OpenSSL refuse it, although cfssl does not."
             yield LintFinding(
-                "LINT-002", Severity.WARNING, place_of(fragment, value), part, what, why
+                "LINT-002", place_of(fragment, value), part, what, why, severity=Severity.WARNING
             )
 
 
@@ -132,7 +132,6 @@ def usages(fragment: Fragment, node: Node) -> Iterator[LintFinding]:
                     why = "The HTTP API below /v3/ fails without it, because a member calls itself with this certificate."
                 yield LintFinding(
                     "TLS-005" if is_peer else "TLS-004",
-                    Severity.ERROR,
                     place_of(fragment, listed),
                     f"profile {name}",
                     f"lacks the usage {usage!r}",
@@ -174,7 +173,6 @@ def authority_lifetime(
     years = own / 8760
     yield LintFinding(
         "TLS-015",
-        Severity.WARNING,
         place if given else Place(place.document, place.start, place.start + 1),
         "ca.expiry",
         f"gives the CA {years:g} years, but it signs certificates for {longest / 8760:g} years"
@@ -183,6 +181,7 @@ def authority_lifetime(
         "When the CA ends, all its certificates end.",
         f'Write "ca": {{"expiry": "{text}"}}, or sign certificates for a shorter time.',
         edits=(edit,),
+        severity=Severity.WARNING,
     )
 
 
@@ -195,7 +194,6 @@ def same_subject(authority: Request, leaves: list[Request]) -> Iterator[LintFind
             name = f"{leaf.subject[0]}-member"
             yield LintFinding(
                 "TLS-014",
-                Severity.ERROR,
                 place,
                 "CN",
                 f"is {leaf.subject[0]}, and the CA has the same subject as this certificate",
@@ -227,7 +225,6 @@ def missing_hosts(requests: list[Request], starts: list[EtcdStart]) -> Iterator[
                 end = Place(last.document, last.end, last.end)
                 yield LintFinding(
                     "TLS-003",
-                    Severity.ERROR,
                     place_of(request.fragment, node),
                     "hosts",
                     f"lacks {', '.join(missing)}",

@@ -118,7 +118,6 @@ def old_api(command: ShellCommand, verb: Word | None) -> Iterator[LintFinding]:
         remedy += " End the key with /: the prefix /a also deletes /ab."
     yield LintFinding(
         "LINT-007",
-        Severity.ERROR,
         first,
         old[0],
         f"belongs to the old v2 API{f', like {listed(tuple(old[1:]))}' if old[1:] else ''}",
@@ -140,7 +139,6 @@ def variables_and_flags(command: ShellCommand) -> Iterator[LintFinding]:
             word = next(each for each in command.words if each.text.startswith(flag))
             yield LintFinding(
                 "LINT-003",
-                Severity.ERROR,
                 command.fragment.place(word.start, word.end),
                 flag,
                 f"is also set by the variable {name}",
@@ -166,7 +164,6 @@ def unknown_command(command: ShellCommand, verb: Word) -> Iterator[LintFinding]:
     place = command.fragment.place(verb.start, verb.end)
     yield LintFinding(
         "LINT-008",
-        Severity.ERROR,
         place,
         text,
         "is not a command of etcdctl",
@@ -185,7 +182,6 @@ def old_arguments(command: ShellCommand, verb: Word) -> Iterator[LintFinding]:
         place = command.fragment.place(url.start, url.end)
         yield LintFinding(
             "LINT-007",
-            Severity.ERROR,
             place,
             f"member {words[1].text}",
             "has the URL as a separate word, as the old v2 API wanted it",
@@ -206,18 +202,17 @@ def snapshots(command: ShellCommand, verb: Word, releases: Releases) -> Iterator
             path = command.words[0].text[: -len("etcdctl")]
             yield LintFinding(
                 "LINT-007",
-                Severity.WARNING,
                 place,
                 " ".join(words[:2]),
                 "was removed from etcdctl in 3.6",
                 remedy=f"Write etcdutl {' '.join(words[:2])}. It exists since 3.5.",
                 releases=named(bad, releases),
                 edits=(Edit(place, f"{path}etcdutl"),),
+                severity=Severity.WARNING,
             )
         if words[1] == "restore" and "--name" in flags and "--initial-cluster" not in flags:
             yield LintFinding(
                 "LINT-008",
-                Severity.ERROR,
                 place,
                 "--name",
                 "is set without --initial-cluster",
@@ -233,7 +228,6 @@ def split_values(command: ShellCommand, verb: Word) -> Iterator[LintFinding]:
             place = command.fragment.place(word.start, word.end)
             yield LintFinding(
                 "LINT-008",
-                Severity.ERROR,
                 place,
                 verb.text,
                 "has a value in braces without quotes around it",
@@ -253,11 +247,11 @@ def kubernetes_keys(command: ShellCommand, verb: Word) -> Iterator[LintFinding]:
             meant = f"/registry/{close[0]}{found[2]}"
             yield LintFinding(
                 "LINT-008",
-                Severity.WARNING,
                 place,
                 verb.text,
                 f"reads {word.text}, but the keys of Kubernetes begin with /registry/",
                 "etcdctl prints nothing for a key that does not exist.",
                 f"Write {meant}.",
                 edits=(Edit(place, meant),),
+                severity=Severity.WARNING,
             )

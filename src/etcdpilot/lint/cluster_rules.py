@@ -36,13 +36,13 @@ def advertised_clients(start: EtcdStart, releases: Releases) -> Iterator[LintFin
         severity, why = Severity.WARNING, "etcd then tells its clients to use localhost:2379."
     yield LintFinding(
         "LINT-004",
-        severity,
         listen.place,
         listen.written,
         "is set, but advertise-client-urls is not",
         why,
         f"Add advertise-client-urls with the URL that clients use{f': {value}' if value else ''}.",
         edits=start.adding("advertise-client-urls", value) if value else (),
+        severity=severity,
     )
 
 
@@ -56,7 +56,6 @@ def unusable_addresses(start: EtcdStart, releases: Releases) -> Iterator[LintFin
             works = not any(host(url) in EVERYWHERE for url in better.split(","))
             yield LintFinding(
                 "LINT-004",
-                Severity.ERROR,
                 setting.value_place,
                 setting.written,
                 f"is {setting.value}, to which others cannot connect",
@@ -99,7 +98,6 @@ def own_entry(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
         value = ",".join(urls)
         yield LintFinding(
             "LINT-004",
-            Severity.ERROR,
             listed.place,
             listed.written,
             "is set, but initial-advertise-peer-urls is not",
@@ -122,7 +120,6 @@ def own_entry(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
                 edit = own_name.with_value(owner)
             yield LintFinding(
                 "LINT-004",
-                Severity.ERROR,
                 advertised.value_place,
                 advertised.written,
                 f"is {advertised.value}, but initial-cluster has {name}={right}",
@@ -148,7 +145,7 @@ def _not_listed(start: EtcdStart, listed: Setting, name: str) -> Iterator[LintFi
         edits = (setting.with_value(meant),) if setting else start.adding("name", meant)
     why = stops_with("name-not-listed", name)
     remedy = f"Set the name to {meant}." if meant else "Use the same name in both options."
-    yield LintFinding("LINT-004", Severity.ERROR, place, option, what, why, remedy, edits=edits)
+    yield LintFinding("LINT-004", place, option, what, why, remedy, edits=edits)
 
 
 def _plain(url: str) -> str:
@@ -167,7 +164,6 @@ def missing_members(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
     value = ",".join(f"default={url}" for url in start.urls("initial-advertise-peer-urls"))
     yield LintFinding(
         "LINT-004",
-        Severity.ERROR,
         advertised.place,
         advertised.written,
         "is set, but initial-cluster is not",
@@ -183,7 +179,6 @@ def several_ways(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
         names = " and ".join(each.written for each in given)
         yield LintFinding(
             "LINT-004",
-            Severity.ERROR,
             given[1].place,
             given[1].written,
             f"{names} are set together",
@@ -200,7 +195,6 @@ def doubled_members(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
     if listed and double:
         yield LintFinding(
             "LINT-004",
-            Severity.ERROR,
             listed.value_place,
             listed.written,
             f"contains {double} twice",
@@ -225,7 +219,6 @@ def timers(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
             )
             yield LintFinding(
                 "LINT-004",
-                Severity.ERROR,
                 setting.place,
                 setting.written,
                 f"leaves {values[0]} ms for an election, with a heartbeat every {values[1]} ms",
@@ -244,7 +237,6 @@ def surplus_members(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
     if setting and setting.value != "" and bad and not start.find("discovery-fallback"):
         yield LintFinding(
             "LINT-004",
-            Severity.WARNING,
             setting.place,
             setting.written,
             "is set without discovery-fallback",
@@ -252,6 +244,7 @@ def surplus_members(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
             "Add discovery-fallback=exit.",
             named(bad, releases),
             start.adding("discovery-fallback", "exit"),
+            severity=Severity.WARNING,
         )
 
 
@@ -269,7 +262,6 @@ def plain_srv_records(start: EtcdStart, releases: Releases) -> Iterator[LintFind
     ):
         yield LintFinding(
             "LINT-004",
-            Severity.ERROR,
             setting.place,
             setting.written,
             "does not work without TLS",
@@ -285,7 +277,6 @@ def data_directory(start: EtcdStart, releases: Releases) -> Iterator[LintFinding
     if value and value.startswith(("/tmp/", "/var/tmp/", "/run/")) and start.is_service:
         yield LintFinding(
             "LINT-006",
-            Severity.ERROR,
             setting.place if setting else start.place,
             setting.written if setting else "data-dir",
             f"is {value}, which is emptied when the host starts",
@@ -299,13 +290,13 @@ def data_directory(start: EtcdStart, releases: Releases) -> Iterator[LintFinding
         name = start.value("name") or "default"
         yield LintFinding(
             "LINT-006",
-            Severity.WARNING,
             start.place,
             "--data-dir",
             f"is not set, so the data is in {name}.etcd below the directory in which etcd was started",
             "Started in another directory or with another name, etcd begins with an empty cluster.",
             "Add --data-dir with an absolute path, such as /var/lib/etcd. If the member has data already, stop it "
             f"and move {name}.etcd/member into that directory first.",
+            severity=Severity.WARNING,
         )
 
 

@@ -14,7 +14,6 @@ from etcdpilot.lint.texts import Correction, Edit, LintFinding, Place
 from etcdpilot.lint.units import variables_in
 from etcdpilot.lint.unparsed_lines import understood_lines
 from etcdpilot.model.advice import Advice, Command
-from etcdpilot.model.findings import Severity
 
 READ_BY = {
     FragmentKind.UNIT: "systemd",
@@ -50,7 +49,6 @@ def lookalikes(texts: Texts) -> Iterator[LintFinding]:
             odd = next(letter for letter in found[0] if not letter.isascii())
             yield LintFinding(
                 "LINT-008",
-                Severity.ERROR,
                 place,
                 "this line",
                 f"has {what} (U+{ord(odd):04X}), as web pages and word processors write it",
@@ -88,9 +86,7 @@ def encodings(fragment: Fragment) -> Iterator[LintFinding]:
         remedy = "Save it as UTF-8 without the mark."
     else:
         return
-    yield LintFinding(
-        "LINT-008", Severity.ERROR, fragment.place(0, 0), "the file", what, why, remedy
-    )
+    yield LintFinding("LINT-008", fragment.place(0, 0), "the file", what, why, remedy)
 
 
 def marked_first_line(fragment: Fragment) -> Iterator[LintFinding]:
@@ -100,7 +96,6 @@ def marked_first_line(fragment: Fragment) -> Iterator[LintFinding]:
         if first is not None and first.place.line == 1:
             yield LintFinding(
                 "LINT-003",
-                Severity.ERROR,
                 first.place,
                 first.name,
                 "has a byte-order mark before it",

@@ -55,7 +55,6 @@ def unknown_options(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
             is_certain = close and _letters(close) == _letters(setting.option)
             yield LintFinding(
                 "LINT-001",
-                Severity.ERROR,
                 setting.place,
                 setting.written,
                 "is not an option of etcd",
@@ -68,7 +67,6 @@ def unknown_options(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
             # etcd has used its default, so a correction alone would give it an empty directory.
             yield LintFinding(
                 "LINT-001",
-                Severity.ERROR,
                 setting.place,
                 setting.written,
                 "is not an option of etcd, which keeps its data somewhere else",
@@ -78,12 +76,12 @@ def unknown_options(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
         elif meant or setting.source is SettingSource.CONFIG:
             yield LintFinding(
                 "LINT-001",
-                Severity.WARNING,
                 setting.place,
                 setting.written,
                 "is not an option of etcd, which ignores it without an error",
                 remedy=remedy,
                 edits=edits,
+                severity=Severity.WARNING,
             )
 
 
@@ -109,7 +107,6 @@ def former_name(setting: Setting, start: EtcdStart, releases: Releases) -> Itera
     is_copy = successor and (successor.source, successor.value) == (setting.source, setting.value)
     yield LintFinding(
         "LINT-001",
-        Severity.ERROR if stops else Severity.WARNING,
         setting.place,
         setting.written,
         "was removed in etcd 3.4" if is_ca else "is an option from before etcd 3",
@@ -117,6 +114,7 @@ def former_name(setting: Setting, start: EtcdStart, releases: Releases) -> Itera
         remedy,
         edits=edits,
         correction=Correction.FORMER_NAME_BESIDE_NEW if is_copy and not stops else None,
+        severity=Severity.ERROR if stops else Severity.WARNING,
     )
 
 
@@ -155,7 +153,6 @@ def missing_in_some_releases(start: EtcdStart, releases: Releases) -> Iterator[L
         outcome = "ignores" if ignored else "does not start with"
         yield LintFinding(
             "LINT-001",
-            Severity.WARNING if ignored or suitable else Severity.ERROR,
             setting.place,
             setting.written,
             describe_absence(setting.option, bad[-1]),
@@ -163,6 +160,7 @@ def missing_in_some_releases(start: EtcdStart, releases: Releases) -> Iterator[L
             _advice(setting, bad[-1]),
             named(bad, releases),
             *_replacement(setting, known, releases),
+            severity=Severity.WARNING if ignored or suitable else Severity.ERROR,
         )
 
 
@@ -236,13 +234,13 @@ def left_on(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
         if setting and setting.value in GO_BOOLEANS[:6]:
             yield LintFinding(
                 "LINT-006",
-                Severity.WARNING,
                 setting.place,
                 setting.written,
                 f"is on, so etcd will {effect}",
                 remedy="Remove it as soon as the member has started with it once."
                 if name == "force-new-cluster"
                 else "Remove it, unless the data may be lost.",
+                severity=Severity.WARNING,
             )
 
 
@@ -260,7 +258,6 @@ def stray_words(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
             edits = (Edit(before.place.until(place), f"{before.written}={place.text}"),)
             yield LintFinding(
                 "LINT-002",
-                Severity.ERROR,
                 place,
                 before.written,
                 what,
@@ -271,9 +268,7 @@ def stray_words(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
             )
         else:
             what = "is not an option and not the value of one"
-            yield LintFinding(
-                "LINT-002", Severity.ERROR, place, place.text, what, why, "Remove it."
-            )
+            yield LintFinding("LINT-002", place, place.text, what, why, "Remove it.")
 
 
 def _is_next(one: Place, other: Place) -> bool:

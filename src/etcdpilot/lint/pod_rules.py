@@ -11,7 +11,6 @@ from etcdpilot.lint.fragments import Fragment, FragmentKind
 from etcdpilot.lint.manifests import child, elements, place_of, scalar
 from etcdpilot.lint.starts import Texts
 from etcdpilot.lint.texts import Correction, Edit, LintFinding
-from etcdpilot.model.findings import Severity
 
 KEEPS_RUNNING = "/health?exclude=NOSPACE&serializable=true"
 
@@ -31,7 +30,6 @@ def liveness(fragment: Fragment, container: Node) -> Iterator[LintFinding]:
         place = place_of(fragment, node)
         yield LintFinding(
             "LINT-011",
-            Severity.ERROR,
             place,
             "livenessProbe",
             "asks /health, which fails when the database is full or there is no leader",
@@ -58,7 +56,6 @@ def data_in_container(fragment: Fragment, container: Node) -> Iterator[LintFindi
         node = child(container, "volumeMounts") or child(container, "command") or container
         yield LintFinding(
             "LINT-006",
-            Severity.ERROR,
             place_of(fragment, node),
             "--data-dir",
             f"is {path}, which is not on a volume",

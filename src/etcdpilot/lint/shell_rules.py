@@ -52,7 +52,6 @@ def lost_flags(before: ShellCommand, command: ShellCommand) -> Iterator[LintFind
         is_plain = between.text.strip(" \t") == "\n" and bool(last.text.strip())
         yield LintFinding(
             "LINT-008",
-            Severity.ERROR,
             command.fragment.place(flag.start, flag.end),
             flag.text.partition("=")[0],
             "is not part of the command, because the line before it does not end with a backslash",
@@ -75,7 +74,6 @@ def waiting_starts(command: ShellCommand) -> Iterator[LintFinding]:
     end = command.fragment.place(word.end, word.end)
     yield LintFinding(
         "LINT-009",
-        Severity.WARNING,
         command.fragment.place(word.start, command.words[-1].end),
         "systemctl start",
         "waits on the first host until a quorum of the members runs",
@@ -83,6 +81,7 @@ def waiting_starts(command: ShellCommand) -> Iterator[LintFinding]:
         "seconds. With TimeoutStartSec=0 it never ends.",
         "Start all members at the same time, or add --no-block.",
         edits=(Edit(end, " --no-block"),),
+        severity=Severity.WARNING,
     )
 
 
@@ -98,13 +97,13 @@ def old_api_by_http(command: ShellCommand, releases: Releases) -> Iterator[LintF
     if public:
         yield LintFinding(
             "LINT-007",
-            Severity.WARNING,
             command.fragment.place(public.start, public.end),
             command.program,
             "uses the public discovery service, which is deprecated",
             "It was unavailable several times, and etcd 3.7 does not support such tokens any more.",
             "List the members with initial-cluster, or run a service of your own: "
             + Command("discovery serve"),
+            severity=Severity.WARNING,
         )
     if word is None:
         return
@@ -114,7 +113,6 @@ def old_api_by_http(command: ShellCommand, releases: Releases) -> Iterator[LintF
         remedy = "Create the token with: " + Command("discovery new")
     yield LintFinding(
         "LINT-007",
-        Severity.ERROR,
         command.fragment.place(word.start, word.end),
         command.program,
         "uses the old v2 API",
@@ -131,7 +129,6 @@ def missing_space(command: ShellCommand) -> Iterator[LintFinding]:
         place = command.fragment.place(word.start, word.end)
         yield LintFinding(
             "LINT-008",
-            Severity.ERROR,
             place,
             word.text,
             f"lacks a space after {found[1]}",
@@ -157,13 +154,13 @@ def copied_keys(commands: list[ShellCommand]) -> Iterator[LintFinding]:
                 place = (command.words[0].start, command.words[-1].end)
                 yield LintFinding(
                     "LINT-012",
-                    Severity.WARNING,
                     command.fragment.place(*place),
                     command.program,
                     f"copies {keys}/ca-key.pem to another machine",
                     "With this key, certificates can be issued that all members accept.",
                     "Sign all certificates on one machine. Copy to the other machines only what they need, and never "
                     "ca-key.pem.",
+                    severity=Severity.WARNING,
                 )
 
 
@@ -187,13 +184,13 @@ def downloads(document: Document) -> Iterator[LintFinding]:
         places = [each.span() for each in re.finditer(rf"(?<=v){re.escape(name)}\b", text)]
         yield LintFinding(
             "LINT-010",
-            Severity.WARNING,
             _place(document, match.start(), match.end()),
             f"etcd {name}",
             "should not be used for a new cluster",
             " ".join(warnings),
             f"Use {better}.",
             edits=tuple(Edit(_place(document, *span), str(better)) for span in places),
+            severity=Severity.WARNING,
         )
     for each in ARCHIVE.finditer(text):
         if found and each[1] not in found:
@@ -201,7 +198,6 @@ def downloads(document: Document) -> Iterator[LintFinding]:
             place = _place(document, each.start(1), each.end(1))
             yield LintFinding(
                 "LINT-010",
-                Severity.ERROR,
                 place,
                 each[0],
                 f"is another release than the one that is downloaded, {downloaded}",

@@ -30,7 +30,6 @@ def set_twice(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
                 is_certain = gets_variable and (is_certain or is_whole_value)
             yield LintFinding(
                 "LINT-003",
-                Severity.ERROR,
                 setting.place,
                 setting.written,
                 f"is also set by the flag {other.written}{_where(setting, other)}",
@@ -43,12 +42,12 @@ def set_twice(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
             is_certain = setting.value is not None and setting.value == other.value
             yield LintFinding(
                 "LINT-003",
-                Severity.WARNING,
                 setting.place,
                 setting.written,
                 "is set twice; only the last one counts",
                 edits=(setting.removal,),
                 correction=Correction.REPEATED_FLAG if is_certain else None,
+                severity=Severity.WARNING,
             )
 
 
@@ -72,7 +71,6 @@ def beside_a_configuration_file(start: EtcdStart, releases: Releases) -> Iterato
         if setting.option != "config-file" and setting.source is not SettingSource.CONFIG:
             yield LintFinding(
                 "LINT-003",
-                Severity.ERROR,
                 setting.place,
                 setting.written,
                 f"has no effect beside {config.written}",
@@ -90,7 +88,6 @@ def outside_their_section(start: EtcdStart, releases: Releases) -> Iterator[Lint
             part = "peer" if setting.option.startswith("peer-") else "client"
             yield LintFinding(
                 "LINT-003",
-                Severity.ERROR,
                 setting.place,
                 setting.written,
                 "has no effect at the top level of a configuration file",
@@ -134,7 +131,6 @@ def version_variable(start: EtcdStart, releases: Releases) -> Iterator[LintFindi
         if setting.written.split()[-1] == "ETCD_VERSION" and bad:
             yield LintFinding(
                 "LINT-003",
-                Severity.ERROR,
                 setting.place,
                 setting.written,
                 "is read by etcd as its option --version, which is true or false",
@@ -153,7 +149,6 @@ def exported_lines(start: EtcdStart, releases: Releases) -> Iterator[LintFinding
             word = Place(setting.place.document, at, at + len(setting.written))
             yield LintFinding(
                 "LINT-003",
-                Severity.ERROR,
                 setting.place,
                 name,
                 "has `export` before it",

@@ -13,7 +13,6 @@ from etcdpilot.lint.starts import Texts
 from etcdpilot.lint.texts import Document, LintFinding
 from etcdpilot.lint.unit_rules import unit_findings
 from etcdpilot.lint.variable_rules import variable_findings
-from etcdpilot.model.findings import Severity
 
 Rule = Callable[[EtcdStart, Releases], Iterator[LintFinding]]
 
@@ -60,9 +59,7 @@ def service_findings(texts: Texts, releases: Releases) -> Iterator[LintFinding]:
     for broken in texts.broken:
         if not broken.is_certain:
             continue
-        yield LintFinding(
-            "LINT-002", Severity.ERROR, broken.place, "syntax", f"is wrong: {broken.what}"
-        )
+        yield LintFinding("LINT-002", broken.place, "syntax", f"is wrong: {broken.what}")
 
 
 def releases_for(start: EtcdStart, releases: Releases) -> Releases:

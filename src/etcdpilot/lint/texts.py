@@ -178,7 +178,6 @@ class LintFinding:
     `edits` are a guess, which is shown and never written."""
 
     rule: str
-    severity: Severity
     place: Place
     option: str
     what: str
@@ -187,6 +186,7 @@ class LintFinding:
     releases: str = ""
     edits: tuple[Edit, ...] = ()
     correction: Correction | None = None
+    severity: Severity = Severity.ERROR
 
 
 def compatible(findings: Iterable[LintFinding]) -> list[LintFinding]:

@@ -28,7 +28,6 @@ def missing_certificates(start: EtcdStart, releases: Releases) -> Iterator[LintF
         if listen and secure and missing and not automatic and start.is_complete:
             yield LintFinding(
                 "LINT-004",
-                Severity.ERROR,
                 listen.place,
                 listen.written,
                 f"has https, but {' and '.join(missing)} {'are' if len(missing) > 1 else 'is'} not set",
@@ -47,7 +46,6 @@ def plain_addresses(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
             right = ",".join(f"https:{url[5:]}" if url in plain else url for url in urls)
             yield LintFinding(
                 "LINT-004",
-                Severity.ERROR,
                 listen.value_place,
                 listen.written,
                 f"has {plain[0]}, although {certificate.written} is set",
@@ -64,13 +62,13 @@ def unused_automatic_tls(start: EtcdStart, releases: Releases) -> Iterator[LintF
         if automatic and certificate and certificate.value != "" and automatic.value == "true":
             yield LintFinding(
                 "LINT-004",
-                Severity.INFO,
                 automatic.place,
                 automatic.written,
                 f"has no effect, because {certificate.option} is set",
                 remedy="Remove it.",
                 edits=(automatic.removal,),
                 correction=Correction.UNUSED_AUTO_TLS if certificate.value else None,
+                severity=Severity.INFO,
             )
 
 
@@ -89,7 +87,6 @@ def schemes(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
             right = ",".join(f"{scheme}:{url.partition(':')[2]}" for url in urls)
             yield LintFinding(
                 "LINT-004",
-                Severity.ERROR,
                 setting.value_place,
                 setting.written,
                 f"is {setting.value}, but {listen_name} has {scheme} only",

@@ -78,7 +78,6 @@ def broken_lines(unit: Unit, starts: list[EtcdStart]) -> Iterator[LintFinding]:
         )
         yield LintFinding(
             "LINT-005",
-            Severity.ERROR,
             place,
             option,
             what,
@@ -92,7 +91,6 @@ def broken_lines(unit: Unit, starts: list[EtcdStart]) -> Iterator[LintFinding]:
         flag = re.split(r"[\s=]", line_at(place.document, line_start), maxsplit=1)[0]
         yield LintFinding(
             "LINT-005",
-            Severity.ERROR,
             Place(place.document, line_start, line_start),
             flag,
             "is not part of the command, because the line before it does not end with a backslash",
@@ -115,7 +113,6 @@ def shell_syntax(unit: Unit, start: UnitSetting) -> Iterator[LintFinding]:
         if SHELL_WORDS.fullmatch(word.text) or "$(" in word.text:
             yield LintFinding(
                 "LINT-005",
-                Severity.ERROR,
                 unit.fragment.place(word.start, word.end),
                 "ExecStart",
                 f"contains {word.text}, which only a shell understands",
@@ -132,13 +129,13 @@ def endless_restarts(unit: Unit) -> Iterator[LintFinding]:
     if restart and restart.value == "always" and not is_ours:
         yield LintFinding(
             "LINT-006",
-            Severity.WARNING,
             restart.place,
             "Restart",
             "is always",
             "A member that was removed from its cluster exits without an error. systemd would start it again and again.",
             "Write Restart=on-failure.",
             edits=(Edit(restart.value_place, "on-failure"),),
+            severity=Severity.WARNING,
         )
 
 
@@ -148,12 +145,12 @@ def own_conflict(unit: Unit) -> Iterator[LintFinding]:
         if name and entry.value == name:
             yield LintFinding(
                 "LINT-005",
-                Severity.INFO,
                 entry.place,
                 "Conflicts",
                 "names the unit itself, which systemd ignores",
                 remedy="Remove the line.",
                 edits=(Edit(entry.place.whole_lines, ""),),
+                severity=Severity.INFO,
             )
 
 
@@ -170,7 +167,6 @@ def environment_files(unit: Unit, written: dict[str, str]) -> Iterator[LintFindi
             )
             yield LintFinding(
                 "LINT-006",
-                Severity.ERROR,
                 entry.place,
                 "EnvironmentFile",
                 f"is {path}, but the file is written to {other}",
@@ -195,7 +191,6 @@ def working_directory(
     is_fixed = all((each.value("data-dir") or "").startswith("/") for each in starts)
     yield LintFinding(
         "LINT-006",
-        Severity.ERROR,
         entry.place,
         "WorkingDirectory",
         f"is {entry.value}, which no command here creates",

@@ -60,7 +60,6 @@ def values(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
             is_certain = found.kind is not OptionKind.URLS and _can_be_replaced(setting, start)
             yield LintFinding(
                 "LINT-002",
-                Severity.WARNING if starts else Severity.ERROR,
                 setting.value_place,
                 setting.written,
                 wrong,
@@ -71,10 +70,11 @@ def values(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
                 else "",
                 edits=(setting.with_value(right),) if right else (),
                 correction=Correction.VALUE_NOTATION if is_certain else None,
+                severity=Severity.WARNING if starts else Severity.ERROR,
             )
         elif why := why_not_meant(setting.option, setting.value):
             yield LintFinding(
-                "LINT-002", Severity.WARNING, setting.value_place, setting.written, why
+                "LINT-002", setting.value_place, setting.written, why, severity=Severity.WARNING
             )
 
 
@@ -206,7 +206,6 @@ def compaction_mode(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
         is_number = retention.value.isdigit()
         yield LintFinding(
             "LINT-004",
-            Severity.WARNING if is_number else Severity.ERROR,
             retention.place,
             retention.written,
             "is set, but auto-compaction-mode is not",
@@ -217,6 +216,7 @@ def compaction_mode(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
             named(bad, releases),
             start.adding("auto-compaction-mode", "periodic"),
             None if is_number else Correction.COMPACTION_MODE,
+            severity=Severity.WARNING if is_number else Severity.ERROR,
         )
 
 
@@ -227,7 +227,13 @@ def gateway_off(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
         why = "/v3/ answers 404, and clients such as Patroni and APISIX fail."
         edits = start.adding(ENABLE_GATEWAY, "true")
         yield LintFinding(
-            "LINT-004", Severity.WARNING, start.place, ENABLE_GATEWAY, what, why, edits=edits
+            "LINT-004",
+            start.place,
+            ENABLE_GATEWAY,
+            what,
+            why,
+            edits=edits,
+            severity=Severity.WARNING,
         )
 
 
@@ -235,6 +241,4 @@ def values_together(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
     given = {each.option: each.value for each in start.settings if each.value is not None}
     for name, what in check_together(given).items():
         if setting := start.find(name):
-            yield LintFinding(
-                "LINT-002", Severity.ERROR, setting.value_place, setting.written, what
-            )
+            yield LintFinding("LINT-002", setting.value_place, setting.written, what)

@@ -12,7 +12,6 @@ from etcdpilot.lint.units import split_comment
 from etcdpilot.lint.value_rules import NUMBERS
 from etcdpilot.model.etcd.etcd_option_table import OptionKind
 from etcdpilot.model.etcd.etcd_options import option
-from etcdpilot.model.findings import Severity
 
 # A member that runs uses the value with the comment, and would lose its data with another one.
 NAME_ITS_DATA = ("ETCD_DATA_DIR", "ETCD_WAL_DIR", "ETCD_NAME")
@@ -34,7 +33,6 @@ def without_value(fragment: Fragment, line: re.Match[str]) -> Iterator[LintFindi
         name = "ETCD_" + found[1].removeprefix("ETCD_").strip("-").upper().replace("-", "_")
         yield LintFinding(
             "LINT-005",
-            Severity.ERROR,
             fragment.place(*line.span()),
             found[1],
             "is not in the form NAME=value",
@@ -57,7 +55,6 @@ def comment_in_value(fragment: Fragment, line: re.Match[str]) -> Iterator[LintFi
     is_refused = known and known.kind in (OptionKind.BOOL, OptionKind.DURATION, *NUMBERS)
     yield LintFinding(
         "LINT-005",
-        Severity.ERROR,
         place,
         line["name"],
         "has a comment behind its value",
@@ -77,7 +74,6 @@ def open_quote(fragment: Fragment, line: re.Match[str]) -> Iterator[LintFinding]
         is_one_word = re.fullmatch(r""".[^\s'"\\]*[\w/]""", first_line)
         yield LintFinding(
             "LINT-005",
-            Severity.ERROR,
             fragment.place(*line.span("name")),
             line["name"],
             f"has a quote {quote} that is not closed in its line",
