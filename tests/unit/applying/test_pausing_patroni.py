@@ -88,12 +88,12 @@ class Machine:
 def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Machine:
     monkeypatch.setenv("HERE", str(tmp_path))
     monkeypatch.setattr(shell_words, "PREAMBLE", f"export PATH={tmp_path}\n")
-    monkeypatch.setattr(failover, "check_since", no_settings)
+    monkeypatch.setattr(failover, "check_since", own_check)
     return Machine(tmp_path)
 
 
-async def no_settings(*_: object) -> str:
-    return ""
+async def own_check(since: int, consumer: Any, host: object) -> str:
+    return consumer.check
 
 
 def test_patroni_is_paused_as_its_own_user_and_resumed(machine: Machine) -> None:

@@ -125,7 +125,7 @@ async def test_a_change_is_complete_if_the_plan_that_was_carried_out_is(
     before, after = (ONE_DOWN, WELL) if comes_back else (WELL, ONE_DOWN)
     plans = [plan_of(before, STEP), plan_of(after, STEP)]
 
-    async def applied(site: ClusterContext, agreed: Plan, _: object) -> AsyncIterator[Event]:
+    async def applied(site: ClusterContext, agreed: Plan, *_) -> AsyncIterator[Event]:
         if agreed.start == before:
             raise StalePlanError("The cluster changed.")
         site.done.append(STEP)
@@ -216,7 +216,7 @@ def test_a_new_local_member_gets_the_given_port_and_a_free_one(file: Path) -> No
 
 @pytest.fixture
 def steps_succeed(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def applied(site, agreed, _):
+    async def applied(site, agreed, *_):
         site.done.append(STEP)
         return
         yield
