@@ -121,7 +121,7 @@ def change_key(life):
         life.has_faults |= is_first  # earlier files have no signature
         backup["encrypt-to"] = [life.new_key()]
     life.site.write_file()
-    life.must("apply --yes")
+    life.must("apply --yes --allow-revert")
 
 
 def change_signer(life):
@@ -133,7 +133,7 @@ def change_signer(life):
         life.finish(f"backup sign {exposed} --yes", 30)
         site.backup["signed-by"].remove(exposed)
         site.write_file()
-        life.must("apply --yes")
+        life.must("apply --yes --allow-revert")
 
 
 def rotate_ca(life):
