@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.spec.managers import Manager
+    from etcdpilot.model.state.installed import InstalledMember
     from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Dialog
     from etcdpilot.workflows.context.cluster_context import ClusterContext
     from etcdpilot.workflows.context.over_pods import FoundPods
@@ -180,6 +181,18 @@ def choose_cluster(
 ) -> SelectedCluster | ExternalCluster:
     """The first of these that exists: the cluster of --pods, of --host, of --endpoints, of a
     cluster file, of etcdctl's variables, or one that has a member on this machine."""
+    chosen = first_cluster(file, state, external)
+    if state and isinstance(chosen, ExternalCluster) and chosen.state is None:
+        from etcdpilot.state.directory import CHOSEN_HOMES
+
+        CHOSEN_HOMES.append(Path(state).absolute())
+        click.get_current_context().call_on_close(CHOSEN_HOMES.pop)
+    return chosen
+
+
+def first_cluster(
+    file: str | None, state: str | None, external: ExternalCluster
+) -> SelectedCluster | ExternalCluster:
     variables = from_variables(os.environ)
     if external.pods.pods:
         select(external.selection(Selection()))
@@ -189,7 +202,7 @@ def choose_cluster(
         return on_hosts(external)
     if external.endpoints:
         select(external.selection(Selection()))
-        return external.completed(variables)
+        return with_containers(external.completed(variables))
     if file is None:
         try:
             file = str(find_file())
@@ -271,31 +284,60 @@ def in_pods(external: ExternalCluster) -> ExternalCluster:
     return replace(external, in_pods=ctx.meta[IN_PODS])
 
 
+def with_containers(external: ExternalCluster) -> ExternalCluster:
+    """Endpoints that do not answer may stand for containers of this machine."""
+    from etcdpilot.observing.installed.own_machine import access_to, silent_containers
+
+    members = silent_containers(external.urls)
+    access = access_to(members[0]) if members else None
+    if access is None:
+        return external
+    print_note(f"Using the etcd of this machine ({', '.join(each.where for each in members)})")
+    own = ExternalCluster((), access.cacert, access.cert, access.key)
+    return in_containers(external.completed(own), members)
+
+
+def in_containers(
+    external: ExternalCluster, members: tuple[InstalledMember, ...]
+) -> ExternalCluster:
+    """Their URLs lead to the containers until the command ends."""
+    from etcdpilot.etcd.cluster_connection import ClientConfig
+    from etcdpilot.etcd.dialer import CONTAINERS
+    from etcdpilot.observing.installed.routes import distinct_url, routes_to
+
+    CONTAINERS.update({address: x.inner for address, x in routes_to(members).items() if x.inner})
+    click.get_current_context().call_on_close(CONTAINERS.clear)
+    urls = tuple(distinct_url(each, members) for each in members)
+    return replace(external, on_hosts=ClientConfig(urls, installed=members))
+
+
 def on_this_machine(missing: NoClusterFile) -> ExternalCluster:
     """The cluster that has a member here. Raises `missing` if there is none, if there are several,
     or if this user cannot use it."""
     from etcdpilot.observing.installed.own_machine import (
         access_to,
-        endpoints_of,
+        choosing_url,
+        find_own_containers,
         find_own_etcds,
         one_of_each_cluster,
     )
 
-    found = one_of_each_cluster(find_own_etcds())
+    members = find_own_etcds() or find_own_containers()
+    found = one_of_each_cluster(members)
     access = access_to(found[0]) if len(found) == 1 else None
     if access is not None:
         with_pair = f", with {access.cert}" if access.cert else ""
         if access.cacert and not access.cert:
             with_pair = ". No client certificate was found: pass --cert and --key if it needs one"
-        print_note(
-            f"Using the etcd of this machine ({found[0].where}): {access.endpoints[0]}{with_pair}"
-        )
+        where = ", ".join(each.where for each in members) if found[0].engine else found[0].where
+        print_note(f"Using the etcd of this machine ({where}): {access.endpoints[0]}{with_pair}")
         if "listen-client-http-urls" in found[0].options:
             from etcdpilot.etcd.dialer import by_way_of
             from etcdpilot.observing.installed.routes import DirectRoutes
 
             click.get_current_context().with_resource(by_way_of(DirectRoutes(found)))
-        return ExternalCluster(access.endpoints, access.cacert, access.cert, access.key)
+        own = ExternalCluster(access.endpoints, access.cacert, access.cert, access.key)
+        return in_containers(own, members) if found[0].engine else own
     if len(found) == 1:
         missing.advice = Remedy(
             f"There is an etcd on this machine ({found[0].where}). To use it, run this as root, or pass --endpoints,\n"
@@ -304,7 +346,7 @@ def on_this_machine(missing: NoClusterFile) -> ExternalCluster:
     elif not found:
         missing.advice += "\nOr pass --endpoints, --host for SSH, or --pods, to use a cluster that something else built."
     else:
-        ways = (f"    --endpoints {endpoints_of(each)[0]}" for each in found[:MOST_SHOWN])
+        ways = (f"    --endpoints {choosing_url(each)}" for each in found[:MOST_SHOWN])
         missing.advice += "\nOr choose one of the clusters that have members on this machine:\n"
         missing.advice += "\n".join(ways)
     raise missing

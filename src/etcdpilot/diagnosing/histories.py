@@ -101,6 +101,7 @@ def alone_by_mistake(evidence: ClusterEvidence) -> Iterator[Finding]:
     copies = answering_copies(evidence)
     if evidence.managed or len(evidence.installed) > 1 or len(copies) != 1:
         return
+    from etcdpilot.diagnosing.option_edits import restart_with
     from etcdpilot.diagnosing.options import with_files  # `status` has to be quick
 
     copy = copies[0]
@@ -108,13 +109,21 @@ def alone_by_mistake(evidence: ClusterEvidence) -> Iterator[Finding]:
     names = {each.partition("=")[0] for each in peers.split(",") if each}
     if len(copy.members) == 1 < len(names):
         began_alone = copy.cluster_id == as_hex(cluster_id([copy.members[0].id]))
+        own = ",".join(f"{copy.name}={url}" for url in copy.members[0].peer_urls)
+        shrink = restart_with({"initial-cluster": own}, evidence).parts  # only the user may decide
         yield Finding(
             "CLU-002",
             Severity.ERROR if began_alone else Severity.WARNING,
             copy.name,
             f"It is a cluster of its own: its `initial-cluster` has {len(names)} members, its member list one.",
             "Unless the others were removed on purpose, they may be separate clusters with other keys.",
-            Remedy("Change nothing yet. Compare all hosts:", Command("doctor --host HOST…")),
+            Remedy(
+                "Change nothing yet. Compare all hosts:",
+                Command("doctor --host HOST…"),
+                Remedy("If they are gone for good:", shrink)
+                if shrink and evidence.installed[0].engine
+                else None,
+            ),
         )
 
 

@@ -194,7 +194,7 @@ def service_edits(member: FailedMember, *, unmasks: bool = False) -> list[Servic
     """
     unit = member.asked.where
     edit = ServiceEdit(target_of(member.asked), unit, unmasks, unmasks or not member.data.has_wal)
-    return [edit] if unit.endswith(".service") else []
+    return [edit] if unit.endswith(".service") or member.asked.log.container else []
 
 
 def start_commands(
@@ -438,7 +438,8 @@ def permitting(crash: Crash, member: FailedMember) -> Advice:
         # Other programs may have files in the data directory. The slash follows a symlink.
         is_new = member.is_empty and not member.log.has_served and "etcd" in asked.data
         is_guess = not (member.data.has_wal or is_new)
-        edit = AccessEdit(target, f"{asked.data}/", f"{user}:", mode, is_guess=is_guess)
+        owner = user if user.isdecimal() else f"{user}:"
+        edit = AccessEdit(target, f"{asked.data}/", owner, mode, is_guess=is_guess)
         own = (f"{asked.data}/member", asked.wal if "wal-dir" in asked.options else "")
         folders = (each.path for each in member.seen.files if each.path in own)
         return Remedy(

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.spec.containers import OWN_ENGINE
 from etcdpilot.model.state.installed import LogSource
 
 if TYPE_CHECKING:
@@ -18,12 +19,20 @@ PAUSE = 1.0  # seconds between two looks for new lines
 AFTER_RESTART = 1000  # lines
 CURSOR = b"-- cursor: "
 
-# Both scripts print a place and an offset, each ended by a NUL, and then the lines.
+# The scripts print a place and an offset, each ended by a NUL, and then the lines.
 # $1 how many lines, $2 the cursor of the last look, $3 the unit.
 READ_JOURNAL = r"""
 if [ -n "$2" ]; then set -- "--after-cursor=$2" "$3"; else set -- "--lines=$1" "$3"; fi
 printf '\0\0'
 journalctl -q --no-pager -a -o cat --show-cursor -u "$2" "$1"
+"""
+
+# $1 how many lines, $2 the time of the last line that was read, $3 the engine, $4 the container.
+READ_ENGINE = r"""
+[ -n "$2" ] && part=--since=$2 || part=--tail=$1
+lines=$("$3" logs -t "$part" "$4" 2>&1) || { echo "$lines" >&2; exit 1; }
+printf '%s\0\0' "$(printf '%s\n' "$lines" | cut -d ' ' -f 1 | sort | tail -n 1)"
+printf '%s\n' "$lines" | sed -n "/^$2 /!s/^[^ ]* //p"
 """
 
 # $1 how many lines, $2 and $3 the place and offset of the last look, $4 a file, $5 a pattern of
@@ -77,8 +86,7 @@ class HostLog:
 
     @property
     def source(self) -> str:
-        where = self.log.file or self.log.pods or f"the journal of {self.log.unit}"
-        return f"{where} on {self.host}" if self.host else where
+        return f"{self.log.place} on {self.host}" if self.host else self.log.place
 
     async def tail(self, lines: int, *, previous: bool = False) -> str:
         return (await self._read(lines, LogPiece())).content.decode(errors="replace")
@@ -104,6 +112,8 @@ class HostLog:
                 log.file,
                 pods,
             )
+        elif log.container:
+            words = (OWN_ENGINE + READ_ENGINE, str(lines), last.place, *log.container)
         elif log.unit:
             words = (READ_JOURNAL, str(lines), last.place, log.unit)
         else:

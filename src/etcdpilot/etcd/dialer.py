@@ -36,6 +36,8 @@ class Detour(Protocol):
 
 
 DETOURS: list[Detour] = []
+# By the address in a URL, where this machine reaches one of its containers.
+CONTAINERS: dict[tuple[str, int], tuple[str, int]] = {}
 
 
 @contextmanager
@@ -53,7 +55,7 @@ async def connect(
     """Like `asyncio.open_connection`. `for_http`: not for gRPC; some members have a port for
     each."""
     if not DETOURS:
-        return await asyncio.open_connection(host, port, **options)
+        return await asyncio.open_connection(*CONTAINERS.get((host, port), (host, port)), **options)
     there = DETOURS[-1].leads_to(host, port, for_http=for_http)
     if options.get("server_hostname") == host:
         options["server_hostname"] = there[0]
@@ -77,6 +79,8 @@ def certified_name(endpoint: Endpoint) -> str:
 
 def near(endpoint: Endpoint) -> Endpoint:
     """Where this machine connects to reach it."""
+    if inner := CONTAINERS.get((endpoint.host, endpoint.port)):
+        return replace(endpoint, host=inner[0], port=inner[1], name=certified_name(endpoint))
     port = DETOURS[-1].port_to(endpoint.host, endpoint.port) if DETOURS else None
     if port is None:
         return endpoint

@@ -8,6 +8,7 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable
 
 from etcdpilot.model.reports.starts import BadFile, FileState, ListedFile, StartQuestion
+from etcdpilot.model.spec.containers import OWN_ENGINE
 
 # Takes what it is doing, a script and its arguments. Returns the output, or raises HostFailed.
 RunScript = Callable[..., Awaitable[bytes]]
@@ -22,14 +23,17 @@ TLS_FILES = tuple(
 )
 
 # Prints pairs of a word and a value, each ended by a NUL. A stack can have thousands of lines.
-# $1 data, $2 WAL, $3 user, $4 unit, $5 log file, $6 pattern of pod logs; then OPTION=FILE.
-EXAMINE = r"""
+# $1 data, $2 WAL, $3 user, $4 unit, $5 log file, $6 pattern of pod logs, $7 engine, $8 container;
+# then OPTION=FILE.
+EXAMINE = (
+    OWN_ENGINE
+    + r"""
 say() { printf '%s\0' "$@"; }
-data=$1 wal=$2 user=$3 unit=$4 file=$5 pods=$6
-shift 6
+data=$1 wal=$2 user=$3 unit=$4 file=$5 pods=$6 engine=$7 container=$8
+shift 8
 export LC_ALL=C
 listing='%s %u %f %.6Z %U %n'
-uid=$(id -u -- "${user:-root}" 2>/dev/null) && say uid "$uid"
+if [ -n "$engine" ]; then say uid "$user"; else uid=$(id -u -- "${user:-root}" 2>/dev/null) && say uid "$uid"; fi
 
 allows() {
     if [ "${uid:-0}" = 0 ] || [ "$(id -u)" != 0 ] || ! command -v setpriv >/dev/null; then
@@ -71,6 +75,9 @@ of_file() {
 if [ -n "$pods" ]; then
     # The previous container has its own file, and the previous pod its own directory.
     (IFS='' && ls -1dtr -- $pods/*.log) 2>/dev/null | tail -n 3 | while IFS= read -r each; do of_file "$each"; done
+elif [ -n "$engine" ] && lines=$("$engine" logs -t --tail 4000 "$container" 2>&1); then
+    say written "$(date +%s.%N -d "$(printf %s "$lines" | tail -n 1 | cut -d ' ' -f 1)")"
+    say log "$(printf %s "$lines" | cut -d ' ' -f 2- | tail -c 1048576)"
 elif [ -n "$file" ]; then
     of_file "$file"
 fi
@@ -123,9 +130,10 @@ for path in "$data" "$wal"; do
     done
 done 2>/dev/null
 say mounted "$(findmnt -n -o OPTIONS -T "$place" 2>/dev/null | tail -n 1)"
-sockets=$(ss -Hltnp 2>/dev/null) && say sockets "$sockets"
+[ -z "$engine" ] && sockets=$(ss -Hltnp 2>/dev/null) && say sockets "$sockets"
 exit 0
 """
+)
 
 # $1 a file, $2 the first block, $3 how many.
 READ_BLOCKS = f'[ -f "$1" ] && dd if="$1" bs={BLOCK} skip="$2" count="$3" 2>/dev/null'
@@ -135,7 +143,8 @@ def arguments(asked: StartQuestion) -> tuple[str, ...]:
     log = asked.log
     names = (name for name in (*TLS_FILES, "config-file") if name in asked.options)
     files = (f"{name}={asked.options[name]}" for name in names)
-    return (asked.data, asked.wal, asked.user, log.unit, log.file, log.pods, *files)
+    logs = (log.unit, log.file, log.pods, *(log.container or ("", "")))
+    return (asked.data, asked.wal, asked.user, *logs, *files)
 
 
 def answers(printed: bytes) -> dict[str, list[str]]:

@@ -18,6 +18,7 @@ from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.edits import AccessEdit, BinaryEdit, FileEdit, ServiceEdit, SwapEdit
 from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.spec.containers import OWN_ENGINE
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.releases.binaries import replacement_for
 
@@ -82,7 +83,7 @@ POD_PROCESS = FUNCTIONS + f"pod_process | grep . || echo {STARTING}"
 
 @dataclass(frozen=True, slots=True)
 class ForeignMember:
-    """Is a systemd unit, or the static pod of kubeadm. The methods raise HostFailed."""
+    """Is a systemd unit, a container, or the static pod of kubeadm. Methods raise HostFailed."""
 
     installed: InstalledMember
 
@@ -92,7 +93,8 @@ class ForeignMember:
 
     @property
     def record_path(self) -> str:
-        return f"/etc/.etcdpilot-repair-{self.unit or 'manifest'}.json"
+        name = self.unit or "-".join(self.installed.log.container) or "manifest"
+        return f"/etc/.etcdpilot-repair-{name}.json"
 
     async def run(self, doing: str, script: str, *arguments: str, stdin: bytes = b"") -> bytes:
         machine = self.installed.machine
@@ -186,10 +188,20 @@ class ForeignMember:
         for path in (posixpath.join(correction.data, "member"), correction.wal):
             await self.run(f"renaming {path}", MOVE_ASIDE, path, correction.stamp)
 
+    async def tell_engine(self, *words: str) -> str:
+        program, name = self.installed.log.container
+        doing = f"running {program} {words[0]} {name}"
+        return (await self.run(doing, OWN_ENGINE + '"$@"', program, *words, name)).decode().strip()
+
     async def restart(self) -> None:
+        if self.installed.engine:
+            await self.tell_engine("restart")
+            return
         await self.run("restarting etcd", RESTART_UNIT if self.unit else RESTART_POD, self.unit)
 
     async def process(self) -> str:
+        if self.installed.engine:
+            return (await self.tell_engine("inspect", "--format={{.State.Pid}}")).lstrip("0")
         script = UNIT_PROCESS if self.unit else POD_PROCESS
         return (await self.run("looking for etcd", script, self.unit)).decode().strip()
 

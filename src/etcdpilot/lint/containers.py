@@ -37,12 +37,14 @@ class Container:
     files: tuple[str, ...] = ()
     is_complete: bool = True  # False if it gets variables that are not written here
     is_list: bool = True  # each word is an item of a list
+    service: str = ""  # of a Compose file
 
 
 def containers(fragment: Fragment, tree: Node | None) -> Iterator[Container]:
     if fragment.kind is FragmentKind.COMPOSE:
-        for _, _, service in items(child(tree, "services")):
-            yield _container(fragment, service, ("entrypoint", "command"), "environment")
+        for name, _, service in items(child(tree, "services")):
+            found = _container(fragment, service, ("entrypoint", "command"), "environment")
+            yield replace(found, service=name)
         return
     for node in _pod_containers(tree):
         yield _container(fragment, node, ("command", "args"), "env")

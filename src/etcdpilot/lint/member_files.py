@@ -29,6 +29,8 @@ class MemberFiles:
         documents = [Document(each.path, each.text) for each in files]
         kinds = {each.path: FragmentKind[each.role.name] for each in files}
         self.texts = read_service_files(documents, kinds)
+        services = {each.service for each in files}
+        self.texts.starts = [each for each in self.texts.starts if each.service in services]
         starts = {each.is_configuration_file: each for each in self.texts.starts}
         self.launch = starts.get(False)
         has_config = self.launch is None or bool(self.launch.value("config-file"))
@@ -67,6 +69,8 @@ class MemberFiles:
     def _addition(self, start: EtcdStart, name: str, value: str) -> Sequence[Edit]:
         """Write it as most options are. Environment files override the variables of a unit."""
         flags = [each for each in start.settings if each.source is SettingSource.FLAG]
+        if start.service and start.settings and not start.adding(name, value):
+            return [_beside((flags or start.settings)[-1], name, value)]
         if start.fragment.kind in IN_YAML or 2 * len(flags) > len(start.settings):
             return start.adding(name, command_word(value))
         pairs = zip(self.files, self.texts.documents, strict=True)
@@ -77,6 +81,15 @@ class MemberFiles:
         entries = (each for unit in self.texts.units for each in unit.entries)
         *_, entry = (each for each in entries if each.name in ("Environment", "ExecStart"))
         return [_line_after(entry.place, line)]
+
+
+def _beside(model: Setting, name: str, value: str) -> Edit:
+    """Add an option to a service of Compose, in the form of another one."""
+    if model.source is SettingSource.FLAG:
+        return Edit(model.place, f"{model.place.text} --{name}={value}")
+    indent = re.split("[^ -]", model.place.whole_lines.text)[0]
+    assignment = f"={value}" if "-" in indent else f": {json.dumps(value)}"
+    return _line_after(model.place, indent + variable(name) + assignment)
 
 
 def _has_value(start: EtcdStart, name: str, value: str | None) -> bool:

@@ -81,6 +81,7 @@ class EtcdStart:
     last_word: Place | None = None  # where more flags can be added
     release: Version | None = None  # if the text says which etcd it is
     passed_on: tuple[Setting, ...] = ()  # variables that hold flags, such as $ETCD_OPTS
+    service: str = ""  # of a Compose file
 
     @property
     def is_managed(self) -> bool:

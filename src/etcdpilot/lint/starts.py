@@ -264,7 +264,9 @@ def read_containers(fragment: Fragment, files: EnvironmentFiles, found: Texts) -
                 settings = (
                     map(as_list_item, start.settings) if container.is_list else start.settings
                 )
-                start = replace(start, settings=tuple(settings), last_word=None)
+                start = replace(
+                    start, settings=tuple(settings), last_word=None, service=container.service
+                )
                 found.starts[-1] = with_release(start, container.image)
                 found.containers.append((fragment, container))
         if len(found.starts) == before:

@@ -295,7 +295,10 @@ def state_root(file_folder: Path, cluster: str) -> Path:
     return file_folder.absolute() / ".etcdpilot" / cluster
 
 
+CHOSEN_HOMES: list[Path] = []  # by --state, while a command runs
+
+
 def state_home() -> Path:
     """The directory of the user for clusters without a cluster file."""
     home = os.environ.get("XDG_STATE_HOME") or str(Path.home() / ".local" / "state")
-    return Path(home) / "etcdpilot"
+    return CHOSEN_HOMES[-1] if CHOSEN_HOMES else Path(home) / "etcdpilot"

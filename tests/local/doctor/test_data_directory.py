@@ -124,6 +124,26 @@ def test_a_crash_loop_is_refused_between_its_starts(etcd, data, monkeypatch):
     assert repair(data, age=2).exception.code == "REF-044"
 
 
+@only_long
+def test_a_separate_wal_must_be_named_and_stays_in_its_place(etcd, data):
+    _, before = filled(etcd, data)
+    wal = (data / "member/wal").rename(data.parent / "log")
+    damage(data)
+    assert "--wal-dir" in str(repair(data).exception.advice)
+    assert repair(data, "--wal-dir", str(wal)).exit_code == 0
+    with running(etcd, data.parent, more=(f"--wal-dir={wal}",)) as (_, session):
+        assert session.content().keys == before.keys
+
+
+@only_long
+def test_an_empty_directory_needs_a_snapshot(etcd, data):
+    _, before = filled(etcd, data)
+    (data / "member").rename(data.parent / "lost")
+    assert repair(data).exception.code == "REF-042"
+    assert repair(data, "--backup", f"{data.parent}/late.db", "--accept-data-loss").exit_code == 0
+    assert served(etcd, data).keys == before.keys
+
+
 def assert_it_ends(member):
     member.start(f"a={member.peer_url}")
     try:

@@ -8,6 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.console.advice import say
+from etcdpilot.console.endpoints import ExternalCluster
 from etcdpilot.console.repair.loop import RepairLoop
 from etcdpilot.console.text import wrapped
 from etcdpilot.etcd.cluster_connection import ClientConfig
@@ -17,7 +18,7 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.state.installed import LogSource, manager_of
-from etcdpilot.observing.installed.own_machine import find_own_etcds
+from etcdpilot.observing.installed.own_machine import find_own_containers, find_own_etcds
 from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.repair.external import OWN_FILE, is_ours
 from etcdpilot.workflows.repair.rebuild import Rebuild
@@ -25,13 +26,15 @@ from etcdpilot.workflows.repair.stopped_data import StoppedByUser
 
 
 def repair_directory(loop: RepairLoop, path: str, wal: str | None, name: str | None) -> None:
-    external = loop.call.external
-    if external.endpoints or external.hosts.hosts or external.pods.pods:
-        raise SpecError("--data-dir cannot be used with --endpoints, --host or --pods.")
+    if loop.call.external != ExternalCluster():
+        raise SpecError(
+            "--data-dir is on this machine, so options that reach a cluster do not apply."
+        )
     folder = Path(path.removesuffix("/member"))
     if not all(os.access(x, os.W_OK) for x in (folder, *folder.glob("member"))):
         raise Refused(f"You may not change {folder}.", remedy="Run this as root.", code="REF-048")
-    found = tuple(x for x in find_own_etcds() if os.path.realpath(x.data) == str(folder))
+    installed = (*find_own_etcds(), *find_own_containers())
+    found = tuple(x for x in installed if os.path.realpath(x.data) == str(folder))
     if is_ours(ClientConfig((), installed=found)):
         raise SpecError("--data-dir is for members that something else manages.", remedy=OWN_FILE)
     place = StartQuestion(name or folder.name, {}, str(folder), LogSource())
@@ -51,4 +54,4 @@ def repair_directory(loop: RepairLoop, path: str, wal: str | None, name: str | N
     if not loop.report.changes:
         start += "\nIf its cluster has lost the quorum for good, pass --rebuild instead."
     others = manager.rejoining(dialog.left_out) if dialog.left_out else None
-    say(wrapped("", Remedy(manager.page and manager.notice, start, others)))
+    say(wrapped("", manager.with_caveat(Remedy(start, others))))

@@ -46,6 +46,7 @@ from etcdpilot.workflows.members.adopt import AdoptionOptions
 from etcdpilot.workflows.members.in_place import correct_in_place
 from etcdpilot.workflows.repair import external
 from etcdpilot.workflows.repair.adoption import adopt, discard_if_unused, earlier_adoption
+from etcdpilot.workflows.repair.containers import rebuild_of
 from etcdpilot.workflows.repair.external import REPAIR, next_external_step, question_about_guess
 from etcdpilot.workflows.repair.next_step import next_step
 from etcdpilot.workflows.repair.rebuild import Rebuild
@@ -53,6 +54,7 @@ from etcdpilot.workflows.repair.trials import after_edits
 
 MOST_ROUNDS = 40
 SETTLING_SECONDS = 8.0  # for members that have just started
+LOADING_SECONDS = 45.0  # for those with a new database
 LOCK_SECONDS = 40.0  # the lock of a killed command lasts for 30
 PAUSE_SECONDS = 3.0
 DECLINED = ("REF-001", "REF-002")
@@ -171,7 +173,12 @@ class RepairLoop:
         if self.dry_run and repair.command != REPAIR:
             asyncio.run(self.preview(repair))
             raise LeftUnhealthy("A repair is needed. This dry run has changed nothing.")
-        self.attempt(repair, diagnosis)
+        if repair.command == REPAIR and (rebuild := rebuild_of(diagnosis.evidence.installed)):
+            self.tried_for(diagnosis).append(repair)
+            self.rebuild(rebuild)
+            self.settled_at = time.monotonic() + LOADING_SECONDS
+        else:
+            self.attempt(repair, diagnosis)
 
     def rebuild(self, rebuild: Rebuild, *, is_directory: bool = False) -> RebuildDialog:
         options = (self.call, self.answers, self.backup, self.dry_run)

@@ -29,6 +29,7 @@ from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.observing.restore_source import Terms, judged_source
 from etcdpilot.state.directory import StateFolder, state_home
 from etcdpilot.state.lock import locked
+from etcdpilot.workflows.repair.containers import SEPARATE
 from etcdpilot.workflows.repair.rebuild import NewCluster, Rebuild
 from etcdpilot.workflows.repair.remains import Remains
 
@@ -50,7 +51,8 @@ class RebuildDialog:
 
     async def run(self) -> None:
         places = [each.place for each in self.rebuild.members.values()]
-        state = StateFolder(state_home() / "hosts" / min(x.host or "this machine" for x in places))
+        home = Path(self.call.state) if self.call.state else state_home()
+        state = StateFolder(home / "hosts" / min(x.host or "this machine" for x in places))
         async with AsyncExitStack() as self.stack:
             self.stack.enter_context(locked(state, "repair", datetime.now(UTC)))
             work = self.stack.enter_context(scratch_folder())
@@ -63,8 +65,8 @@ class RebuildDialog:
         self.report.kept += [(each.host, f"{each.data}/member.{stamp}") for each in places]
 
     async def choose(self, work: Path) -> NewCluster | None:
-        members, states = self.rebuild.members, await self.rebuild.look()
-        remains = Remains({name: x for name, x in members.items() if states[name].files}, work)
+        members = self.rebuild.members
+        remains = Remains(members, work)
         async for doing in remains.gather():
             say(clean(f"… {doing}"))
         for error in remains.uncopied.values():
@@ -80,7 +82,7 @@ class RebuildDialog:
             option = REBUILD if self.is_directory else ("--lost", name)
             needs[option] = (
                 f"The new cluster leaves out {listed(self.left_out)}. Writes that only they have are "
-                "lost, and they must be stopped and join anew. Do not do this if they have a quorum."
+                "lost, and they must be stopped and join anew. If they can be started again, do that instead."
             )
         if len(members) > 1:
             needs[REBUILD] = "This makes a new cluster. Writes that only lost disks had are gone."
@@ -98,7 +100,8 @@ class RebuildDialog:
         """Return the best member, the snapshot to use, and what that loses."""
         best = loses_least(remains.found) if remains.found else None
         named = [each for each in remains.found if ("--member", each.name) in self.answers]
-        if best and remains.has_rivals(best):
+        is_split = any(rule in SEPARATE for rule, _ in self.report.causes)
+        if best and (is_split or remains.has_rivals(best)):
             if not named:
                 say(survivors_text(remains, None))
                 ways = (AGAIN.option("--member", each.name) for each in remains.found)

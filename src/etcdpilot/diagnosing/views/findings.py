@@ -117,6 +117,8 @@ def remedy_for(member: MemberViews, mistakes: Sequence[Mistake]) -> Remedy:
     )
     if is_empty:
         return Remedy(remedy, "Do not start it yet: it has no data.")
+    if installed.engine:
+        return Remedy(remedy, "Then apply the file, one member at a time:", installed.engine.start)
     if not installed.log.unit or not (edits or mistakes[0].rule == comparisons.NOT_IN_FORCE):
         return remedy or Remedy("Correct the file, and restart the member.")
     careful = (

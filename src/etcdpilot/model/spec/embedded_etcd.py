@@ -98,6 +98,7 @@ class K3s(Manager):
         )
 
     @property
+    @copy_first
     def after_repair(self) -> Remedy:
         """With the file that a removed member gets, it would set the repaired data aside."""
         return Remedy(Command.shell("rm -f {}/etcd/tombstone", self.database), self.start)

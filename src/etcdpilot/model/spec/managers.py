@@ -132,6 +132,7 @@ class Manager:
         return self.start
 
     @property
+    @copy_first
     def after_repair(self) -> Remedy:
         """Start it with data that was replaced in place."""
         return Remedy(self.resume)

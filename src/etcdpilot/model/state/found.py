@@ -24,6 +24,7 @@ class FoundMember:
     program: str = ""  # empty in a container
     log: LogSource = LogSource()
     foreign_start: str = ""  # how it is started, if etcdpilot cannot do that: "in a container"
+    is_script: bool = False  # its program, which may start a container
     signed_by: str = ""  # the CA of its server certificate, if no option names it
     is_read: bool = True  # False: its host is missing, and it is modelled on another member
 

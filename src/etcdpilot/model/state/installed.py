@@ -11,6 +11,7 @@ from typing import Protocol
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, ShellSyntax
+from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.spec.managers import PLAIN, Manager
 
@@ -51,11 +52,19 @@ class LogSource:
     unit: str = ""
     pods: str = ""
     file: str = ""
+    container: tuple[str, ...] = ()  # the engine, and the name
+
+    @property
+    def place(self) -> str:
+        of_engine = " logs ".join(self.container)
+        return self.file or self.pods or of_engine or f"the journal of {self.unit}"
 
     @property
     def command(self) -> Command:
         if self.file:
             return Command.shell("tail -n 50 {}", self.file)
+        if self.container:
+            return Command.shell("{} logs --tail 50 {}", *self.container)
         if self.pods:
             return Command.shell("tail -n 50 {}", ShellSyntax(f"{self.pods}/*.log"))
         return Command.shell("journalctl -u {} -n 50", self.unit)
@@ -69,6 +78,7 @@ class FileRole(Enum):
     ENVIRONMENT = auto()
     CONFIG = auto()
     POD = auto()
+    COMPOSE = auto()
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +88,7 @@ class StartFile:
     path: str
     role: FileRole
     text: str = field(repr=False)
+    service: str = ""  # of a Compose file
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +125,10 @@ class InstalledMember:
     files: tuple[StartFile, ...] = ()  # in the order of reading; none that its manager rewrites
     seen: HostView = field(default_factory=HostView)
     unset_variables: tuple[str, ...] = ()  # that its unit's command uses
+
+    @property
+    def engine(self) -> Engine | None:
+        return self.manager if isinstance(self.manager, Engine) else None
 
     @property
     def host(self) -> str:

@@ -59,9 +59,11 @@ async def members_on(host: SshHost, login: HostArgument) -> tuple[FoundMember, .
     installed = await read_from(host, MENTIONS.pattern, find_etcds)
     if opened:
         return static_pods_among(opened, installed) or opened
-    return tuple(of_files(login, each) for each in installed) or tuple(
-        of_process(login, each) for each in processes
-    )
+    stopped = []
+    for each in installed:
+        start = await runner(host)("reading its program", 'head -c 2 -- "$1" || :', each.program)
+        stopped.append(replace(of_files(login, each), is_script=start == b"#!"))
+    return tuple(stopped) or tuple(of_process(login, each) for each in processes)
 
 
 def static_pods_among(

@@ -42,7 +42,7 @@ async def with_host_view(member: InstalledMember) -> InstalledMember:
     if not (member.files or member.host):
         return member
     urls = urls_in(*(value.replace("=", ",") for value in member.options.values()))
-    names = {url.host for url in urls if not is_address(url.host)}
+    names = {url.host for url in urls if not (is_address(url.host) or member.engine)}
     arguments = (member.data.rstrip("/"), member.directory, member.log.unit, *names)
     try:
         said = answers(await member.machine.run("looking at its etcd", SCRIPT, *arguments))
@@ -60,6 +60,8 @@ async def with_host_view(member: InstalledMember) -> InstalledMember:
         log_files=len(said["log"]),
         running=options if is_comparable else None,
     )
+    if member.engine:  # it has its own names, addresses and paths
+        view = HostView(view.free_bytes, log_files=view.log_files)
     return replace(member, seen=view)
 
 

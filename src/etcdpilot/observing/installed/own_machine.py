@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import posixpath
 import re
+import shutil
 import socket
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
@@ -40,15 +41,48 @@ def find_own_etcds(root: Path = Path("/")) -> tuple[InstalledMember, ...]:
     return find_etcds(LocalMachine(str(root)))
 
 
+def has_engine() -> bool:
+    return any(map(shutil.which, ("docker", "podman")))
+
+
+def find_own_containers() -> tuple[InstalledMember, ...]:
+    if not has_engine():
+        return ()
+    from etcdpilot.observing.installed.containers import find_containers
+
+    return find_containers(LocalMachine())
+
+
+def silent_containers(urls: Sequence[str]) -> tuple[InstalledMember, ...]:
+    """Return the containers behind these URLs, unless one of the URLs answers."""
+    endpoints = [Endpoint.parse(each) for each in urls] if has_engine() else []
+    if not endpoints or any(serves(each, scaled(ACCEPT_SECONDS)) for each in endpoints):
+        return ()
+    return members_at(endpoints, find_own_containers())
+
+
 def one_of_each_cluster(found: Iterable[InstalledMember]) -> tuple[InstalledMember, ...]:
-    return tuple({x.options.get("initial-cluster", x.where): x for x in found}.values())
+    return tuple({cluster_of(each): each for each in found}.values())
+
+
+def cluster_of(etcd: InstalledMember) -> object:
+    """Two projects of Compose may have the same names, and unrelated members the same URL."""
+    peers = frozenset(etcd.urls("initial-cluster"))
+    if etcd.engine and etcd.engine.address is not None:
+        return (etcd.engine.compose[:4], peers) if len(peers) > 1 else etcd.where
+    return peers or (etcd.host, etcd.where)
+
+
+def choosing_url(etcd: InstalledMember) -> str:
+    return f"{etcd.engine.unit}:{DEFAULT_PORT}" if etcd.engine else client_url(etcd)
 
 
 def access_to(etcd: InstalledMember) -> ClientAccess | None:
     """For a member on this machine. The other members are asked only if this one does not answer:
     the list may be old."""
     endpoints = endpoints_of(etcd)
-    if len(endpoints) > 1 and serves(Endpoint.parse(endpoints[0]), scaled(ACCEPT_SECONDS)):
+    own = Endpoint.parse(endpoints[0])
+    if etcd.engine or (len(endpoints) > 1 and serves(own, scaled(ACCEPT_SECONDS))):
         endpoints = endpoints[:1]
     return access_at(endpoints, etcd)
 
@@ -84,14 +118,20 @@ def members_at(
     endpoints: Sequence[Endpoint], found: Sequence[InstalledMember]
 ) -> tuple[InstalledMember, ...]:
     """Those of the cluster at these endpoints."""
-    ours = [each for each in found if is_reached_at(each, endpoints)]
-    lists = {each.options.get("initial-cluster") for each in ours} - {None}
-    return tuple(x for x in found if x in ours or x.options.get("initial-cluster") in lists)
+    ours = {cluster_of(each) for each in found if is_reached_at(each, endpoints)}
+    return tuple(each for each in found if cluster_of(each) in ours)
 
 
-def is_reached_at(etcd: InstalledMember, endpoints: Iterable[Endpoint]) -> bool:
+def is_reached_at(etcd: InstalledMember, endpoints: Sequence[Endpoint]) -> bool:
     """Whether one of the client or peer URLs leads to it, or to a member that it was started
     with."""
+    if engine := etcd.engine:
+        if any(x.host in (engine.unit, engine.service, engine.address) for x in endpoints):
+            return True
+        if engine.address is not None:
+            return any(
+                place_of(x)[0] in ("", etcd.host) and x.port in engine.published for x in endpoints
+            )
     names = ("advertise-client-urls", "listen-client-urls", "initial-cluster")
     urls = re.findall(r"https?://[^,\s]+", ",".join(etcd.options.get(each, "") for each in names))
     try:

@@ -20,6 +20,7 @@ class Route:
     machine: str
     grpc: Address
     http: Address
+    inner: Address | None = None  # of its container; certificates name `grpc` all the same
 
 
 def routes_to(installed: Sequence[InstalledMember]) -> dict[Address, Route]:
@@ -29,14 +30,24 @@ def routes_to(installed: Sequence[InstalledMember]) -> dict[Address, Route]:
     for member in installed:
         own = address_of(client_url(member))
         apart = web_urls(member, "listen-client-http-urls") if member.manager.owns_members else []
-        route = Route(member.machine.name, own, next(map(address_of, apart), own))
+        inner = in_container(member, "listen-client-urls", own)
+        route = Route(member.machine.name, own, next(map(address_of, apart), own), inner)
         routes.setdefault(address_of(distinct_url(member, installed)), route)
         for url in (client_url(member), *web_urls(member, "advertise-client-urls")):
             if address_of(url)[1] == own[1]:
                 routes.setdefault(address_of(url), route)
         for peer in peer_addresses(member):
-            routes.setdefault(peer, Route(member.machine.name, peer, peer))
+            inner = in_container(member, "listen-peer-urls", peer)
+            routes.setdefault(peer, Route(member.machine.name, peer, peer, inner))
     return routes
+
+
+def in_container(member: InstalledMember, option: str, advertised: Address) -> Address | None:
+    """A container that does not run has no address. Port 0 refuses every connection."""
+    if member.engine is None or member.engine.address is None:
+        return None
+    _, port = next(map(address_of, web_urls(member, option)), advertised)
+    return (member.engine.address, port) if member.engine.address else ("127.0.0.1", 0)
 
 
 def distinct_url(member: InstalledMember, installed: Sequence[InstalledMember]) -> str:

@@ -103,8 +103,7 @@ def log_in(said: dict[str, list[str]], asked: StartQuestion) -> Known[LogReport]
         report = log_report(plain_lines("\n".join(said["log"])))
         reports.insert(0, replace(report, written=float(said["written"][-1] or 0)))
     if not reports:
-        place = asked.log.file or asked.log.pods or f"the journal of {asked.log.unit}"
-        return Unknown(f"nothing could be read from {place}")
+        return Unknown(f"nothing could be read from {asked.log.place}")
     first, last = reports[0], reports[-1]
     is_wait = first.awaits_quorum and last.crash is not None and last.crash.failure == "timeout"
     is_newer = last.failed_at > first.written + LATER

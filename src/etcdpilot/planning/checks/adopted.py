@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.releases import fits_data
-from etcdpilot.model.knowledge import Absent, Known
+from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.certificates import Purpose
@@ -19,7 +19,7 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
-from etcdpilot.model.steps.steps import Step, WriteFiles
+from etcdpilot.model.steps.steps import InstallBinaries, Step, WriteFiles
 from etcdpilot.platforms.ownership import has_adopted_data
 from etcdpilot.platforms.registry import platform_of
 
@@ -41,6 +41,18 @@ def is_untouched(wanted: ClusterSpec, host: HostObservation) -> bool:
     if wanted.abilities.follows_manager:
         return True  # also after a restore
     return has_adopted_data(wanted, host) and isinstance(host.marker, Absent)
+
+
+def program_warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[str]:
+    """Name the members whose program is replaced, and is not known to be a binary of etcd."""
+    installed = {x for step in steps if isinstance(step, InstallBinaries) for x in step.members}
+    for name, host in inputs.observed.reachable.items():
+        if (
+            name in installed
+            and isinstance(host.binary, Unknown)
+            and is_as_found(inputs.wanted, host)
+        ):
+            yield f"The program of {name} is replaced. If it has started a container, etcd runs outside it from now on."
 
 
 def not_taken_over(name: str, why: str) -> Refusal:

@@ -16,7 +16,7 @@ from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec.upgrade_first import workable
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import StartMembers, Step
-from etcdpilot.planning.checks.adopted import static_pod_refusals
+from etcdpilot.planning.checks.adopted import program_warnings, static_pod_refusals
 from etcdpilot.planning.checks.failover import with_failover_paused
 from etcdpilot.planning.checks.learners import learner_support_refusals, upgrade_first
 from etcdpilot.planning.checks.lifetimes import (
@@ -138,9 +138,8 @@ def plan_of(
         found += check.refusals(inputs, steps)
     if steps or not found:
         steps = with_failover_paused(inputs, with_control_plane(inputs, steps))
-    warnings = tuple(
-        corrected(workable(each, first)) for each in (*warnings, *reload_warnings(inputs, steps))
-    )
+    general = (*reload_warnings(inputs, steps), *program_warnings(inputs, steps))
+    warnings = tuple(corrected(workable(each, first)) for each in (*warnings, *general))
     planned = tuple(planned_steps(with_running_members(inputs, steps), start))
     return Plan(name, start, planned, with_workable_advice(found), warnings)
 

@@ -32,6 +32,7 @@ from etcdpilot.observing.installed.consumers import FILES
 from etcdpilot.observing.installed.installations import MENTIONS, USUAL_FILES, find_etcds
 from etcdpilot.observing.installed.own_machine import (
     access_at,
+    choosing_url,
     client_url,
     endpoints_of,
     members_at,
@@ -86,7 +87,7 @@ def through_hosts(asked: HostsAsked, endpoints: tuple[str, ...] = ()) -> Iterato
         unread = [(each.host, each.why.splitlines()[0]) for each in failed]
         unread += [(x.machine.name, "no etcd was found there.") for x in seen if not x.members]
         yield ClientConfig(
-            endpoints or endpoints_for(members),
+            endpoints if endpoints and not members[0].engine else endpoints_for(members),
             best_credentials(members, seen),
             installed=members,
             unread_hosts=tuple(unread),
@@ -150,7 +151,8 @@ async def look_at(machine: RemoteMachine) -> HostFindings:
     members, credentials = await asyncio.to_thread(read_files, machine)
     if not members:
         return HostFindings(machine, (), {}, forwards=False)
-    host, port = address_of(client_url(members[0]))
+    own = address_of(client_url(members[0]))
+    host, port = routes_to(members)[own].inner or own
     forwards = (
         await machine.host.why_it_does_not_reach(host, port, scaled(PROBE_SECONDS)) is not None
     )
@@ -169,6 +171,10 @@ def read_files(
 ) -> tuple[tuple[InstalledMember, ...], dict[str, TlsCredentials]]:
     machine.expect((*USUAL_FILES, *FILES))
     members, credentials = find_etcds(machine), {}
+    if not members:
+        from etcdpilot.observing.installed.containers import find_containers
+
+        members = find_containers(machine)
     for member in members:
         access = access_at((client_url(member),), member)
         if access is not None and (access.cacert or access.cert):
@@ -202,21 +208,22 @@ def chosen_members(
     if not members:
         raise SpecError(
             f"No etcd was found on {listed(tuple(each.machine.name for each in seen))}.",
-            why="Looked for systemd units that start etcd, and for the files of kubeadm, k3s, RKE2 and k0s.",
+            why="Looked for systemd units and containers that start etcd, and for the files of kubeadm, k3s, RKE2 and k0s.",
             remedy=Remedy(
                 "If etcd is started in another way, name its client URLs:",
                 Command("doctor --endpoints URL"),
             ),
         )
-    if endpoints:
-        return members_at([Endpoint.parse(each) for each in endpoints], members) or members
+    named = members_at([Endpoint.parse(each) for each in endpoints], members)
+    if named or (endpoints and not members[0].engine):
+        return named or members
     for each in seen:
         if len(clusters := one_of_each_cluster(each.members)) > 1:
             raise SpecError(
                 f"{each.machine.name} has members of {len(clusters)} clusters.",
                 remedy=Remedy(
                     "Choose one, with one more option:",
-                    *(f"    --endpoints {client_url(x)}    # {x.where}" for x in clusters),
+                    *(f"    --endpoints {choosing_url(x)}    # {x.where}" for x in clusters),
                 ),
             )
     return members
@@ -227,7 +234,7 @@ def endpoints_for(members: Sequence[InstalledMember]) -> tuple[str, ...]:
     may be old."""
     own = tuple(dict.fromkeys(distinct_url(each, members) for each in members))
     others = [url for each in members for url in endpoints_of(each)[1:] if url not in own]
-    if not others or members[0].manager.serves_only_its_node:
+    if not others or members[0].engine or members[0].manager.serves_only_its_node:
         return own
     if any(serves(Endpoint.parse(each), scaled(PROBE_SECONDS)) for each in own):
         return own
@@ -276,7 +283,7 @@ class SshRoutes:
 
     def socket_to(self, host: str, port: int, *, for_http: bool) -> Future[socket.socket] | None:
         machine = self._forwarding.get(self._route(host, port).machine)
-        there = self.leads_to(host, port, for_http=for_http)
+        there = self._route(host, port).inner or self.leads_to(host, port, for_http=for_http)
         return self._thread.begin(machine.socket_to(*there)) if machine else None
 
     def port_to(self, host: str, port: int) -> int | None:
@@ -285,6 +292,6 @@ class SshRoutes:
             return None
         with self._opening:
             if route not in self._ports:
-                tunnel = self._forwarding[route.machine].host.tunnel(*route.grpc)
+                tunnel = self._forwarding[route.machine].host.tunnel(*(route.inner or route.grpc))
                 self._ports[route] = self._thread.begin(tunnel).result()
             return self._ports[route]

@@ -62,9 +62,11 @@ def reader_of(context: ClusterContext, member: str) -> LogReader:
 
 
 def installed_reader(installed: Sequence[InstalledMember], member: str) -> LogReader:
-    """It needs no answer from etcd. A member can also be named by its host or its pod."""
+    """It needs no answer from etcd. A member can also be named by its host, pod or container."""
     named = [each for each in installed if each.name == member]
-    found = named or [each for each in installed if each.machine.name == member]
+    found = named or [
+        each for each in installed if member in (each.machine.name, *each.log.container[1:])
+    ]
     if not found:
         names = tuple(each.name for each in installed)
         raise SpecError(

@@ -211,7 +211,10 @@ def no_etcd(hosts: Hosts) -> Refused:
     return Refused(
         f"No etcd was found on {listed(tuple(each.host for each in hosts))}.",
         why="`adopt` reads the options of running members, and those in systemd units and manifests.",
-        remedy="If etcd was started by hand, start it in the same way, and run this again.",
+        remedy=Remedy(
+            "If etcd was started by hand, start it in the same way, and run this again. In a container:",
+            Command("repair --host HOST…"),
+        ),
         code="REF-033",
     )
 
@@ -248,7 +251,9 @@ def require_adoptable(member: FoundMember) -> None:
         raise Refused(
             f"The etcd on {member.login.host} runs {member.foreign_start}.",
             why="etcdpilot can only manage systemd services, and the static pods of kubeadm.",
-            remedy=Remedy("Use it through its endpoints:", Command("status --endpoints URL")),
+            remedy=Remedy(
+                "This needs no adoption:", Command("doctor --host {}", member.login.host)
+            ),
             code="REF-035",
         )
 

@@ -25,8 +25,11 @@ from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_ref
 from etcdpilot.workflows.commands.table import open_change
 from etcdpilot.workflows.context.cluster_context import open_external
 from etcdpilot.workflows.members.in_place import preview_correction, unfinished_edits
+from etcdpilot.workflows.repair.containers import FULL, SEPARATE, larger_quota, rebuild_of
 
-REPAIR = Command("repair")  # as the command of a step, it stands for an adoption
+REPAIR = Command(
+    "repair"
+)  # as the command of a step, it is an adoption, or a rebuild of containers
 BY_API = ("recover nospace", "defrag", "member update", "member promote")
 WITH_FILE = ("repair", "adopt", "recover quorum", "recover data", "restore", "pki rescue")
 NO_LOGIN = "AUTH-004"
@@ -45,6 +48,8 @@ async def next_external_step(
     config: ClientConfig, diagnosis: Diagnosis, tried: Collection[Repair] = ()
 ) -> NextStep | None:
     """Return None if nothing needs a repair. The repairs in `tried` have not helped."""
+    if (rebuild := rebuild_of(config.installed)) and await rebuild.unfinished():
+        return Repair(INTERRUPTED, Remedy("Finish it:", REPAIR), REPAIR)
     faults = [x for x in diagnosis.findings if x.severity.is_bad or x.rule == STUCK_LEARNER]
     if not faults and not unfinished_edits(config):
         return None
@@ -65,6 +70,8 @@ async def next_external_step(
                 return step
         except EtcdpilotError as error:
             obstacle = obstacle or Remedy(f"{error.what} {error.why}", error.advice)
+    if rebuild and faults[0].rule in FULL:
+        obstacle = Remedy(obstacle, larger_quota(diagnosis.evidence))
     lacks_hosts = len(config.installed) < max(diagnosis.quorum.voters, 1)
     access = MORE_ACCESS if lacks_hosts and diagnosis.evidence.manager.allows_repair else None
     follow = f"Follow the finding {faults[0].rule} of {faults[0].where}."
@@ -84,6 +91,9 @@ def candidates(
     is_allowed = diagnosis.evidence.manager.allows_repair
     has_hosts = is_allowed and bool(config.installed) and not is_ours(config)
     editable = [each for each in faults if has_hosts and member_edits(each.remedy)]
+    in_containers = any(each.engine for each in config.installed)
+    if in_containers:  # the user changes their options
+        editable = [each for each in editable if keeps_options(each)]
     certain = [x for x in editable if not any(edit.is_guess for edit in member_edits(x.remedy))]
     edits = [*unfinished_edits(config), *(x for each in certain for x in member_edits(each.remedy))]
     if edits:
@@ -95,10 +105,14 @@ def candidates(
         for command in Remedy(fault.remedy).commands[:1]:
             if command.verb in BY_API and not command.placeholders:
                 yield Repair(fault, Remedy("Repair it through etcd's API:", command), command)
-            if command.verb == COMPACT_ALL.verb:
+            if in_containers and fault.rule in FULL:
+                yield Repair(fault, DELETE_HISTORY, COMPACT_ALL)
+            elif command.verb == COMPACT_ALL.verb:
                 answer = Repair(fault, DELETE_HISTORY, COMPACT_ALL)
                 yield Question(fault, Topic.CONSENT, "May the history be deleted?", (answer,))
-    if has_hosts and needs_adoption(diagnosis, faults):
+    if rebuild_of(config.installed) and needs_rebuild(diagnosis, faults):
+        yield Repair(faults[0], Remedy("Rebuild it from the data that is left:", REPAIR), REPAIR)
+    if has_hosts and not in_containers and needs_adoption(diagnosis, faults):
         yield Repair(faults[0], Remedy("Adopt the cluster, and repair it:", REPAIR), REPAIR)
     if diagnosis.quorum.holds and is_allowed:
         reached = {each.name for each in config.installed}
@@ -114,6 +128,21 @@ def is_ours(config: ClientConfig) -> bool:
         if any("etcdpilot.json" in member.machine.names(each) for each in folders):
             return True
     return False
+
+
+def keeps_options(fault: Finding) -> bool:
+    return all(isinstance(each, AccessEdit | ServiceEdit) for each in member_edits(fault.remedy))
+
+
+def needs_rebuild(diagnosis: Diagnosis, faults: Sequence[Finding]) -> bool:
+    """Tell whether the containers have separate histories, or too few have data for a quorum."""
+    failed, installed = failed_members(diagnosis.evidence), diagnosis.evidence.installed
+    if diagnosis.quorum.holds or faults[0].rule == NO_LOGIN:
+        return len(installed) > 1 and any(each.rule in SEPARATE for each in faults)
+    has_data = not all(each.is_empty for each in failed)
+    lacking = sum(each.is_spoiled or (each.is_empty and has_data) for each in failed)
+    voters = max([len(installed), *(each.data.voters for each in failed)])
+    return len(installed) - lacking <= voters // 2
 
 
 def needs_adoption(diagnosis: Diagnosis, faults: Sequence[Finding]) -> bool:

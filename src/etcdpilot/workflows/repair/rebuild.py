@@ -22,7 +22,7 @@ from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.model.errors import EtcdpilotError
 
 
-class Supervisor(Protocol):
+class MemberSupervisor(Protocol):
     """Stops and starts members by their names. Both can be repeated."""
 
     async def stop(self, name: str) -> bool:
@@ -41,7 +41,7 @@ class NewCluster:
 @dataclass(frozen=True)
 class Rebuild:
     members: Mapping[str, MemberData]
-    supervisor: Supervisor
+    supervisor: MemberSupervisor
 
     async def look(self) -> dict[str, SwapState]:
         return {name: await each.look() for name, each in self.members.items()}

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
+from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.backups.plain_snapshot import BackupInput
@@ -15,6 +16,7 @@ from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
 from etcdpilot.model.spec.external import external_cluster
 from etcdpilot.observing.clock import SystemClock
+from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
 
@@ -32,11 +34,22 @@ class Remains(SurvivorCollector):
     def driver(self, name: str) -> MemberData:
         return self.members[name]
 
+    async def examine(self, name: str) -> AsyncIterator[str]:
+        """A member with neither a WAL nor keys counts as a lost disk, and not as a damaged one."""
+        async for doing in super().examine(name):
+            yield doing
+        copy = self.incomplete.get(name)
+        if name in self.failed and copy and not (copy / "member/wal").exists():
+            del self.logs[name], self.incomplete[name]
+            self.damage.pop(name, None)
+
     async def salvaged(
         self, name: str, out: Path, base: BackupInput | None
     ) -> tuple[Salvage, Survivor]:
         self.results[name], survivor = await super().salvaged(name, out, base)
-        return self.results[name], survivor
+        member = self.members[name]
+        seen = await examine(member.run_script, member.place, with_data=False)
+        return self.results[name], replace(survivor, running=bool(seen.runs))
 
     def drop_empty(self) -> None:
         """Leave out members without a write: they may have begun again, in a later term."""

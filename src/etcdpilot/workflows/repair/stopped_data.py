@@ -20,7 +20,7 @@ UNIT_STATE = 'systemctl is-active -- "$1" || :'
 
 @dataclass
 class StoppedByUser:
-    """Is the `Supervisor` of `--data-dir`: it refuses where another would stop the member."""
+    """Is the `MemberSupervisor` of `--data-dir`: it refuses where another would stop the member."""
 
     data: MemberData
     installed: InstalledMember | None
@@ -45,7 +45,10 @@ class StoppedByUser:
 
     async def is_restarted(self) -> bool:
         """A crash loop holds no lock. But each start writes a test file into the directory."""
-        if (member := self.installed) and not member.obstacle:
+        member = self.installed
+        if member and member.engine:
+            return member.engine.is_up
+        if member and not member.obstacle:
             state = await member.machine.run("asking systemd", UNIT_STATE, member.manager.unit)
             return state.strip() not in (b"inactive", b"failed", b"")
         folder = Path(self.data.place.data)

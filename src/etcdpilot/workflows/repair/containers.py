@@ -1,0 +1,49 @@
+"""Rebuilds a cluster of containers, which their engine stops and starts."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from etcdpilot.diagnosing.cluster_state import statuses_of
+from etcdpilot.diagnosing.option_edits import restart_with
+from etcdpilot.hosts.foreign_member import ForeignMember
+from etcdpilot.hosts.member_data import MemberData
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.repair.rebuild import Rebuild
+
+SEPARATE = ("CLU-001", "CLU-002")
+FULL = ("DATA-005", "DATA-006")
+
+
+@dataclass(frozen=True)
+class EngineSupervisor:
+    members: Mapping[str, InstalledMember]
+
+    async def stop(self, name: str) -> bool:
+        member = self.members[name]
+        await ForeignMember(member).tell_engine("stop")
+        return bool(member.engine and member.engine.is_up)
+
+    async def start(self, name: str) -> None:
+        await ForeignMember(self.members[name]).tell_engine("start")
+
+
+def rebuild_of(installed: Sequence[InstalledMember]) -> Rebuild | None:
+    """Return None unless all are containers that outlast a stop, with volumes and own names."""
+    members = {
+        x.name: x for x in installed if x.engine and x.engine.is_lasting and not x.is_data_guessed
+    }
+    if not members or len(members) < len(installed):
+        return None
+    data = {name: MemberData(x.machine.run, question_about(x)) for name, x in members.items()}
+    return Rebuild(data, EngineSupervisor(members))
+
+
+def larger_quota(evidence: ClusterEvidence) -> Remedy:
+    largest = max((each.db_size for each in statuses_of(evidence).values()), default=0)
+    steps = restart_with({"quota-backend-bytes": str(2 * largest)}, evidence)
+    return steps and Remedy("If you need all keys, raise the quota, and run this again.", steps)

@@ -1,0 +1,185 @@
+"""`doctor` and `repair` with real Docker, Compose and Podman."""
+
+import subprocess
+
+import pytest
+
+from lab import Lab
+from lab.engine_image import engine_folder, why_no_engines
+from lab.etcd_binaries import etcd_folder
+from lab.kubernetes.cluster import ETCDPILOT
+from lab.probes import until
+from tests.extent import only_long
+from tests.hosts.containers import APP, CLOSED, CLUSTER, IMAGE, RELEASE, THREE, EngineHost
+from tests.hosts.host_option import lines_of
+from tests.hosts.printed_remedies import edit_files
+
+WHY_NOT = why_no_engines()
+pytestmark = [pytest.mark.skipif(bool(WHY_NOT), reason=str(WHY_NOT)), pytest.mark.timeout(600)]
+
+# Stands before a program, and kills the repair after the first call with a word.
+KILLER = """#!/bin/sh
+/usr/bin/{program} "$@" || exit
+case "$*" in *{word}*) kill -9 $(cat /run/repair.pid) $PPID ;; esac
+"""
+
+
+@pytest.fixture(scope="module")
+def booted():
+    with Lab.up(1, node_image=str(engine_folder())) as lab:
+        site = EngineHost(lab)
+        site.prepare()
+        yield site
+
+
+@pytest.fixture
+def site(booted):
+    booted.clean()
+    return booted
+
+
+def down_and_up(site, *names):
+    site.run("docker-compose down && docker-compose up -d")
+    site.wait_for_keys(*names)
+
+
+def kill_repair(site, program, word):
+    killer = site.host.root / APP[1:] / program
+    killer.write_text(KILLER.format(program=program, word=word))
+    killer.chmod(0o755)
+    repair = "echo $$ >/run/repair.pid; exec etcdpilot repair --yes --rebuild"
+    assert site.run(f"PATH={APP}:$PATH sh -c '{repair}'; echo $?").stdout.split()[-1] == "137"
+
+
+def fill_up(site, key):
+    put = f"head -c 700000 /dev/zero | docker exec -i etcd etcdctl put {key}"
+    assert "space exceeded" in site.run(f"for n in $(seq 30); do {put} || break; done").stderr
+
+
+def test_a_damaged_database_without_a_published_port_is_repaired_over_ssh(site):
+    site.compose(CLOSED, "etcd")
+    site.damage("etcd")
+    until(lambda: "panic" in site.pilot("logs etcd").stdout)
+    assert "docker stop etcd" in site.pilot("repair --data-dir etcd --yes", code=3).stderr
+
+    assert "DATA-016" in site.pilot("repair --yes", over_ssh=True).stdout
+
+    down_and_up(site, "etcd")
+    assert "100 keys" in site.pilot("backup save saved.db").stdout
+    site.pilot("recover nospace --yes --state state")
+    site.run("test -d state/clusters")
+
+
+@only_long
+def test_a_database_full_of_history_is_healed_and_one_full_of_keys_gets_a_diff(site):
+    site.compose(CLOSED, "etcd")
+    fill_up(site, "same")
+    site.run(
+        "etcdpilot repair --yes >said & for _ in $(seq 3000); do grep -q 1/ said && break; sleep 0.02; done; kill -9 $!"
+    )
+    site.pilot("repair --yes")
+    down_and_up(site, "etcd")
+    site.run("docker exec etcd etcdctl put works again")
+    fill_up(site, "other$n")
+    assert "+       - ETCD_QUOTA_BACKEND_BYTES=" in site.pilot("repair --yes", code=1).stderr
+    assert site.host.read(f"{APP}/docker-compose.yml") == CLOSED.strip()
+
+
+@only_long
+@pytest.mark.parametrize("moment", ["docker stop", "mv snap/db", "docker start"])
+@pytest.mark.parametrize("names", [("etcd",), THREE], ids=len)
+def test_a_killed_rebuild_is_finished_and_leaves_no_member_stopped(site, names, moment):
+    site.compose(CLUSTER if names == THREE else CLOSED, *names)
+    site.damage(*names[-2:])
+    kill_repair(site, *moment.split())
+
+    site.pilot("repair --yes --rebuild")
+
+    site.wait_for_keys(*names)
+    assert not list((site.host.root / APP[1:]).glob("*/member.repair"))
+
+
+@only_long
+def test_a_quorum_that_was_lost_with_two_volumes_needs_consent(site):
+    site.compose(CLUSTER, *THREE)
+    site.run("docker stop etcd1 etcd3; rm -r etcd1/member etcd3/member; docker start etcd1 etcd3")
+    until(lambda: "--rebuild" in site.pilot("repair --yes", code=None).stderr, within=120)
+    site.pilot("repair --yes --rebuild", over_ssh=True)
+    down_and_up(site, *THREE)
+
+
+@only_long
+def test_removed_containers_are_left_out_only_if_they_are_named(site):
+    site.compose(CLUSTER, *THREE)
+    site.run("docker rm -f etcd2 etcd3")
+    assert "--lost etcd2" in site.pilot("repair --yes --rebuild", code=3).stderr
+    said = site.pilot("repair --yes --lost etcd2 --lost etcd3", code=1).stdout
+    assert "+       ETCD_INITIAL_CLUSTER: etcd1=http://etcd1:2380\n" in said, said
+    assert len(list((site.host.root / APP[1:]).glob("etcd1/member.aside-*"))) == 1
+    site.wait_for_keys("etcd1")
+
+
+@only_long
+def test_one_damaged_member_of_three_joins_anew_by_the_printed_steps(site):
+    site.compose(CLUSTER, *THREE)
+    site.damage("etcd2")
+    finding = site.first_finding()
+    edit_files(finding, site.host)
+    for line in lines_of(finding):
+        site.run(f"{line} --yes" if line.startswith("etcdpilot") else line)
+    site.wait_for_keys(*THREE)
+    assert "3 of 3" in site.pilot("status", over_ssh=True).stdout
+
+
+@only_long
+def test_podman(site):
+    site.run("podman load -i /root/etcd.tar; mkdir etcd")
+    site.run(f"podman run -d --name etcd --net host -v {APP}/etcd:/d {IMAGE} etcd --data-dir /d")
+    try:
+        site.fill("etcd", engine="podman")
+        site.damage("etcd", engine="podman")
+        until(lambda: "panic" in site.pilot("logs etcd").stdout)
+        site.pilot("repair --yes")
+        site.wait_for_keys("etcd", engine="podman")
+    finally:
+        site.run("podman rm -f etcd")
+
+
+@only_long
+def test_a_stopped_container_with_tls_and_a_named_volume_is_started_and_reached(site):
+    site.run("mkdir tls")
+    issue = (
+        "openssl req -x509 -newkey rsa:2048 -nodes -days 400 -subj /CN=etcd -keyout key -out crt"
+    )
+    folder = site.host.root / APP[1:] / "tls"
+    subprocess.run([*issue.split(), "-addext=subjectAltName=DNS:etcd"], cwd=folder, check=True)
+    site.run(
+        f"docker run -d --name etcd -v store:/d -v {APP}/tls:/t {IMAGE} etcd --data-dir /d/x "
+        "--listen-client-urls https://0.0.0.0:2379 --advertise-client-urls https://etcd:2379 "
+        "--cert-file /t/crt --key-file /t/key --trusted-ca-file /t/crt --client-cert-auth"
+    )
+    until(lambda: not site.pilot("kv put a kept --endpoints etcd:2379", code=None).returncode)
+    site.run("docker stop etcd")
+    site.pilot("repair --yes")
+    assert "kept" in site.pilot("kv get a", over_ssh=True).stdout
+
+
+@only_long
+def test_an_adoption_says_that_a_wrapped_member_leaves_its_container(site, tmp_path):
+    site.compose(CLOSED, "etcd")
+    site.damage("etcd")
+    site.run("docker rm -f etcd")
+    script, unit = "/usr/local/bin/etcd", "/etc/systemd/system/etcd.service"
+    site.run(
+        f"printf '#!/bin/sh\\ndocker run --rm -v {APP}:{APP} {IMAGE} etcd $*' >{script}; chmod +x {script}"
+    )
+    site.run(f"printf '[Service]\\nExecStart={script} --data-dir {APP}/etcd' >{unit}")
+    try:
+        site.run("systemctl start --wait etcd; journalctl --sync")
+        adopt = f"{ETCDPILOT} adopt root@{site.host.address} --etcd-dir {etcd_folder() / RELEASE}"
+        both = f"cd {tmp_path}; exec 2>&1; {adopt} >cluster.yaml && {ETCDPILOT} recover data"
+        said = site.lab.controller(["sh", "-c", both], check=False).stdout
+    finally:
+        site.run(f"rm {script} {unit}")
+    assert f"is started by the script {script}" in said, said
+    assert "etcd runs outside it" in said, said
