@@ -42,6 +42,7 @@ from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.commands.table import open_change
 from etcdpilot.workflows.context.cluster_file import read_file
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster, diagnose_external_cluster
+from etcdpilot.workflows.doctor.unopened import diagnose_unopened
 from etcdpilot.workflows.members.adopt import AdoptionOptions
 from etcdpilot.workflows.members.in_place import correct_in_place
 from etcdpilot.workflows.repair import external
@@ -106,7 +107,7 @@ class RepairLoop:
             with click.Context(ctx.command, ctx.parent, ctx.info_name):
                 is_settled = time.monotonic() > self.settled_at
                 self.choose_cluster()
-                diagnosis, step = asyncio.run(self.look())
+                diagnosis, step = asyncio.run(self.look_or_advise())
                 if self.continue_adoption(diagnosis):
                     continue
                 if step is None:
@@ -123,6 +124,16 @@ class RepairLoop:
             self.typed = selection()
         elif self.dry_run:
             select(self.typed)
+
+    async def look_or_advise(self) -> tuple[Diagnosis, NextStep | None]:
+        """If the cluster cannot be opened, give the advice of `doctor`: its site may be lost."""
+        try:
+            return await self.look()
+        except EtcdpilotError as error:
+            if not isinstance(self.cluster, endpoints.ExternalCluster):
+                diagnosis = await diagnose_unopened(self.cluster.wanted, self.cluster.state, error)
+                error.advice = Remedy(diagnosis.findings[0].remedy)
+            raise
 
     async def look(self) -> tuple[Diagnosis, NextStep | None]:
         if isinstance(self.cluster, endpoints.ExternalCluster):
