@@ -29,3 +29,9 @@ def test_a_backup_from_a_clone_that_has_missed_a_restore_brings_a_lost_site_back
     saved = life.keys()
     losses.lose_site(life)
     assert life.keys() == saved
+
+
+def test_the_snapshot_before_a_rotation_can_be_the_first_encrypted_backup(life):
+    losses.start_empty(life)
+    events.rotate_ca(life)
+    assert life.stores.backups(life.site.cluster, "first")[-1].is_signed

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.applying.next_release import cluster_version_reached
 from etcdpilot.applying.v2_data import require_no_v2_data
+from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.save import save_to_store
 from etcdpilot.backups.second_store import with_copy
 from etcdpilot.backups.source import choose_source
@@ -56,6 +57,7 @@ async def save_snapshot(step: SaveSnapshot, context: StepContext) -> None:
     # With a shared state, the local folder may end with a pod or a job of CI.
     may_stay_local = step.is_urgent or not context.state.places.is_shared or not stores
     fallback = [StoreSpec(str(context.state.backups))] if may_stay_local else []
+    Keyring.of(wanted, context.state).sealing()  # only the holder of the lock can make missing keys
     while True:
         try:
             store = context.open_store((stores or fallback).pop(0))
