@@ -80,6 +80,8 @@ def why_unusable(words, typed):
         return f"does not parse: {error.format_message()}"
     if words[:2] == ("repair", "--host"):  # it asks for more access than endpoints give
         return ""
+    if options.get("--file") == "FILE":  # it asks for another cluster file
+        return ""
     expected = parse(typed)[1]
     if "--endpoints" in options and "--endpoints" not in expected:  # an example for clients
         return ""

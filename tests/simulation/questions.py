@@ -20,6 +20,8 @@ def is_question(user, result):
             return result.words[0] == "apply" and "--allow-removal" not in result.words
         case "REF-043" | "CLU-001" | "CLU-002":  # Only the copies show a loss, or two histories.
             return result.words[0] == "recover"
+        case "I29":  # A member has ended after a change. Was the change at fault?
+            return any(each.code != 0 and each.events("planned") for each in user.results)
         case "REF-025" | "REF-026":  # Who signs the certificates?
             return has_outside_ca(user)
         case "REF-028":  # What is the password of root?
@@ -42,7 +44,7 @@ def is_task_for_person(user, result):
     if first[0] == "state" or cause == "TOOL-005":  # Which state is right, and where is its key?
         return has_doubtful_state(user)
     if first[0] == "destroy" or cause == "TOOL-004":  # Shall there be a cluster at all?
-        return has_run(user, "destroy")
+        return has_run(user, "destroy") or "state lost" in user.notes
     if user.site.variant.origin == "external":  # Start a member, or give access to its host.
         return bool({"there is no quorum", "a member is down"} & set(faults(user)))
     return False

@@ -45,6 +45,7 @@ from etcdpilot.state import lease
 from etcdpilot.state.record_types import Stored
 from etcdpilot.workflows.backup import backups
 from etcdpilot.workflows.context import cluster_file, prompts
+from etcdpilot.workflows.timers import systemd_timer
 from tests.simulation import company
 from tests.simulation.documents import record_documents
 from tests.simulation.world.connection import MemoryConnection
@@ -173,6 +174,7 @@ def of_others(stage):
         (clock.SystemClock, "sleep", lambda _, seconds: stage.sleep(seconds)),
         (time, "monotonic", lambda: stage.world.seconds),
         (time, "clock_gettime", lambda _: stage.world.seconds),
+        (systemd_timer, "own_command", lambda: "/usr/bin/etcdpilot"),
         (prompts, "threading", threads),
         # No other command waits for the Lease, so it is only renewed when it is confirmed.
         (lease, "threading", SimpleNamespace(**vars(threading) | {"Thread": lambda **_: idle})),

@@ -79,3 +79,30 @@ def test_repair_asks_before_it_deletes_the_whole_history(begin):
 def test_a_rescue_that_stops_no_member_does_not_ask_to_stop_all(begin):
     result = broken(begin(), "stop").type("pki rescue")
     assert result.code == 0 and "Stop every member" not in result.text
+
+
+def test_after_a_failed_recover_nospace_doctor_does_not_repeat_it(begin):
+    user = broken(begin(in_pods=True), "fill")
+    assert user.type("recover nospace").code == 6
+    step = document_of(user, "doctor")["next_step"]
+    assert step["commands"][0]["line"] == "etcdpilot recover nospace --keep-history 0"
+
+
+def test_space_is_freed_although_the_file_lists_a_member_that_the_cluster_lacks(begin):
+    user = broken(begin(), "fill")
+    edit(user, "members", 0)
+    result = user.type("recover nospace --keep-history 0")
+    assert result.code in (0, 1) and not result.events("failed")
+    assert not user.world.leader.store.is_full
+
+
+def test_repair_removes_no_voter_that_is_only_missing_from_the_file(begin):
+    user = broken(begin(members=5), "wipe")
+    edit(user, "members", 3)
+    user.type("repair --yes")
+    assert len(user.world.leader.store.voters) == 5
+
+
+def test_repair_asks_for_the_backup_if_a_recovery_finds_only_empty_volumes(begin):
+    user = broken(begin(in_pods=True, members=1), "wipe")
+    assert repair(user, answers=True).code == 0

@@ -24,6 +24,35 @@ def test_a_half_moved_state_keeps_its_ca_keys_although_the_store_is_damaged(site
     assert run.ending == HEALTHY and "--new-ca" not in run.transcript, run.transcript
 
 
+ON_HOSTS = {
+    "a schedule that members may not have": 90049,
+    "a node falls silent in a recovery": 90059,
+    "a rescue at new addresses": 90067,
+    "nothing to prune": 100289,
+    "a state that is half shared": 120027,
+    "an empty volume with an old log": 120036,
+    "a full external cluster": 120311,
+    "expired certificates without TLS": 120422,
+    "a removal beside a damaged member": 120502,
+    "too few hosts to lock a removal": 120523,
+    "an old member runs without a quorum": 120537,
+}
+IN_PODS = {
+    "a pod without its node": 110024,
+    "a replacement without a quorum": 110041,
+    "two joins block a change of TLS": 110071,
+    "the quorum needs a member that leaves": 110185,
+    "the only pod without its node": 121062,
+}
+
+
+@only_long
+@pytest.mark.parametrize("situation", [*ON_HOSTS, *IN_PODS])
+def test_the_advice_holds_in_rare_situations(site, situation):
+    run = live(site, draw((ON_HOSTS | IN_PODS)[situation], only_pods=situation in IN_PODS))
+    assert run.ending != FAILED, f"{run.problem}\n{run.transcript}"
+
+
 def test_every_command_is_drawn_or_left_out_for_a_reason():
     left_out = [name for names in commands.LEFT_OUT.values() for name in names]
     left_out += (*commands.PROTECTING, *commands.REPAIRING)

@@ -66,9 +66,10 @@ class Situation:
         self.gone = tuple(x for x in (*unreachable, *self.stranded()) if not self.votes(x))
 
     def stranded(self) -> list[str]:
-        """Name the pods that the quorum lacks and no node takes, although pods like them run."""
+        """Name the pods that the quorum lacks and no node takes, unless a change is at fault."""
         hosts = self.inputs.observed.reachable
-        if self.members.quorum.holds or not any(each.runs for each in hosts.values()):
+        may_be_change = self.inputs.recorded.rollout and not any(x.runs for x in hosts.values())
+        if self.members.quorum.holds or may_be_change:
             return []
         return [
             name

@@ -73,8 +73,10 @@ async def next_step(
     if inputs.wanted.names <= set(situation.gone) and desired.exists:
         remedy = Remedy(f"Write new members into the cluster file, then use {mention('restore')}.")
         question = situation.question_about_hosts(situation.gone, ManualTask(cause, remedy))
-        if len(situation.gone) == 1 and not operations and first_repair(cause.remedy) != REPAIR:
-            return replace(question, wording=cause.remedy)
+        if len(situation.gone) == 1 and not operations:
+            return replace(
+                question, wording=inputs.wanted.manager.for_silent_only_member(*situation.gone)
+            )
         return question
     tried = (*tried, *failed_for_good(context, inputs))
     choice = Choice(situation, Trials(cluster, context, inputs, situation.damaged), tried)
