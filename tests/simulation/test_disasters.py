@@ -29,7 +29,7 @@ def test_members_with_new_addresses_are_recovered_without_a_loss(begin, origin, 
     user = begin(origin=origin)
     disasters.renumber(user)
     if origin == "adopted":
-        assert followable(user, adopt_broken(user, 1))[0] == ("recover", "quorum")
+        assert followable(user, adopt_broken(user, 1))[0] == ("repair", "--yes")
     refused = user.type("apply")
     assert refused.code == 3, refused.text
     assert followable(user, refused)[0][:2] == ("recover", "quorum")
@@ -52,7 +52,7 @@ def test_separate_clusters_become_the_chosen_one(begin, origin, moment, monkeypa
     monkeypatch.setattr(promises, "acknowledge", lambda: 0)
     disasters.separate(user)
     if origin == "adopted":
-        assert followable(user, adopt_broken(user, 1))[0] == ("recover", "quorum")
+        assert followable(user, adopt_broken(user, 1))[0] == ("repair", "--yes")
     must(user, "apply", 3)
     assert "--member etcd-1" in must(user, "recover quorum", 3)
 

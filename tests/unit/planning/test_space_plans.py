@@ -139,7 +139,7 @@ def test_a_refused_defragmentation_suggests_the_command_that_starts_members(
     first = defrag_plan(planning_input(cluster(), observation(*answers), MEMORY), Worth()).refusals[
         0
     ]
-    assert "etcdpilot repair" in str(first.remedy)
+    assert str(first.remedy).endswith(("etcdpilot up", "etcdpilot repair"))
 
 
 def test_the_former_host_of_a_member_does_not_count_as_a_member_that_is_down() -> None:

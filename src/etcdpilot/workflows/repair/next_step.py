@@ -197,7 +197,9 @@ class Choice:
         cause = next((each for each in faults if self.is_open(each.remedy)), faults[0])
         if first_repair(cause.remedy) == REPAIR:
             obstacles = dict.fromkeys(each.what for each in self.refused.values())
-            return ManualTask(cause, Remedy(*obstacles, "Look for the cause: " + Command("logs")))
+            return ManualTask(
+                cause, Remedy(*obstacles, "Look for the cause: " + Command("logs MEMBER"))
+            )
         return ManualTask(cause, Remedy(cause.remedy))
 
     def is_open(self, advice: Advice) -> bool:
