@@ -1,7 +1,7 @@
 """Runs `repair --yes`, and judges how it ends."""
 
 from etcdpilot.state.directory import StateFolder
-from tests.simulation import advice, sharing
+from tests.simulation import sharing
 from tests.simulation.health import faults
 from tests.simulation.questions import is_question, is_task_for_person
 from tests.simulation.terminal import KILLED
@@ -23,7 +23,10 @@ def repair(user, *, killed_at=0, answers=False):
         raise Failure("`repair --yes` has replaced the cluster without a question.")
     judge(user, result)
     for _ in range(MOST_ANSWERS if answers else 0):
-        answer = next((words for words in advice.advised(result) if words[0] == "repair"), None)
+        ways = (
+            tuple(each["argv"][1:]) for each in result.error.get("commands", ()) if each["argv"]
+        )
+        answer = next((words for words in ways if words[0] == "repair"), None)
         if answer is None or "--host" in answer or result.code == 0:
             break
         result = user.type_literally(answer)

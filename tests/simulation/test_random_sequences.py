@@ -36,6 +36,8 @@ ON_HOSTS = {
     "a removal beside a damaged member": 120502,
     "too few hosts to lock a removal": 120523,
     "an old member runs without a quorum": 120537,
+    "a host that was left behind returns": 123101,
+    "a damaged member leaves": 123136,
 }
 IN_PODS = {
     "a pod without its node": 110024,

@@ -72,4 +72,6 @@ async def include_returned_hosts(context: ClusterContext) -> None:
     hosts = await look_at_old_hosts(context, left_machines(context.wanted, context.state))
     back = (machine for machine, host in hosts.items() if host.data.cluster_id in former_ids)
     former = (*context.wanted.former, *back)
+    if former != context.wanted.former:
+        context.shared_look = None  # it lacks these hosts
     context.wanted = context.hosts.wanted = replace(context.wanted, former=former)

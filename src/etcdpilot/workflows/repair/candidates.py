@@ -21,6 +21,7 @@ from etcdpilot.model.next_step import (
     first_repair,
 )
 from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.reports.certificate_rows import is_blocking
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.room import COMPACT_ALL
 from etcdpilot.model.reports.starts import StartFault
@@ -30,6 +31,7 @@ from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.model.steps.steps import StartMembers, WriteFiles
+from etcdpilot.observing.starts.log_endings import log_report
 from etcdpilot.planning.checks.data import lost_data, once_others_run
 from etcdpilot.planning.checks.scattered import moved_members, new_address_refusals
 from etcdpilot.planning.commands.up import is_housekeeping
@@ -59,6 +61,7 @@ class Situation:
         self.members = inputs.observed.membership
         self.empty = lost_data(inputs).keys()
         self.damaged = {each.name for each in self.failed if each.is_spoiled} - self.empty
+        self.damaged |= set(damaged_leaving(inputs)) - self.empty
         self.moved = set(moved_members(inputs)) if any(new_address_refusals(inputs)) else set()
         self.damaged -= self.moved  # at the address of another member, its data seems foreign
         self.spoiled = self.damaged | self.empty
@@ -127,6 +130,8 @@ class Situation:
         is_full = any(x.type is AlarmType.NOSPACE for x in self.inputs.observed.etcd.alarms)
         if command.verb == "member replace" and is_full:
             return False  # it would remove the old member, and then refuse to add the new one
+        if command.verb == "restart" and any(map(is_blocking, self.faults)):
+            return False  # with expired certificates, a member only seems to hang
         if command.verb in DISCARDING:
             return self.can_have_quorum
         if command.verb not in ("apply", "up"):
@@ -219,6 +224,15 @@ class Situation:
             remedy = Remedy("Yes, and there is no other host:", remove)
             answers.append(Repair(step.cause, remedy, remove))
         return Question(step.cause, Topic.LOST_HOST, text, tuple(answers))
+
+
+def damaged_leaving(inputs: PlanningInput) -> Iterator[str]:
+    """Name the damaged voters that the cluster file lacks. A diagnosis does not read their logs."""
+    for name in inputs.observed.membership.unusable.keys() - inputs.wanted.names:
+        host = inputs.observed.reachable.get(name)
+        crash = log_report(host.service.log_tail).crash if host else None
+        if crash and crash.fault.spoils_data:
+            yield name
 
 
 def keeps_cluster(command: Command) -> bool:
