@@ -99,7 +99,8 @@ class Tutorial(Site):
         if "repair" not in lines:
             return [shlex.split(each) for each in lines]
         step = json.loads(self.run("doctor", "-o", "json", code=1).stdout)["next_step"]
-        return [each["argv"][1:] for each in step["commands"][:1]]
+        commands = (each["argv"][1:] for each in step["commands"])
+        return [next(words for words in commands if words[0] != "state")]  # there is no copy
 
     def follow(self, command: Sequence[str], **more: object) -> None:
         is_restore = command[0] in ("restore", "recover") or "--new-ca" in command

@@ -37,6 +37,8 @@ def is_task_for_person(user, result):
     first = advised[0] if advised else [""]
     if (user.site.home / "team-away").exists():  # Mount the store.
         return True
+    if lost_hosts(user) == user.members:  # Start a machine.
+        return True
     if cause == "BAK-001":  # The cluster is healthy. Is its data worth becoming `latest`?
         return not any(faults(user))
     if cause == "TLS-001" and has_outside_ca(user):  # Have the certificates signed.

@@ -18,7 +18,7 @@ import click
 from etcdpilot.console import endpoints
 from etcdpilot.console.advice import say, select, selection
 from etcdpilot.console.backup_stores import Finder
-from etcdpilot.console.changes import format_for
+from etcdpilot.console.changes import confirm_removals, format_for
 from etcdpilot.console.diagnosis import finding_text
 from etcdpilot.console.dialog import confirm_steps
 from etcdpilot.console.invocation import Invocation
@@ -226,9 +226,10 @@ class RepairLoop:
             is_restore = repair.command is not None and repair.command.verb in RESTORES
             is_declined = isinstance(error, Refused) and error.code in DECLINED
             has_fallback = self.backup is not None and isinstance(error, Refused)
+            has_fallback |= bool(error.facts.get("no_data"))
             if (is_restore and not has_fallback) or is_declined or isinstance(error, LockLost):
                 raise
-            say(wrapped("! ", error.whole))
+            say(wrapped("! ", error.summary if REPAIR in error.advice.commands else error.whole))
             if error.advice.edits:
                 cause = replace(repair.cause, remedy=error.advice)
                 self.take(question_about_guess(cause), diagnosis)
@@ -240,13 +241,15 @@ class RepairLoop:
         again = Command(words=tuple(words), selects=False)
         return answer_to(question, self.answers, again.plus("--yes") if self.call.yes else again)
 
-    def dialog(self, *, saves: bool) -> RepairDialog:
+    def dialog(self, command: Command | None, *, saves: bool) -> RepairDialog:
         question = confirm_steps(yes=self.call.yes)
+        if command and endpoints.if_managed(self.cluster):
+            question = confirm_removals(tuple(map(str, command.arguments)), yes=self.call.yes)
         return RepairDialog(question, format_for(self.call), report=self.report, saves=saves)
 
     async def preview(self, repair: Repair) -> None:
         """Show the plan, except that of a restore, which would copy the data."""
-        dialog = self.dialog(saves=False)
+        dialog = self.dialog(None, saves=False)
         if isinstance(self.cluster, endpoints.ExternalCluster):
             dialog.show_plan(await external.plan_of_repair(self.config, repair))
         elif repair.command and repair.command.verb not in RESTORES:
@@ -265,7 +268,7 @@ class RepairLoop:
             hosts = (f"{each.host} ({each.name})" for each in read_file(file)[0].members)
             say(wrapped("! ", ADOPTION.format(", ".join(hosts))))
             return
-        dialog = self.dialog(saves=not (command and command.verb in RESTORES))
+        dialog = self.dialog(command, saves=not (command and command.verb in RESTORES))
         if command is None:
             edits = [
                 replace(x, folder=self.adoption.etcd_dir) if isinstance(x, BinaryEdit) else x
