@@ -20,7 +20,7 @@ from etcdpilot.model.spec.certificates import (
     KeyUsage,
 )
 from etcdpilot.model.units import time_text
-from etcdpilot.pki.certificate_parser import load_certificates, pem
+from etcdpilot.pki.certificate_parser import ca_constraints, extension_of, load_certificates, pem
 from etcdpilot.pki.keys import (
     PrivateKey,
     key_pem,
@@ -75,8 +75,9 @@ def make_authority(spec: AuthoritySpec, now: datetime) -> Authority:
     identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
     qualifier = (AUTHORITY_ATTRIBUTE, identifier.digest.hex()[:16])
     subject = x509_name((*spec.organisation, ("CN", spec.common_name), qualifier))
+    begin = now - CLOCK_TOLERANCE
     builder = (
-        _builder(subject, subject, key.public_key(), now, now + spec.lifetime)
+        certificate_builder(subject, subject, key.public_key(), begin, now + spec.lifetime)
         .add_extension(x509.BasicConstraints(ca=True, path_length=spec.path_length), critical=True)
         .add_extension(key_usage((KeyUsage.CERT_SIGN, KeyUsage.CRL_SIGN)), critical=True)
         .add_extension(identifier, critical=False)
@@ -112,7 +113,9 @@ def prolonged(authority: Authority, now: datetime) -> Authority:
             remedy=f"Let {old.issuer.rfc4514_string()} sign it again.",
         )
     key, end = authority.key, now + DEFAULT_AUTHORITY_LIFETIME
-    builder = _builder(old.subject, old.subject, key.public_key(), now, end)
+    builder = certificate_builder(
+        old.subject, old.subject, key.public_key(), now - CLOCK_TOLERANCE, end
+    )
     for each in old.extensions:
         if not isinstance(each.value, x509.AuthorityKeyIdentifier):  # it may name the old serial
             builder = builder.add_extension(each.value, each.critical)
@@ -121,11 +124,7 @@ def prolonged(authority: Authority, now: datetime) -> Authority:
 
 def require_may_sign(certificate: x509.Certificate) -> None:
     """SpecError unless it is a CA certificate: what another signs is rejected everywhere."""
-    try:
-        is_ca = certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
-    except x509.ExtensionNotFound:
-        is_ca = False
-    if not is_ca:
+    if not ca_constraints(certificate):
         subject = certificate.subject.rfc4514_string()
         raise SpecError(
             f"The certificate of {subject} is not a CA certificate.",
@@ -172,15 +171,11 @@ def sign(
             remedy="Create a new CA, or renew this one.",
         )
     key = cast("CertificateIssuerPublicKeyTypes", public_key)
+    subject = x509_name(leaf_subject(spec))
+    # Some clients reject a leaf that begins before its authority.
+    not_before = max(now - CLOCK_TOLERANCE, authority.certificate.not_valid_before_utc)
     builder = (
-        _builder(
-            x509_name(leaf_subject(spec)),
-            authority.certificate.subject,
-            key,
-            now,
-            not_after,
-            authority,
-        )
+        certificate_builder(subject, authority.certificate.subject, key, not_before, not_after)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(key_usage(spec.usages), critical=True)
         .add_extension(extended_key_usage(spec.extended_usages), critical=False)
@@ -198,9 +193,8 @@ def leaf_subject(spec: CertificateSpec) -> DistinguishedName:
 
 def issuer_key_identifier(issuer: x509.Certificate) -> x509.AuthorityKeyIdentifier:
     """The issuer's own key identifier, or the digest of its key if it has none."""
-    try:
-        identifier = issuer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
-    except x509.ExtensionNotFound:
+    identifier = extension_of(issuer, x509.SubjectKeyIdentifier)
+    if identifier is None:
         identifier = x509.SubjectKeyIdentifier.from_public_key(issuer.public_key())
     return authority_key_identifier(identifier)
 
@@ -209,25 +203,17 @@ def authority_key_identifier(identifier: x509.SubjectKeyIdentifier) -> x509.Auth
     return x509.AuthorityKeyIdentifier(identifier.digest, None, None)
 
 
-def _builder(
-    subject: x509.Name,
-    issuer: x509.Name,
-    public_key: CertificateIssuerPublicKeyTypes,
-    now: datetime,
-    not_after: datetime,
-    authority: Authority | None = None,
+def certificate_builder(
+    subject: x509.Name, issuer: x509.Name, public_key: object, begin: datetime, end: datetime
 ) -> x509.CertificateBuilder:
-    not_before = now - CLOCK_TOLERANCE
-    if authority is not None:  # some clients reject a leaf that begins before its authority
-        not_before = max(not_before, authority.certificate.not_valid_before_utc)
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
         .issuer_name(issuer)
-        .public_key(public_key)
+        .public_key(cast("CertificateIssuerPublicKeyTypes", public_key))
         .serial_number(x509.random_serial_number())
-        .not_valid_before(not_before)
-        .not_valid_after(not_after)
+        .not_valid_before(begin)
+        .not_valid_after(end)
     )
 
 

@@ -51,12 +51,12 @@ def facts(certificate: x509.Certificate) -> CertificateFacts:
 
 
 def _facts(certificate: x509.Certificate) -> CertificateFacts:
-    names = _extension(certificate, x509.SubjectAlternativeName)
-    constraints = _extension(certificate, x509.BasicConstraints)
-    usage = _extension(certificate, x509.KeyUsage)
-    extended = _extension(certificate, x509.ExtendedKeyUsage)
-    own_id = _extension(certificate, x509.SubjectKeyIdentifier)
-    issuer_id = _extension(certificate, x509.AuthorityKeyIdentifier)
+    names = extension_of(certificate, x509.SubjectAlternativeName)
+    constraints = extension_of(certificate, x509.BasicConstraints)
+    usage = extension_of(certificate, x509.KeyUsage)
+    extended = extension_of(certificate, x509.ExtendedKeyUsage)
+    own_id = extension_of(certificate, x509.SubjectKeyIdentifier)
+    issuer_id = extension_of(certificate, x509.AuthorityKeyIdentifier)
     key = certificate.public_key()
     algorithm, size = key_type(key)
     return CertificateFacts(
@@ -185,11 +185,19 @@ def pem(certificate: x509.Certificate) -> bytes:
     return certificate.public_bytes(serialization.Encoding.PEM)
 
 
-def _extension(certificate: x509.Certificate, kind: type[Extension]) -> Extension | None:
+def extension_of(
+    signed: x509.Certificate | x509.CertificateSigningRequest, kind: type[Extension]
+) -> Extension | None:
     try:
-        return certificate.extensions.get_extension_for_class(kind).value
+        return signed.extensions.get_extension_for_class(kind).value
     except x509.ExtensionNotFound:
         return None
+
+
+def ca_constraints(certificate: x509.Certificate) -> x509.BasicConstraints | None:
+    """Return None unless it is a CA certificate."""
+    constraints = extension_of(certificate, x509.BasicConstraints)
+    return constraints if constraints and constraints.ca else None
 
 
 def _other_names(names: x509.SubjectAlternativeName | None) -> tuple[str, ...]:

@@ -8,7 +8,6 @@ from __future__ import annotations
 from datetime import datetime
 
 from cryptography import x509
-from cryptography.hazmat.primitives import serialization
 
 from etcdpilot.features.cfssl.certinfo import certificates_in
 from etcdpilot.features.cfssl.documents import JsonObject
@@ -32,6 +31,7 @@ from etcdpilot.features.cfssl.x509_layout import CfsslSigner, request_pem, self_
 from etcdpilot.libs.pem import certificate_request
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import name_text
+from etcdpilot.pki.certificate_parser import ca_constraints, extension_of, pem
 from etcdpilot.pki.keys import PrivateKey, load_key, public_key_digest, traditional_key_pem
 from etcdpilot.pki.names import distinguished_name
 
@@ -78,7 +78,7 @@ def init_authority(
         advise_on_authority(certificate, read_policy(configuration), now) if configuration else ()
     )
     asked = request_pem(request, request.hosts.general_names(), key)
-    return Output(_pem(certificate), asked, b"" if key_pem else traditional_key_pem(key), warnings)
+    return Output(pem(certificate), asked, b"" if key_pem else traditional_key_pem(key), warnings)
 
 
 def renew_authority(
@@ -88,7 +88,7 @@ def renew_authority(
     signer = load_signer(certificate_pem, key_pem, passphrase=passphrase)
     old = signer.certificate
     lifetime = old.not_valid_after_utc - old.not_valid_before_utc
-    return Output(_pem(self_signed(old.subject, signer.key, now, lifetime, _path_length(old))))
+    return Output(pem(self_signed(old.subject, signer.key, now, lifetime, _path_length(old))))
 
 
 def generate(
@@ -100,7 +100,7 @@ def generate(
     certificate = signed_leaf(signer, request.subject, names, key.public_key(), now)
     warnings = advise_on_leaf(certificate, signer, has_names=bool(names))
     return Output(
-        _pem(certificate), request_pem(request, names, key), traditional_key_pem(key), warnings
+        pem(certificate), request_pem(request, names, key), traditional_key_pem(key), warnings
     )
 
 
@@ -118,23 +118,24 @@ def sign(
     subject = request.subject
     if subject_text is not None:
         subject = read_subject(JsonObject.read(subject_text, "the subject", REQUEST))
-    names = (
-        read_hosts(hostname.split(",")).general_names() if hostname else _alternative_names(request)
-    )
+    if hostname:
+        names = read_hosts(hostname.split(",")).general_names()
+    else:
+        names = list(extension_of(request, x509.SubjectAlternativeName) or ())
     certificate = signed_leaf(signer, subject, names, request.public_key(), now)
     return Output(
-        _pem(certificate),
+        pem(certificate),
         certificate_request(request_text),
         warnings=advise_on_leaf(certificate, signer, has_names=bool(names)),
     )
 
 
-def load_private_key(pem: bytes, passphrase: bytes | None, source: str) -> PrivateKey:
+def load_private_key(text: bytes, passphrase: bytes | None, source: str) -> PrivateKey:
     """A private key, or cfssl's two errors for those that cannot be read."""
     try:
-        return load_key(pem, passphrase, source=source)
+        return load_key(text, passphrase, source=source)
     except SpecError as error:
-        if b"ENCRYPTED" in pem:
+        if b"ENCRYPTED" in text:
             raise CfsslError(
                 PRIVATE_KEY_ENCRYPTED, "Private key is encrypted.", why=error.what + error.why
             ) from None
@@ -145,18 +146,15 @@ def load_private_key(pem: bytes, passphrase: bytes | None, source: str) -> Priva
 
 def _path_length(authority: x509.Certificate) -> int | None:
     """The path length of a CA. Raises CfsslError if the certificate is not one of a CA."""
-    try:
-        constraints = authority.extensions.get_extension_for_class(x509.BasicConstraints).value
-    except x509.ExtensionNotFound:
-        constraints = x509.BasicConstraints(ca=False, path_length=None)
-    if not constraints.ca:
+    constraints = ca_constraints(authority)
+    if constraints is None:
         raise CfsslError(CA_MISMATCH, "the certificate to renew is not a CA's")
     return constraints.path_length
 
 
-def load_request(pem: bytes) -> x509.CertificateSigningRequest:
+def load_request(text: bytes) -> x509.CertificateSigningRequest:
     try:
-        request = x509.load_pem_x509_csr(certificate_request(pem))
+        request = x509.load_pem_x509_csr(certificate_request(text))
     except ValueError:
         why = "It is not a certificate request in PEM."
         raise CfsslError(REQUEST_UNREADABLE, "CSR Decode failed", why=why) from None
@@ -165,17 +163,6 @@ def load_request(pem: bytes) -> x509.CertificateSigningRequest:
             REQUEST_UNREADABLE, "CSR Decode failed", why="It is not signed by its own key."
         )
     return request
-
-
-def _alternative_names(request: x509.CertificateSigningRequest) -> list[x509.GeneralName]:
-    try:
-        return list(request.extensions.get_extension_for_class(x509.SubjectAlternativeName).value)
-    except x509.ExtensionNotFound:
-        return []
-
-
-def _pem(certificate: x509.Certificate) -> bytes:
-    return certificate.public_bytes(serialization.Encoding.PEM)
 
 
 # Warnings on standard error about certificates that some clients will not accept.
@@ -205,11 +192,7 @@ def advise_on_leaf(
 
 
 def _warn_of_issuer(issuer: x509.Certificate) -> tuple[str, ...]:
-    try:
-        is_ca = issuer.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
-    except x509.ExtensionNotFound:
-        is_ca = False
-    if is_ca:
+    if ca_constraints(issuer):
         return ()
     return (
         f"{name_text(distinguished_name(issuer.subject))} is not a CA, so its certificates are rejected",

@@ -14,7 +14,11 @@ from etcdpilot.features.cfssl.errors import REQUEST, CfsslError
 from etcdpilot.features.cfssl.policies import BACKDATE, SigningProfile
 from etcdpilot.features.cfssl.requests import CfsslRequest
 from etcdpilot.model.spec.certificates import KeyUsage
-from etcdpilot.pki.authority import authority_key_identifier, issuer_key_identifier
+from etcdpilot.pki.authority import (
+    authority_key_identifier,
+    certificate_builder,
+    issuer_key_identifier,
+)
 from etcdpilot.pki.keys import PrivateKey, signing_hash
 from etcdpilot.pki.names import extended_key_usage, key_usage
 
@@ -34,13 +38,7 @@ def self_signed(
     identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
     begin, end = SigningProfile("ca", lifetime, (), BACKDATE).window(now)
     builder = (
-        x509.CertificateBuilder()
-        .subject_name(subject)
-        .issuer_name(subject)
-        .public_key(key.public_key())
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(begin)
-        .not_valid_after(end)
+        certificate_builder(subject, subject, key.public_key(), begin, end)
         .add_extension(key_usage((KeyUsage.CERT_SIGN, KeyUsage.CRL_SIGN)), critical=True)
         .add_extension(x509.BasicConstraints(ca=True, path_length=path_length), critical=True)
         .add_extension(identifier, critical=False)
@@ -62,15 +60,7 @@ def signed_leaf(
         raise CfsslError(
             REQUEST, f"the certificate would expire on {end:%Y-%m-%d}, before it is valid"
         )
-    builder = (
-        x509.CertificateBuilder()
-        .subject_name(subject)
-        .issuer_name(signer.certificate.subject)
-        .public_key(public_key)  # type: ignore[arg-type]
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(begin)
-        .not_valid_after(end)
-    )
+    builder = certificate_builder(subject, signer.certificate.subject, public_key, begin, end)
     for extension, critical in _extensions(signer, names, public_key):
         builder = builder.add_extension(extension, critical)
     return builder.sign(signer.key, signing_hash(signer.key))
