@@ -170,13 +170,7 @@ class SshHost:
         return ""
 
     async def look(self, question: HostQuery) -> HostFacts:
-        printed = await self.shell.run(
-            "reading its state",
-            look.LOOK,
-            *look.arguments(question),
-            patience=LOOK_SECONDS,
-            changes=False,
-        )
+        printed = await self._ask("reading its state", look.LOOK, *look.arguments(question))
         try:
             seen = look.answer(question, printed)
         except (ValueError, LookupError) as error:
@@ -186,9 +180,7 @@ class SshHost:
 
     async def survey(self) -> tuple[FoundEtcd, ...]:
         """Every etcd that runs on it."""
-        printed = await self.shell.run(
-            "looking for etcd", SURVEY, patience=LOOK_SECONDS, changes=False
-        )
+        printed = await self._ask("looking for etcd", SURVEY)
         try:
             return found_etcds(printed)
         except (ValueError, LookupError) as error:
@@ -340,25 +332,13 @@ class SshHost:
     async def acquire(self, lock: HostLock, *, take_over: bool = True) -> LockState:
         self.shell.lock = lock
         stale = str(STALE_SECONDS if take_over else NEVER)
-        printed = await self.shell.run(
-            "taking the lock",
-            ACQUIRE,
-            lock.cluster,
-            lock.owner,
-            stale,
-            lock.controller,
-            patience=LOOK_SECONDS,
-            changes=False,
+        printed = await self._ask(
+            "taking the lock", ACQUIRE, lock.cluster, lock.owner, stale, lock.controller
         )
         return lock_state(printed)
 
     async def renew(self, lock: HostLock) -> LockState:
-        doing = "renewing the lock"
-        return lock_state(
-            await self.shell.run(
-                doing, RENEW, *lock.arguments, patience=LOOK_SECONDS, changes=False
-            )
-        )
+        return lock_state(await self._ask("renewing the lock", RENEW, *lock.arguments))
 
     async def release(self, lock: HostLock) -> None:
         self.shell.lock = None
@@ -375,6 +355,10 @@ class SshHost:
         for tunnel in self._tunnels:
             tunnel.close()
         await self.shell.close()
+
+    async def _ask(self, doing: str, script: str, *arguments: str) -> bytes:
+        """Run a quick script that needs no lock."""
+        return await self.shell.run(doing, script, *arguments, patience=LOOK_SECONDS, changes=False)
 
     async def _check_architecture(self, binaries: Binaries) -> None:
         found = install.programs(binaries.directory)
