@@ -36,6 +36,29 @@ def test_repair_heals_a_mistake_and_keeps_the_keys(tmp_path):
 
 
 @only_long
+@pytest.mark.parametrize(
+    ("seed", "mistake"),
+    [
+        (20002, "binary/unusable/truncated"),
+        (2002, "file/missing/options"),
+        (21454, "file/old/ca.crt"),
+        (11214, "file/swapped/peer"),
+        (10037, "file/closed-directory"),
+        (11112, "data/started-alone"),
+        (20017, "data/truncated/db"),
+        (2042, "address/unexpanded"),
+        (20019, "option/wrong-word/experimental"),
+        (20054, "option/wrong-scale/heartbeat-interval"),
+        (21008, "option/wrong-scale/max-request-bytes"),
+    ],
+)
+def test_what_evidence_determines_is_healed_in_place(tmp_path, seed, mistake):
+    (record,) = records_of(tmp_path, "--seed", str(seed), "--repair")
+    assert mistake in record["case"] and record["repair"]["outcome"] == "healed"
+    assert "adoption" not in record["repair"]["output"]
+
+
+@only_long
 def test_the_readme_shows_real_output(tmp_path):
     case = "--seed 5 --mistake option/misspelled/listen-peer-urls --layout flags --size 3 --no-tls"
     (record,) = records_of(tmp_path, *case.split(), "--moment", "later", "--on", "one", "--repair")

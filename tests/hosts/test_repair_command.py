@@ -1,9 +1,11 @@
 """`repair --host` and its questions heal clusters that were built by hand."""
 
+import os
 from dataclasses import replace
 
 import pytest
 
+from lab.commands import run
 from lab.kubernetes.cluster import install_etcdpilot
 from lab.probes import until
 from tests.extent import only_long
@@ -80,6 +82,39 @@ def test_root_on_the_host_of_a_stopped_member_needs_no_option(site):
 
 
 @only_long
+def test_a_firewall_is_a_fault_unless_a_client_gets_through(site):
+    host, client, _ = site.hosts
+    connection = f"exec 3</dev/tcp/{host.address}/2379; sleep 300"
+    client.run(f"systemd-run -u client bash -c '{connection}'")
+    until(lambda: "sleep" in client.output_of("ss -tnp"), 60)
+    rule = "type filter hook input priority 0; iifname eth0 tcp dport 2379 tcp flags syn drop;"
+    with site.lab.inside_host(host.name):
+        run(["nft", "-f", "-"], stdin=f"table inet site {{\nchain input {{ {rule} }}\n}}\n")
+    try:
+        assert "Nothing needs a repair" in site.repair()
+        client.run("systemctl stop client")
+        assert "blocks its client port 2379" in site.repair(code=1)
+    finally:
+        with site.lab.inside_host(host.name):
+            run(["nft", "delete", "table", "inet", "site"])
+
+
+@only_long
+def test_only_old_snapshots_of_earlier_repairs_are_deleted(site):
+    site.stop(site.hosts[0])
+    site.repair()
+    (first,) = site.folder.glob("state/**/before-repair-*.db")
+    earlier = [first.with_name(f"before-repair-2000010{day}.db") for day in (1, 2, 3)]
+    for file in earlier:
+        file.touch()
+    for file in earlier[1:]:
+        os.utime(file, (0, 0))
+    site.stop(site.hosts[0])
+    site.repair()
+    assert [each.exists() for each in earlier] == [True, False, True]
+
+
+@only_long
 def test_all_members_have_new_addresses(site):
     site.stop()
     script = f"{WIPE}; cp {SETTINGS} /root/settings"
@@ -114,7 +149,10 @@ def test_a_package_has_started_three_clusters(site):
     site.restart_after(f"{alone}; mv /root/settings {SETTINGS}")
     site.write_keys_again(site.hosts[1])
     assert "--member etcd-2" in site.repair("--accept-data-loss", "--rebuild", code=3)
-    site.repair("--member", "etcd-2")
+    assert not any(site.folder.glob("state/**/cluster.yaml"))
+    output = site.repair("--member", "etcd-2")
+    assert all(f"{host.address} (etcd-" in output for host in site.hosts)
+    assert ".before-etcdpilot" in output.partition("Old files:")[2]
     site.assert_whole(adopted=True)
 
 

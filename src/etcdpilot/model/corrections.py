@@ -15,6 +15,7 @@ from etcdpilot.model.edits import (
     Hunk,
     MemberEdit,
     Rejoin,
+    Replay,
     SwapEdit,
     hunks_between,
 )
@@ -44,8 +45,8 @@ class MemberCorrection:
 
     @property
     def replaced(self) -> tuple[str, ...]:
-        swapped = (path for each in self.edits if isinstance(each, SwapEdit) for path in each.paths)
-        return (*swapped, *(each.path for each in self.edits if isinstance(each, BinaryEdit)))
+        moved = (path for x in self.edits if isinstance(x, SwapEdit | Replay) for path in x.paths)
+        return (*moved, *(each.path for each in self.edits if isinstance(each, BinaryEdit)))
 
     @property
     def rejoins(self) -> bool:

@@ -254,7 +254,24 @@ class SwapEdit:
         return {"kind": "swap", **self.target.document, "paths": list(self.paths)}
 
 
-MemberEdit = FileEdit | AccessEdit | ServiceEdit | Rejoin | BinaryEdit | SwapEdit
+@dataclass(frozen=True, slots=True)
+class Replay:
+    """Sets files aside, so that etcd builds its database from a WAL that has every write."""
+
+    target: EditTarget
+    paths: tuple[str, ...]
+    is_guess: bool = False
+
+    @property
+    def wording(self) -> Remedy:
+        return Remedy(f"Rebuild the database of {self.target.name} from its complete WAL.")
+
+    @property
+    def document(self) -> dict[str, Any]:
+        return {"kind": "replay", **self.target.document, "paths": list(self.paths)}
+
+
+MemberEdit = FileEdit | AccessEdit | ServiceEdit | Rejoin | BinaryEdit | SwapEdit | Replay
 
 
 def member_edits(advice: Advice) -> tuple[MemberEdit, ...]:

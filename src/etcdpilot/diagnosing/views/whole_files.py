@@ -76,7 +76,7 @@ def text_with(options: Mapping[str, str | None], file: StartFile, member: Member
     others = [each for each in member.installed.files if each.path != file.path]
     text = file.text if file.text.strip() else BEGINNINGS.get(file.role, "")
     if file.role is FileRole.ENVIRONMENT:  # it overrides those of the unit
-        text += "".join(f"\n{variable(name)}=x" for name in member.options if name in options)
+        text = "".join(f"{variable(x)}=x\n" for x in member.options if x in options) + text
     files = MemberFiles([*others, StartFile(file.path, file.role, text)])
     changed = files.with_options(
         {"name": member.installed.name, **options, "force-new-cluster": None}

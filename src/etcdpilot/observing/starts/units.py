@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from etcdpilot.libs.systemd_failures import failure_in
-from etcdpilot.model.etcd.etcd_values import why_not_meant
+from etcdpilot.model.etcd.etcd_values import nanoseconds, why_not_meant
 from etcdpilot.model.reports.starts import LogReport, UnitReport
 from etcdpilot.observing.starts.log_endings import (
     NEXT_RUN,
@@ -23,6 +23,8 @@ from etcdpilot.rendering.process_options import environment_options, flag_option
 
 VARIABLE = re.compile(r'used environment variable.{1,20}?(ETCD_\w+)(?:=|".{9,20}?:")(.*?)(?:"})?$')
 DATA = re.compile(r'(?:embed: data dir = |"starting an etcd server".*"data-dir":")([^"\\]+)')
+TIMER_OPTIONS = {"heartbeat": "heartbeat-interval", "election": "election-timeout"}
+TIMERS = re.compile(r'(heartbeat|election)(?: = |-interval":"|-timeout":")([\d.]+m?s)')
 CRITICAL = ("0", "1", "2")  # priorities of the journal
 REFUSED_START = re.compile("Failed with result|repeated too quickly")  # no process need have run
 
@@ -72,7 +74,7 @@ def unit_report(said: dict[str, list[str]]) -> UnitReport:
 
 
 def served_options(lines: list[str]) -> dict[str, str]:
-    """Return its options when it last served. Of YAML, and of flags in 3.4, only `data-dir`."""
+    """Return its options when it last served. Of YAML, and of flags in 3.4, only a few."""
     served: dict[str, str] = {}
     options: dict[str, str] = {}
     for line in (each for each in lines if not OF_REQUEST.search(each)):
@@ -87,10 +89,16 @@ def served_options(lines: list[str]) -> dict[str, str]:
                 options |= flag_options(tuple(json.loads(line)["args"][1:]))
             elif data := DATA.search(line):
                 options = ({} if "config-file" in options else options) | {"data-dir": data[1]}
+            if "listen-client-urls" not in options:
+                timers = TIMERS.findall(line)
+                options |= {TIMER_OPTIONS[x]: str(int(nanoseconds(y)) // 10**6) for x, y in timers}
     return served
 
 
 def is_meant(options: dict[str, str], earlier: dict[str, str]) -> bool:
     """Tell whether a run counts. etcd also serves without its file, or with an absurd limit."""
-    is_bare = options.keys() == {"name", "data-dir"} and "listen-client-urls" in earlier
+    is_bare = (
+        options.keys() - TIMER_OPTIONS.values() == {"name", "data-dir"}
+        and "listen-client-urls" in earlier
+    )
     return not is_bare and not any(why_not_meant(*each) for each in options.items())

@@ -12,6 +12,7 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.hosts.foreign_member import ForeignMember
 from etcdpilot.model.edits import MemberEdit, Rejoin
+from etcdpilot.model.etcd.etcd_values import why_not_meant
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
 from etcdpilot.model.spec.external import external_cluster
@@ -49,15 +50,20 @@ async def correct_in_place(
 ) -> None:
     """Correct one group of members.
 
-    Without a quorum, etcd cannot hold the lock. Then only this machine is locked. The same holds
-    if a member that may have split off answers alone, unless another is to join it.
+    Without a quorum, or while it refuses writes, etcd cannot hold the lock. Then only this machine
+    is locked. The same holds if a member that may have split off answers alone, unless another is
+    to join it.
     """
     async with AsyncExitStack() as held:
         opened = await held.enter_async_context(open_installed(config, edits))
         state = held.enter_context(locked(opened.state, COMMAND, opened.clock.now()))
         record = held.enter_context(recorded(state, COMMAND, opened.clock.now))
         is_alone = len(opened.identity.member_ids) == 1 < len(config.installed)
-        if opened.identity.formed and (not is_alone or any(isinstance(x, Rejoin) for x in edits)):
+        limits = (each.options.get("max-request-bytes", "") for each in config.installed)
+        can_lock = opened.identity.formed and not any(
+            why_not_meant("max-request-bytes", x) for x in limits
+        )
+        if can_lock and (not is_alone or any(isinstance(x, Rejoin) for x in edits)):
             context = await held.enter_async_context(hosts_locked(opened, state))
         else:
             context = with_lock(opened, state)
