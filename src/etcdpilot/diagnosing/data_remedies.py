@@ -15,7 +15,7 @@ from etcdpilot.diagnosing.option_edits import change_options, installed_as, targ
 from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.start_faults import FailedMember, entries_of
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.edits import Rejoin, ServiceEdit
+from etcdpilot.model.edits import Rejoin, Replay, ServiceEdit
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -251,6 +251,9 @@ def rebuilding(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
         *moves,
         "Then start it:",
         start(member, evidence),
+        edits=[Replay(target_of(member.asked), member.data.in_the_way)]
+        if reloading(member)
+        else (),
     )
 
 
