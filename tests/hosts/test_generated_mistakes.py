@@ -46,6 +46,7 @@ def test_repair_heals_a_mistake_and_keeps_the_keys(tmp_path):
         (10037, "file/closed-directory"),
         (11112, "data/started-alone"),
         (20017, "data/truncated/db"),
+        (21273, "option/other-value/initial-cluster-token"),
         (2042, "address/unexpanded"),
         (20019, "option/wrong-word/experimental"),
         (20054, "option/wrong-scale/heartbeat-interval"),

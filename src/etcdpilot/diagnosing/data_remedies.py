@@ -15,7 +15,7 @@ from etcdpilot.diagnosing.option_edits import change_options, installed_as, targ
 from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.start_faults import FailedMember, entries_of
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.edits import Rejoin, Replay, ServiceEdit
+from etcdpilot.model.edits import Rejoin, ServiceEdit, SetAside
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -207,9 +207,9 @@ def joining(member: FailedMember, evidence: ClusterEvidence, change: Command | N
     is_learner = change is not None or bool(member.entry and member.entry.is_learner)
     options = {"initial-cluster-state": "existing", "initial-cluster": cluster}
     may_have_left = member.entry is None and not member.is_empty
-    # Before its first leader, a WAL has one entry for each founder.
-    is_unused = member.data.revision == 1 and 0 < member.data.logged <= member.data.voters
-    loses_nothing = member.is_empty or is_unused or others_have_its_writes(member, evidence)
+    loses_nothing = (
+        member.is_empty or member.data.is_unused or others_have_its_writes(member, evidence)
+    )
     is_guess = may_have_left or not loses_nothing
     target = target_of(member.asked)
     may_be_retired = member.entry is None and (member.log.has_served or not member.failure)
@@ -251,7 +251,7 @@ def rebuilding(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
         *moves,
         "Then start it:",
         start(member, evidence),
-        edits=[Replay(target_of(member.asked), member.data.in_the_way)]
+        edits=[SetAside(target_of(member.asked), member.data.in_the_way)]
         if reloading(member)
         else (),
     )

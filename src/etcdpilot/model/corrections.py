@@ -15,7 +15,7 @@ from etcdpilot.model.edits import (
     Hunk,
     MemberEdit,
     Rejoin,
-    Replay,
+    SetAside,
     SwapEdit,
     hunks_between,
 )
@@ -45,7 +45,7 @@ class MemberCorrection:
 
     @property
     def replaced(self) -> tuple[str, ...]:
-        moved = (path for x in self.edits if isinstance(x, SwapEdit | Replay) for path in x.paths)
+        moved = (path for x in self.edits if isinstance(x, SwapEdit | SetAside) for path in x.paths)
         return (*moved, *(each.path for each in self.edits if isinstance(each, BinaryEdit)))
 
     @property

@@ -255,8 +255,8 @@ class SwapEdit:
 
 
 @dataclass(frozen=True, slots=True)
-class Replay:
-    """Sets files aside, so that etcd builds its database from a WAL that has every write."""
+class SetAside:
+    """Renames data that etcd builds again, such as a database whose WAL has every write."""
 
     target: EditTarget
     paths: tuple[str, ...]
@@ -264,14 +264,16 @@ class Replay:
 
     @property
     def wording(self) -> Remedy:
-        return Remedy(f"Rebuild the database of {self.target.name} from its complete WAL.")
+        return Remedy(
+            f"Set {' and '.join(self.paths)} aside{self.target.on_host}. No write is lost."
+        )
 
     @property
     def document(self) -> dict[str, Any]:
-        return {"kind": "replay", **self.target.document, "paths": list(self.paths)}
+        return {"kind": "aside", **self.target.document, "paths": list(self.paths)}
 
 
-MemberEdit = FileEdit | AccessEdit | ServiceEdit | Rejoin | BinaryEdit | SwapEdit | Replay
+MemberEdit = FileEdit | AccessEdit | ServiceEdit | Rejoin | BinaryEdit | SwapEdit | SetAside
 
 
 def member_edits(advice: Advice) -> tuple[MemberEdit, ...]:

@@ -198,6 +198,11 @@ class DataReport:
     unapplied_keys: tuple[bytes, ...] = ()  # of the next committed puts, which only its WAL has
     last_put: tuple[bytes, bytes, int] | None = None  # of its WAL: key, digest of the value, lease
 
+    @property
+    def is_unused(self) -> bool:
+        """Tell whether it never had a leader. Until then, a WAL has one entry for each founder."""
+        return self.revision == 1 and 0 < self.logged <= self.voters
+
 
 @dataclass(frozen=True, slots=True)
 class StartEvidence:
