@@ -24,7 +24,14 @@ from etcdpilot.diagnosing.unit_edits import directives, failure_of, set_directiv
 from etcdpilot.diagnosing.unit_faults import files_at_fault
 from etcdpilot.libs.systemd_failures import failures
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.edits import AccessEdit, BinaryEdit, FileEdit, ServiceEdit, member_edits
+from etcdpilot.model.edits import (
+    AccessEdit,
+    BinaryEdit,
+    FileEdit,
+    ServiceEdit,
+    SetAside,
+    member_edits,
+)
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -182,7 +189,8 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
 def is_unfounded(evidence: ClusterEvidence) -> bool:
     """Tell whether all founders were seen, and none has data or has logged a run."""
     members = failed_members(evidence)
-    unused = (x for x in members if x.is_empty and not (x.log.has_served or x.seen.unmounted))
+    blank = (each for each in members if each.is_empty or each.data.is_unused)
+    unused = (x for x in blank if not (x.log.has_served or x.seen.unmounted))
     urls = {url for each in unused for url in each.asked.peer_urls}
     return all(each.first_peers and urls.issuperset(each.first_peers) for each in members)
 
@@ -223,6 +231,12 @@ def remedy_for(crash: Crash, member: FailedMember, evidence: ClusterEvidence) ->
             Command.shell("mount {}", member.seen.unmounted),
             "Then run: " + Command("doctor"),
         )
+    if crash.fault is StartFault.OTHER_CLUSTER and is_unfounded(evidence) and not evidence.managed:
+        edit = SetAside(
+            target_of(member.asked), (f"{member.asked.data}/member", *data_folders(member)[1:])
+        )
+        intro = "No member has ever had a leader, so their data holds nothing but the wrong IDs."
+        return Remedy(intro, edit, *service_edits(member))
     if crash.fault is StartFault.OTHER_CLUSTER:
         return Remedy(
             "Change nothing yet. See which member has the data of another cluster:", LOOK_AT_ALL

@@ -16,7 +16,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.corrections import MemberCorrection
-from etcdpilot.model.edits import AccessEdit, BinaryEdit, FileEdit, ServiceEdit, SwapEdit
+from etcdpilot.model.edits import AccessEdit, BinaryEdit, FileEdit, ServiceEdit, SetAside, SwapEdit
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.containers import OWN_ENGINE
 from etcdpilot.model.state.installed import InstalledMember
@@ -27,6 +27,7 @@ READ = '[ ! -e "$1" ] || cat -- "$1"'
 REMOVE = 'rm -f -- "$1" && sync -f /etc'
 PROCESSOR = '[ "$(head -c 2 -- "$1")" != "#!" ] && uname -m || ! echo "It is a script." >&2'
 # $1 a file, $2 the name under which it is kept. The new one is there, with the ending .new.
+SET_ASIDE = '[ -e "$2" ] || [ ! -e "$1" ] || mv -T -- "$1" "$2"'
 STAGE = '[ -e "$2" ] || cp -aLT -- "$1" "$2.new" && sync -f -- "$1"'
 SWITCH = '[ ! -e "$2.new" ] || { ln -- "$1" "$2"; mv -T -- "$2.new" "$1" && sync -f -- "$1"; }'
 
@@ -168,6 +169,11 @@ class ForeignMember:
             match edit:
                 case FileEdit() if (content := await self.unedited(edit)) is not None:
                     await self.write(edit.path, with_hunks(content, edit))
+                case SetAside():
+                    for path in edit.paths:
+                        await self.run(
+                            f"renaming {path}", SET_ASIDE, path, correction.copy_of(path)
+                        )
                 case AccessEdit():
                     for command in edit.commands:
                         await self.run(f"changing {edit.path}", '"$@"', *map(str, command.words))

@@ -245,6 +245,8 @@ def best_credentials(
     members: Sequence[InstalledMember], seen: Sequence[HostFindings]
 ) -> TlsCredentials | None:
     """The client certificate that lasts longest: those of some hosts may have expired."""
+    from etcdpilot.pki.certificate_parser import chain
+
     found = [
         each.credentials[member.where]
         for each in seen
@@ -252,6 +254,8 @@ def best_credentials(
         if member.machine is each.machine and member.where in each.credentials
     ]
     whole = [each for each in found if each.certificate and each.ca]
+    with suppress(SpecError):  # one host may have a certificate or a CA from former times
+        whole = [each for each in whole if chain(each.certificate, each.ca)] or whole
     best = max(whole, key=lambda each: pem.periods(each.certificate)[0][1], default=None)
     return best or next(iter(found), None)
 
