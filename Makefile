@@ -84,7 +84,7 @@ $(VENV)/.browser-test: $(STAMP) requirements/browser-test.txt
 # Each part is also a target, so that several machines can share the work (.github/workflows/long.yml). SEED selects the random
 # moments and sequences. With SHARE=2/3, faults-changes runs the second third of its runs.
 FAULTS := faults-tests faults-tests-hosts faults-kubernetes faults-changes faults-locks faults-simulation faults-sequences faults-sequences-hosts
-FAULTS += faults-parsers faults-salvage faults-defects faults-installations
+FAULTS += faults-parsers faults-salvage faults-defects faults-power faults-installations
 SEED   ?= 1
 SHARE  ?= 1/1
 .PHONY: $(FAULTS)
@@ -113,6 +113,9 @@ faults-salvage: $(STAMP) lab
 faults-installations: $(STAMP) lab
 	@$(BIN)/python lab/broken --seed $(SEED)000 --broken 300 --jobs 4
 	@$(BIN)/python lab/broken --seed $(SEED)500 --broken 150 --jobs 4 --kill 20 --into build/repaired.jsonl
+
+faults-power: $(STAMP) lab
+	@$(BIN)/python lab/power-cuts --seed $(SEED)
 
 faults-defects: $(STAMP) lab-releases
 	@$(BIN)/python lab/defects

@@ -24,6 +24,7 @@ jobs:
           - faults-defects
           - faults-installations
           - faults-parsers
+          - faults-power
           - faults-simulation
           - faults-sequences
           - faults-sequences-hosts
