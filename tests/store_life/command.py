@@ -5,6 +5,7 @@ import gc
 from collections import Counter, defaultdict
 from dataclasses import replace
 
+from lab import forking
 from tests.store_life.events import live
 from tests.store_life.real import real_hosts
 from tests.store_life.sequence import draw
@@ -33,6 +34,7 @@ def shrunk(hosts, life):
 
 def command():
     options = parse_arguments()
+    forking.allow()
     counts, failures = Counter(), defaultdict(list)
     with real_hosts() if options.etcd else simulated_hosts() as hosts:
         gc.freeze()  # all modules are imported

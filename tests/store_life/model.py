@@ -177,7 +177,7 @@ class Stores:
     def is_sound(self, item, *stores):
         """Tell whether these stores together can restore it."""
         needed = [item, *map(self.items.get, item.needs)]
-        return all(each and any(self.is_whole(each, x) for x in stores) for each in needed)
+        return all(each and self.is_whole(each, *stores) for each in needed)
 
     def is_announced(self, item, *stores):
         """A backup without a manifest looks like a save that was interrupted."""

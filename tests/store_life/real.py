@@ -53,6 +53,8 @@ class RealHosts:
 
     def run(self, site, words, environment, killed_at=0, meanwhile=()):
         """With `meanwhile`, the command is the recorder, and is stopped after these writes."""
+        if words[0] == "pki":  # it tests a new CA with a certificate that expires soon
+            self.seconds_back = 0
         pid_file = self.home / "pid"
         launch = [*forking.AS_FILE, LAUNCHER, str(self.seconds_back), str(killed_at), str(pid_file)]
         variables = Folder.at(self.home, COLUMNS="10000", **environment).environment
@@ -73,7 +75,7 @@ class RealHosts:
         return set(self.home.glob("first/prod.stream/*/*.seg"))
 
     def pass_time(self, seconds):
-        self.seconds_back -= seconds
+        self.seconds_back = max(0, self.seconds_back - seconds)
 
     def call(self, site, method, credentials=None, **request):
         """Use etcd's JSON gateway, and nothing of etcdpilot."""
@@ -131,6 +133,5 @@ def decoded(text):
 
 @contextmanager
 def real_hosts():
-    forking.allow()
     with tempfile.TemporaryDirectory(prefix="stores-") as root:
         yield RealHosts(Path(root) / "home")

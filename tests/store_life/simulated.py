@@ -63,7 +63,7 @@ class SimulatedHosts:
         self.world.meanwhile = iter(())
         if result.code == terminal.KILLED:
             self.pass_time(STALE_SECONDS)  # its lock on the host expires
-        return Ended(result.code, result.out, result.text.replace(result.out, ""))
+        return Ended(result.code, result.out, without_lines(result.text, result.out))
 
     def pass_time(self, seconds):
         self.world.pass_time(seconds)
@@ -98,6 +98,11 @@ class SimulatedHosts:
         self.world.power_off(self.world.machines[address])
         self.world.machines[address] = Machine(address)
         self.world.settle()
+
+
+def without_lines(screen, stdout):
+    known = set(stdout.splitlines(keepends=True))
+    return "".join(line for line in screen.splitlines(keepends=True) if line not in known)
 
 
 def store_in(snapshot):

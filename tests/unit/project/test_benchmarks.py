@@ -48,7 +48,7 @@ def test_no_benchmark_can_turn_forking_on_while_it_runs():
         if re.search(r"^ *forking\.allow\(\)", path.read_text(), re.MULTILINE)
     }
     commands = {"lab.faulting.command", "lab.mistakes.command", "tests.sequences.command"}
-    assert callers == {"tests.conftest", *commands}
+    assert callers == {"tests.conftest", "tests.store_life.command", *commands}
     for path in MODULES:
         assert not re.search(r"forking|conftest|faulting|mistakes|sequences", path.read_text()), (
             path
