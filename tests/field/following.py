@@ -30,8 +30,9 @@ async def follow(finding: Mapping[str, Any], user: User, member: Member) -> None
                 await serving(user, member)
             case ["etcdpilot", *words]:
                 ended = await user.agrees_to(words)
-                may_lack_writes = words[:2] == ["recover", "data"] and "Wrote" in ended.out
-                assert ended.code == 0 or (may_lack_writes and ended.code == 1), ended
+                if "--data-dir" in words and "--accept-data-loss" in ended.err:
+                    ended = await user.agrees_to([*words, "--accept-data-loss"])
+                assert ended.code == 0, ended
             case _:
                 script = f'PATH="$PATH:{user.cluster.binaries.etcdctl.parent}"; {command["line"]}'
                 ended = await run([*user.asking.enter, "sh", "-c", script], member.folder)

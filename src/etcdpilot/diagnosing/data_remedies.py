@@ -234,9 +234,10 @@ def reloading(member: FailedMember) -> Command | None:
 
 
 def can_be_rebuilt(member: FailedMember, evidence: ClusterEvidence) -> bool:
-    """By hand. With a cluster file, a command does that."""
+    """By hand. With a cluster file or in a container, a command does that."""
     is_database = member.is_spoiled and member.faults[-1].fault is StartFault.DATABASE
-    return is_database and bool(member.data.in_the_way) and not evidence.managed
+    has_command = evidence.managed or member.asked.log.container
+    return is_database and bool(member.data.in_the_way) and not has_command
 
 
 def rebuilding(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
@@ -293,7 +294,8 @@ def last_resort(
     damaged = [x for x in spoiled if x.faults[-1].fault in DAMAGES]
     manager = evidence.manager_of(member.asked.name)
     has_others = len(spoiled) < voters
-    if manager.allows_repair and (damaged or has_others) and (voters > 1 or member.asked.host):
+    is_reached = voters > 1 or member.asked.host or member.asked.log.container
+    if manager.allows_repair and (damaged or has_others) and is_reached:
         return by_repair(member, spoiled, evidence)
     if has_others:
         return with_survivors(spoiled, evidence)
@@ -313,7 +315,7 @@ def last_resort(
             f"Leave it stopped. The newest data is that of {best.name}: follow its finding."
         )
     else:
-        steps = salvaging_by_hand(member, spoiled, evidence)
+        steps = manager.with_caveat(salvaging_by_hand(member, spoiled, evidence))
     return steps if is_sure else Remedy(check, steps)
 
 

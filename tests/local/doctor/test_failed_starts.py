@@ -111,7 +111,7 @@ async def test_the_only_member_builds_its_damaged_database_again_from_the_wal(
         assert first["rule"] == "DATA-016" and OF_DATABASE[harm][1] in first["what"], first
         assert "Its log says" in first["why"] and ".go:" not in first["why"]
         if line >= (3, 7):  # it does not start without the database of its last snapshot
-            assert "recover data" in first["remedy"]
+            assert "repair --data-dir" in first["remedy"]
         await follow(first, user, member)
         await has_everything(user, member)
         assert list(member.data.glob("member*/snap*/*.snap"))

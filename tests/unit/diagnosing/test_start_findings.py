@@ -22,6 +22,7 @@ from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import StartFault, StartQuestion
+from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rke2
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.member_state import Port, Signs
 from etcdpilot.observing.installed.own_machine import find_own_etcds
@@ -374,3 +375,14 @@ def test_the_start_after_a_rebuild_does_not_wait_for_a_quorum() -> None:
     start = replace(start, unit=replace(start.unit, properties={"Type": "notify"}))
     first, *_ = diagnose(all_down(start))
     assert commands(first)[-1] == "systemctl restart --no-block etcd"
+
+
+@pytest.mark.parametrize("manager", [K3s(), Rke2(), K0s()], ids=lambda each: each.name)
+def test_embedded_data_is_repaired_between_steps_that_are_marked_as_never_run(manager) -> None:
+    start = seen(1, data={"damage": BAD_WAL, "voters": 1})
+    start = replace(start, asked=replace(start.asked, options={}))
+    first, *_ = diagnose(all_down(start, shown_manager=manager))
+    steps = commands(first)
+    assert str(first.remedy).startswith(manager.notice)
+    repair = steps.index("etcdpilot repair --data-dir /var/lib/etcd")
+    assert (steps[repair - 1], steps[-1]) == (str(manager.stop), str(manager.start))
