@@ -22,6 +22,8 @@ def is_question(user, result):
             return result.words[0] == "recover"
         case "I29":  # A member has ended after a change. Was the change at fault?
             return any(each.code != 0 and each.events("planned") for each in user.results)
+        case "TOOL-006":  # Which machine has an intact state?
+            return result.words[:2] == ("state", "revert") and has_doubtful_state(user)
         case "REF-025" | "REF-026":  # Who signs the certificates?
             return has_outside_ca(user)
         case "REF-028":  # What is the password of root?
