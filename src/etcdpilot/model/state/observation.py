@@ -193,6 +193,15 @@ class HostObservation:
         return self.runs or self.is_starting or self.service.active == "active"
 
     @property
+    def is_between_crashes(self) -> bool:
+        return self.service.restarts > 0 and not self.runs
+
+    @property
+    def is_stranded(self) -> bool:
+        """Tell whether it has data, but no machine takes it."""
+        return self.pod is not None and self.pod.is_unscheduled and self.data.has_member
+
+    @property
     def has_just_crashed(self) -> bool:
         """Whether its supervisor has had to start it again within the last minute."""
         return self.service.restarts > 0 and self.machine.clock - self.started < 60

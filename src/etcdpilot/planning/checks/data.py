@@ -156,9 +156,7 @@ def lost_data(inputs: PlanningInput) -> dict[str, str]:
 def crashing_members(inputs: PlanningInput) -> set[str]:
     """Name the voters of the cluster file that are down, although their service restarts them."""
     observed = inputs.observed
-    restarted = {
-        x for x, host in observed.reachable.items() if host.service.restarts and not host.runs
-    }
+    restarted = {x for x, host in observed.reachable.items() if host.is_between_crashes}
     return restarted & inputs.wanted.names & observed.membership.unusable.keys()
 
 

@@ -74,11 +74,7 @@ class Situation:
         may_be_change = self.inputs.recorded.rollout and not any(x.runs for x in hosts.values())
         if self.members.quorum.holds or may_be_change:
             return []
-        return [
-            name
-            for name, x in hosts.items()
-            if x.pod and x.pod.is_unscheduled and x.data.has_member
-        ]
+        return [name for name, x in hosts.items() if x.is_stranded]
 
     def votes(self, name: str) -> bool:
         return self.members.state_of(name) is MemberState.VOTING
