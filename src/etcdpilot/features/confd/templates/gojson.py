@@ -5,6 +5,8 @@ from __future__ import annotations
 
 import json
 import math
+import re
+from collections.abc import Callable
 from typing import Any, NoReturn
 
 from etcdpilot.libs.gotemplate.errors import FunctionError
@@ -22,7 +24,7 @@ from etcdpilot.libs.gotemplate.values import (
     string_map,
 )
 
-_SPACES = " \t\r\n"
+_SPACES = r"[ \t\r\n]*"
 _NAMES = {dict: "object", list: "array", str: "string", float: "number", bool: "bool"}
 
 
@@ -95,143 +97,78 @@ class _Scanner:
     """Walks over a document that is known to be wrong until it meets what Go would complain of."""
 
     def __init__(self, text: str) -> None:
-        self.text, self.place = text, 0
+        # At the end Go tries a space, which only the middle of a word, a number or an escape does
+        # not take.
+        self.text, self.place = text + " ", 0
 
     def explain(self) -> NoReturn:
-        self.value("looking for beginning of value")
-        self.spaces()
+        self.value()
         self.fail("after top-level value")
 
     def fail(self, where: str) -> NoReturn:
-        if self.place >= len(self.text):
-            # At the end Go tries a space, which only the middle of a word, a number or an escape
-            # does not take.
-            in_the_middle = where.startswith(
-                ("in literal", "in num", "in exp", "in string esc", "in \\u", "after dec")
-            )
-            raise FunctionError(
-                f"invalid character ' ' {where}"
-                if in_the_middle
-                else "unexpected end of JSON input"
-            )
+        if self.place == len(self.text):
+            raise FunctionError("unexpected end of JSON input")
         raise FunctionError(f"invalid character {_character(self.text[self.place])} {where}")
 
-    def peek(self) -> str:
-        return self.text[self.place : self.place + 1]
+    def take(self, pattern: str) -> str:
+        """Skip what matches here, and return it."""
+        match = re.compile(pattern).match(self.text, self.place)
+        taken = match[0] if match else ""
+        self.place += len(taken)
+        return taken
 
-    def spaces(self) -> None:
-        while self.peek() and self.peek() in _SPACES:
-            self.place += 1
+    def expect(self, pattern: str, where: str) -> str:
+        return self.take(pattern) or self.fail(where)
 
-    def value(self, where: str) -> None:
-        self.spaces()
-        match self.peek():
+    def value(self) -> None:
+        self.take(_SPACES)
+        match self.expect(r'[{["tfn0-]|[0-9]+', "looking for beginning of value"):
             case "{":
-                self.object()
+                self.items(self.pair, "}", "after object key:value pair")
             case "[":
-                self.array()
+                self.items(self.value, "]", "after array element")
             case '"':
                 self.string()
-            case "t" | "f" | "n":
-                self.word({"t": "true", "f": "false", "n": "null"}[self.peek()])
-            case digit if digit and digit in "-0123456789":
-                self.number()
-            case _:
-                self.fail(where)
+            case "t" | "f" | "n" as first:
+                word = {"t": "true", "f": "false", "n": "null"}[first]
+                for letter in word[1:]:
+                    self.expect(letter, f"in literal {word} (expecting '{letter}')")
+            case beginning:
+                self.number(beginning)
+        self.take(_SPACES)
 
-    def object(self) -> None:
-        self.place += 1
-        self.spaces()
-        if self.peek() == "}":
-            self.place += 1
+    def items(self, item: Callable[[], None], bracket: str, where: str) -> None:
+        if self.take(_SPACES + bracket):
             return
-        while True:
-            self.spaces()
-            if self.peek() != '"':
-                self.fail("looking for beginning of object key string")
-            self.string()
-            self.expect(":", "after object key")
-            self.value("looking for beginning of value")
-            if self.closes("}", "after object key:value pair"):
-                return
+        item()
+        while self.take(","):
+            item()
+        self.expect(bracket, where)
 
-    def array(self) -> None:
-        self.place += 1
-        self.spaces()
-        if self.peek() == "]":
-            self.place += 1
-            return
-        while True:
-            self.value("looking for beginning of value")
-            if self.closes("]", "after array element"):
-                return
-
-    def closes(self, bracket: str, where: str) -> bool:
-        self.spaces()
-        found = self.peek()
-        if found not in (bracket, ","):
-            self.fail(where)
-        self.place += 1
-        return found == bracket
-
-    def expect(self, mark: str, where: str) -> None:
-        self.spaces()
-        if self.peek() != mark:
-            self.fail(where)
-        self.place += 1
+    def pair(self) -> None:
+        self.take(_SPACES)
+        self.expect('"', "looking for beginning of object key string")
+        self.string()
+        self.take(_SPACES)
+        self.expect(":", "after object key")
+        self.value()
 
     def string(self) -> None:
-        self.place += 1
-        while (character := self.peek()) != '"':
-            if character < " ":
-                self.fail("in string literal")
-            self.place += 1
-            if character == "\\":
-                self.escape()
-        self.place += 1
+        while (character := self.expect(r"[^\0-\x1f]", "in string literal")) != '"':
+            if character == "\\" and self.expect(r'["\\/bfnrtu]', "in string escape code") == "u":
+                for _ in range(4):
+                    self.expect("[0-9a-fA-F]", "in \\u hexadecimal character escape")
 
-    def escape(self) -> None:
-        letter = self.peek()
-        if letter == "" or letter not in '"\\/bfnrtu':
-            self.fail("in string escape code")
-        self.place += 1
-        for _ in range(4 if letter == "u" else 0):
-            if self.peek() == "" or self.peek() not in "0123456789abcdefABCDEF":
-                self.fail("in \\u hexadecimal character escape")
-            self.place += 1
-
-    def word(self, word: str) -> None:
-        for letter in word:
-            if self.peek() != letter:
-                self.fail(f"in literal {word} (expecting {_character(letter)})")
-            self.place += 1
-
-    def number(self) -> None:
-        if self.peek() == "-":
-            self.place += 1
-        if self.peek() == "0":
-            self.place += 1
-        else:
-            self.digits("in numeric literal")
-        if self.peek() == ".":
-            self.place += 1
-            self.digits("after decimal point in numeric literal")
-        if self.peek() in ("e", "E"):
-            self.place += 1
-            if self.peek() in ("+", "-"):
-                self.place += 1
-            self.digits("in exponent of numeric literal")
-
-    def digits(self, where: str) -> None:
-        if not "0" <= self.peek() <= "9":
-            self.fail(where)
-        while "0" <= self.peek() <= "9":
-            self.place += 1
+    def number(self, beginning: str) -> None:
+        if beginning == "-":
+            self.expect("0|[0-9]+", "in numeric literal")
+        if self.take(r"\."):
+            self.expect("[0-9]+", "after decimal point in numeric literal")
+        if self.take("[eE][+-]?"):
+            self.expect("[0-9]+", "in exponent of numeric literal")
 
 
 def _character(character: str) -> str:
-    if character in "'\"":
-        return {"'": "'\\''", '"': "'\"'"}[character]
     # Go looks at the bytes of the text one by one, and shows the byte as a character.
     return quote_rune(
         character.encode("utf-8", "replace")[0] if character > "\x7f" else ord(character)
