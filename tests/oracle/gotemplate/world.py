@@ -134,7 +134,7 @@ def from_json(data: dict[str, Any]) -> Value:
     if data["t"] == "nil":
         return None
     if data["t"] == "func":
-        return function("int -> int", lambda number: wrapped(Kind.INT, 2 * number))
+        return function("int -> int", lambda number: wrapped(k.INT, 2 * number))
     return _built(type_named(data["t"]), data["v"])
 
 
@@ -164,7 +164,7 @@ def _built(of: GoType | None, value: Any) -> Value:
         case Kind.COMPLEX128:
             return complex(*value)
         case kind:
-            return made(of, float(value) if kind in k.FLOATS else value)
+            return made(of, float(value) if kind is Kind.FLOAT else value)
 
 
 def _part(of: GoType, fields: dict[str, Any], name: str) -> Value:
@@ -219,7 +219,7 @@ FUNCTIONS: dict[str, Func] = {
     "decode64": _CONFD["base64Decode"],
     "match": function("string, string -> bool", _match),
     "moment": function("int, int, int, string -> string", _moment),
-    "add": function("int, int -> int", lambda a, b: wrapped(Kind.INT, a + b)),
+    "add": function("int, int -> int", lambda a, b: wrapped(k.INT, a + b)),
     "up": function("string -> string", upper),
     "joined": function("[]string, string -> string", lambda items, by: by.join(items.items)),
     "fail": function("string -> string", _fail),

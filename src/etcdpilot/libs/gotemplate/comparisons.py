@@ -3,7 +3,6 @@ compared."""
 
 from __future__ import annotations
 
-from enum import Enum, auto
 from typing import Any
 
 from etcdpilot.libs.gotemplate import kinds
@@ -23,36 +22,9 @@ from etcdpilot.libs.gotemplate.values import (
 )
 
 
-class Basic(Enum):
-    """Kinds of values that can be compared with each other."""
-
-    BOOL = auto()
-    COMPLEX = auto()
-    INT = auto()
-    FLOAT = auto()
-    STRING = auto()
-    UINT = auto()
-    OTHER = auto()
-
-
-_INTEGERS = {Basic.INT, Basic.UINT}
-
-
-def _basic(value: Value) -> Basic:
-    kind = kind_of(value)
-    if kind in kinds.SIGNED:
-        return Basic.INT
-    if kind in kinds.UNSIGNED:
-        return Basic.UINT
-    if kind in kinds.FLOATS:
-        return Basic.FLOAT
-    if kind is Kind.COMPLEX128:
-        return Basic.COMPLEX
-    return (
-        {Kind.BOOL: Basic.BOOL, Kind.STRING: Basic.STRING}.get(kind, Basic.OTHER)
-        if kind
-        else Basic.OTHER
-    )
+def _basic(value: Value) -> Kind | None:
+    """Return the kind of a scalar, and None for all other values."""
+    return kind_of(value) if isinstance(plain(value), int | float | complex | str) else None
 
 
 def eq(first: Value, *others: Value) -> bool:
@@ -68,15 +40,13 @@ def ne(first: Value, second: Value) -> bool:
 
 def _equal(first: Value, second: Value) -> bool:
     left, right = _basic(first), _basic(second)
-    if {left, right} == _INTEGERS:
+    if {left, right} == kinds.INTEGERS:
         return bool(plain(first) == plain(second))
     if left is not right:
         if is_nothing(first) or is_nothing(second):
             return False
         raise _incompatible(first, second)
-    return (
-        _equal_others(first, second) if left is Basic.OTHER else bool(plain(first) == plain(second))
-    )
+    return _equal_others(first, second) if left is None else bool(plain(first) == plain(second))
 
 
 def _equal_others(first: Value, second: Value) -> bool:
@@ -92,9 +62,9 @@ def _equal_others(first: Value, second: Value) -> bool:
 
 def lt(first: Value, second: Value) -> bool:
     left, right = _ordered(first), _ordered(second)
-    if left is not right and {left, right} != _INTEGERS:
+    if left is not right and {left, right} != kinds.INTEGERS:
         raise _incompatible(first, second)
-    if left in (Basic.BOOL, Basic.COMPLEX):
+    if left in (Kind.BOOL, Kind.COMPLEX128):
         raise FunctionError("invalid type for comparison")
     return bool(_order(first) < _order(second))
 
@@ -104,9 +74,9 @@ def _order(value: Value) -> Any:
     return to_bytes(bare) if isinstance(bare, str) else bare
 
 
-def _ordered(value: Value) -> Basic:
+def _ordered(value: Value) -> Kind:
     basic = _basic(value)
-    if basic is Basic.OTHER:
+    if basic is None:
         raise FunctionError("invalid type for comparison")
     return basic
 

@@ -6,7 +6,7 @@ import math
 import re
 
 from etcdpilot.libs.gotemplate.nodes import NumberNode
-from etcdpilot.libs.gotemplate.string_literals import BadLiteral, quote, unquote_character
+from etcdpilot.libs.gotemplate.string_literals import BadLiteral, quote, unquote_rune
 
 _FLOAT = re.compile(r"[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?")
 _HEX_FLOAT = re.compile(r"[+-]?0[xX]([0-9a-fA-F]+\.?[0-9a-fA-F]*|\.[0-9a-fA-F]+)[pP][+-]?\d+")
@@ -18,9 +18,7 @@ _BASES = {"x": 16, "o": 8, "b": 2}
 
 def character_constant(position: int, text: str) -> NumberNode:
     """`'x'`, quotes included; raises BadLiteral."""
-    rune, _, tail = unquote_character(text[1:], "'")
-    if tail != "'":
-        raise BadLiteral(f"malformed character constant: {text}")
+    rune = unquote_rune(text)
     return NumberNode(position, text, rune, rune, float(rune))
 
 

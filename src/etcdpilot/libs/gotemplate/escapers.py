@@ -4,9 +4,10 @@ calls them."""
 from __future__ import annotations
 
 from collections.abc import Sequence
+from urllib.parse import quote_plus
 
 from etcdpilot.libs.gotemplate.fmt import sprint
-from etcdpilot.libs.gotemplate.string_literals import is_escaped_byte, is_print
+from etcdpilot.libs.gotemplate.string_literals import is_escaped_byte
 from etcdpilot.libs.gotemplate.values import NO_VALUE, Pointer, Value, indirect, to_bytes
 
 _HTML = str.maketrans(
@@ -21,7 +22,6 @@ _JS = {
     "&": "\\u0026",
     "=": "\\u003D",
 }
-_URL_SAFE = frozenset(b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.~")
 
 
 def html(*values: Value) -> str:
@@ -37,16 +37,13 @@ def _js(character: str) -> str:
         return _JS[character]
     if character < " ":
         return f"\\u00{ord(character):02X}"
-    if character < "\x80" or is_escaped_byte(character) or is_print(character):
+    if character < "\x80" or is_escaped_byte(character) or character.isprintable():
         return character
     return f"\\u{ord(character):04X}"
 
 
 def urlquery(*values: Value) -> str:
-    return "".join(
-        "+" if byte == 0x20 else chr(byte) if byte in _URL_SAFE else f"%{byte:02X}"
-        for byte in to_bytes(_text(values))
-    )
+    return quote_plus(to_bytes(_text(values)))
 
 
 def _text(values: Sequence[Value]) -> str:

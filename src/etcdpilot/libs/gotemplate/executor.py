@@ -8,23 +8,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NoReturn
 
 from etcdpilot.libs.gotemplate.errors import ExecutionError
 from etcdpilot.libs.gotemplate.escapers import printable
-from etcdpilot.libs.gotemplate.expressions import Evaluation, Scope
+from etcdpilot.libs.gotemplate.expressions import Scope
 from etcdpilot.libs.gotemplate.fmt import sprint, verb_of
 from etcdpilot.libs.gotemplate.kinds import INTEGERS
 from etcdpilot.libs.gotemplate.nodes import (
     ActionNode,
     BranchNode,
-    BreakNode,
-    ContinueNode,
     ListNode,
-    RangeNode,
     TemplateNode,
     TextNode,
-    WithNode,
 )
 from etcdpilot.libs.gotemplate.parser import Parsed
 from etcdpilot.libs.gotemplate.string_literals import quote
@@ -70,8 +65,8 @@ Running = Iterator["Running"]
 
 def execute(parsed: Parsed, data: Value, functions: Mapping[str, Func], limits: Limits) -> str:
     """The template's output; raises ExecutionError."""
-    run = _Run(parsed, functions, limits)
-    scope = Scope(parsed.name, data)
+    run = _Run(limits)
+    scope = Scope(parsed, functions, parsed.name, data, 0)
     root = parsed.definitions.get(parsed.name)
     if root is None:
         raise ExecutionError(
@@ -80,22 +75,16 @@ def execute(parsed: Parsed, data: Value, functions: Mapping[str, Func], limits: 
     try:
         run.drive(run.statements(scope, data, root))
     except RecursionError:
-        raise run.evaluation.error(scope, "max expression depth exceeded") from None
+        raise scope.error("max expression depth exceeded") from None
     return "".join(run.out)
 
 
 @dataclass(slots=True)
 class _Run:
-    parsed: Parsed
-    functions: Mapping[str, Func]
     limits: Limits
     out: list[str] = field(default_factory=list)
     steps: int = 0
     characters: int = 0
-    evaluation: Evaluation = field(init=False)
-
-    def __post_init__(self) -> None:
-        self.evaluation = Evaluation(self.parsed, self.functions)
 
     def drive(self, root: Running) -> None:
         """Run nested statements to their end before the outer ones continue. A break ends the
@@ -124,31 +113,28 @@ class _Run:
                 self.write(scope, node.text)
             elif isinstance(node, ActionNode):
                 self.action(scope, dot, node)
-            elif isinstance(node, RangeNode):
+            elif isinstance(node, BranchNode) and node.keyword == "range":
                 yield self.range(scope, dot, node)
             elif isinstance(node, BranchNode):
                 yield self.branch(scope, dot, node)
             elif isinstance(node, TemplateNode):
                 yield self.template(scope, dot, node)
             else:
-                _leave(node)
+                raise _Break if node.text == "{{break}}" else _Continue
 
     def write(self, scope: Scope, text: str) -> None:
         self.out.append(text)
         self.characters += len(text)
         if self.characters > self.limits.characters:
-            self.fail(scope, f"the output is longer than {self.limits.characters} characters")
+            scope.fail(f"the output is longer than {self.limits.characters} characters")
 
     def step(self, scope: Scope) -> None:
         self.steps += 1
         if self.steps > self.limits.steps:
-            self.fail(scope, f"the template takes more than {self.limits.steps} steps")
-
-    def fail(self, scope: Scope, message: str) -> NoReturn:
-        raise self.evaluation.error(scope, message)
+            scope.fail(f"the template takes more than {self.limits.steps} steps")
 
     def action(self, scope: Scope, dot: Value, node: ActionNode) -> None:
-        value = self.evaluation.pipeline(scope, dot, node.pipe)
+        value = scope.pipeline(dot, node.pipe)
         if node.pipe.variables:
             return
         scope.node = node
@@ -157,25 +143,23 @@ class _Run:
             return
         value = printable(value)
         if isinstance(value, Func):
-            self.fail(scope, f"can't print {node} of type {value.type.text}")
+            scope.fail(f"can't print {node} of type {value.type.text}")
         self.write(scope, sprint([value]))
 
     def branch(self, scope: Scope, dot: Value, node: BranchNode) -> Running:
         mark = len(scope.variables)
-        value = self.evaluation.pipeline(scope, dot, node.pipe)
+        value = scope.pipeline(dot, node.pipe)
         try:
             if truth(value):
-                yield self.statements(
-                    scope, value if isinstance(node, WithNode) else dot, node.body
-                )
+                yield self.statements(scope, value if node.keyword == "with" else dot, node.body)
             elif node.otherwise is not None:
                 yield self.statements(scope, dot, node.otherwise)
         finally:
             del scope.variables[mark:]
 
-    def range(self, scope: Scope, dot: Value, node: RangeNode) -> Running:
+    def range(self, scope: Scope, dot: Value, node: BranchNode) -> Running:
         outer = len(scope.variables)
-        value, _ = indirect(self.evaluation.pipeline(scope, dot, node.pipe))
+        value, _ = indirect(scope.pipeline(dot, node.pipe))
         inner, empty = len(scope.variables), True
         try:
             for key, element in self.elements(scope, node, value):
@@ -196,7 +180,7 @@ class _Run:
             del scope.variables[outer:]
 
     def elements(
-        self, scope: Scope, node: RangeNode, value: Value
+        self, scope: Scope, node: BranchNode, value: Value
     ) -> Iterator[tuple[Value, Value]]:
         """Keys and elements in Go's order; a whole number n gives 0 to n-1, without keys."""
         if isinstance(value, Sequenced):
@@ -209,32 +193,29 @@ class _Run:
             return iter(())
         return self.counted(scope, node, value)
 
-    def counted(self, scope: Scope, node: RangeNode, value: Value) -> Iterator[tuple[Value, Value]]:
+    def counted(
+        self, scope: Scope, node: BranchNode, value: Value
+    ) -> Iterator[tuple[Value, Value]]:
         of = type_of(value)
         if of.kind not in INTEGERS:
-            self.fail(scope, f"range can't iterate over {verb_of(value, 'v')}")
+            scope.fail(f"range can't iterate over {verb_of(value, 'v')}")
         if len(node.pipe.variables) > 1:
-            self.fail(
-                scope, f"can't use {verb_of(value, 'v')} to iterate over more than one variable"
-            )
+            scope.fail(f"can't use {verb_of(value, 'v')} to iterate over more than one variable")
         return ((NO_VALUE, made(of, number)) for number in range(plain(value)))
 
     def template(self, scope: Scope, dot: Value, node: TemplateNode) -> Running:
-        nodes = self.parsed.definitions.get(node.name)
+        nodes = scope.parsed.definitions.get(node.name)
         if nodes is None:
-            self.fail(scope, f"template {quote(node.name)} not defined")
+            scope.fail(f"template {quote(node.name)} not defined")
         if scope.depth == MAX_DEPTH:
-            self.fail(scope, f"exceeded maximum template depth ({MAX_DEPTH})")
+            scope.fail(f"exceeded maximum template depth ({MAX_DEPTH})")
         self.step(scope)
-        value = NO_VALUE if node.pipe is None else self.evaluation.pipeline(scope, dot, node.pipe)
-        yield self.statements(Scope(node.name, value, scope.depth + 1), value, nodes)
+        value = NO_VALUE if node.pipe is None else scope.pipeline(dot, node.pipe)
+        inner = Scope(scope.parsed, scope.functions, node.name, value, scope.depth + 1)
+        yield self.statements(inner, value, nodes)
 
 
-def _leave(node: BreakNode | ContinueNode | object) -> NoReturn:
-    raise _Break if isinstance(node, BreakNode) else _Continue
-
-
-def _set_loop_variables(scope: Scope, node: RangeNode, key: Value, element: Value) -> None:
+def _set_loop_variables(scope: Scope, node: BranchNode, key: Value, element: Value) -> None:
     names: Sequence[str] = [variable.names[0] for variable in node.pipe.variables]
     if not names:
         return

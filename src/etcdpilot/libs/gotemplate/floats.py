@@ -5,6 +5,8 @@ from __future__ import annotations
 
 import math
 import struct
+from decimal import Decimal
+from fractions import Fraction
 
 SHORTEST = -1
 
@@ -30,26 +32,15 @@ def format_float(number: float, verb: str, precision: int, bits: int) -> str:
 
 
 def _general(size: float, verb: str, precision: int, bits: int) -> str:
-    mark = "e" if verb == "g" else "E"
     if precision != SHORTEST:
         return f"{size:.{precision or 1}{verb}}"
-    exponent = _shortest_digits(size, bits)[1]
+    shortest = Decimal(repr(size) if bits == 64 else _shortest_of_32(size)).normalize()
+    exponent = shortest.adjusted()
     # So a million from JSON prints as 1e+06, and 100000 as itself.
-    if exponent < -4 or exponent >= 6:
-        return _exponent_form(size, mark, bits)
-    return _fixed_form(size, bits)
-
-
-def _shortest_digits(size: float, bits: int) -> tuple[str, int]:
-    """The digits without a point, and the exponent of ten of the first one."""
-    text = f"{size!r}" if bits == 64 else _shortest_of_32(size)
-    mantissa, _, exponent = text.partition("e")
-    whole, _, fraction = mantissa.partition(".")
-    digits = whole + fraction
-    leading = len(digits) - len(digits.lstrip("0"))
-    power = int(exponent or 0) + len(whole) - 1 - leading
-    digits = digits.strip("0")
-    return (digits, power) if digits else ("0", 0)
+    if -4 <= exponent < 6:
+        return f"{shortest:f}"
+    mark = "e" if verb == "g" else "E"
+    return f"{shortest.scaleb(-exponent):f}{mark}{exponent:+03d}"
 
 
 def _shortest_of_32(size: float) -> str:
@@ -68,20 +59,6 @@ def to_float32(number: float) -> float:
         return math.copysign(math.inf, number)
 
 
-def _exponent_form(size: float, mark: str, bits: int) -> str:
-    digits, exponent = _shortest_digits(size, bits)
-    point = "." if len(digits) > 1 else ""
-    return f"{digits[0]}{point}{digits[1:]}{mark}{'-' if exponent < 0 else '+'}{abs(exponent):02d}"
-
-
-def _fixed_form(size: float, bits: int) -> str:
-    digits, exponent = _shortest_digits(size, bits)
-    if exponent < 0:
-        return f"0.{'0' * (-exponent - 1)}{digits}"
-    whole = digits[: exponent + 1].ljust(exponent + 1, "0")
-    return f"{whole}.{digits[exponent + 1 :]}" if len(digits) > exponent + 1 else whole
-
-
 def _hexadecimal(size: float, precision: int) -> str:
     """`0x1.8p+01`: one digit before the point, at least two in the exponent."""
     if not size:
@@ -90,7 +67,8 @@ def _hexadecimal(size: float, precision: int) -> str:
     # 1.xxx as an integer with 60 bits behind the point, which holds every digit of a float.
     mantissa, exponent = int(math.ldexp(fraction, 61)), exponent - 1
     if 0 <= precision < 15:
-        mantissa = _rounded(mantissa, 60 - 4 * precision)
+        unit = 1 << (60 - 4 * precision)
+        mantissa = round(Fraction(mantissa, unit)) * unit
         if mantissa >> 61:
             mantissa, exponent = mantissa >> 1, exponent + 1
     digits = f"{mantissa & ((1 << 60) - 1):015x}"
@@ -98,14 +76,6 @@ def _hexadecimal(size: float, precision: int) -> str:
         digits.rstrip("0") if precision == SHORTEST else digits[:precision].ljust(precision, "0")
     )
     return f"0x1{'.' if digits else ''}{digits}p{'-' if exponent < 0 else '+'}{abs(exponent):02d}"
-
-
-def _rounded(mantissa: int, shift: int) -> int:
-    """To the nearest multiple of 2^shift; halves to the even one."""
-    kept, lost, half = mantissa >> shift, mantissa & ((1 << shift) - 1), 1 << (shift - 1)
-    if lost > half or (lost == half and kept & 1):
-        kept += 1
-    return kept << shift
 
 
 def _binary(size: float, bits: int) -> str:

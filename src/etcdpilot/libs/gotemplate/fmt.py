@@ -13,7 +13,6 @@ from etcdpilot.libs.gotemplate.string_literals import (
     MAX_RUNE,
     REPLACEMENT,
     can_backquote,
-    is_print,
     is_valid_rune,
     quote,
     quote_rune,
@@ -153,8 +152,8 @@ class Printer:
             self.boolean(bare, verb, value)
         elif kind in kinds.INTEGERS:
             self.integer(bare, verb, value)
-        elif kind in kinds.FLOATS:
-            self.real(bare, verb, 32 if kind is Kind.FLOAT32 else 64, value)
+        elif kind is Kind.FLOAT:
+            self.real(bare, verb, type_of(value).bits, value)
         else:
             self.imaginary(bare, verb, value)
 
@@ -210,7 +209,7 @@ class Printer:
         self.pad(prefix + digits.replace(" ", f" {prefix}") if digits else "")
 
     def integer(self, number: int, verb: str, of: Value) -> None:
-        unsigned = type_of(of).kind in kinds.UNSIGNED
+        unsigned = type_of(of).kind is Kind.UINT
         match verb:
             case "v" if self.flags.sharp_v and unsigned:
                 self.hexadecimal(number, with_prefix=True)
@@ -255,7 +254,7 @@ class Printer:
 
     def unicode(self, rune: int) -> None:
         text = f"U+{rune:0{max(4, self.flags.precision or 0)}X}"
-        if self.flags.sharp and is_valid_rune(rune) and is_print(chr(rune)):
+        if self.flags.sharp and is_valid_rune(rune) and chr(rune).isprintable():
             text += f" '{chr(rune)}'"
         self.pad_with_spaces(text)
 
@@ -329,7 +328,7 @@ class Printer:
 
     def sequence(self, value: Sequenced, verb: str, depth: int) -> None:
         elem = value.type.elem
-        if elem is not None and elem.kind is Kind.UINT8 and verb in "sqxX":
+        if elem is not None and (elem.kind, elem.bits) == (Kind.UINT, 8) and verb in "sqxX":
             data = bytes(plain(item) for item in value.items)
             self.string(data.decode("utf-8", "surrogateescape"), verb)
             return

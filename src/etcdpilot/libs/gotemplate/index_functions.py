@@ -71,7 +71,7 @@ def _place(place: Value, capacity: int) -> int:
     of = type_of(place)
     if of.kind not in kinds.INTEGERS:
         raise FunctionError(f"cannot index slice/array with type {of.text}")
-    number = wrapped(Kind.INT, plain(place))
+    number = wrapped(kinds.INT, plain(place))
     if not 0 <= number <= capacity:
         raise FunctionError(f"index out of range: {number}")
     return number
@@ -88,7 +88,7 @@ def prepared(value: Value, wanted: GoType) -> Value:
     if assignable(of, wanted):
         return value
     if of.kind in kinds.INTEGERS and wanted.kind in kinds.INTEGERS:
-        return made(wanted, wrapped(wanted.kind, plain(value)))
+        return made(wanted, wrapped(wanted, plain(value)))
     raise FunctionError(f"value has type {of.text}; should be {wanted.text}")
 
 

@@ -10,21 +10,12 @@ from typing import Any
 
 
 class Kind(Enum):
-    """Go's `reflect.Kind`."""
+    """Go's `reflect.Kind`, without the sizes of numbers."""
 
     BOOL = auto()
     INT = auto()
-    INT8 = auto()
-    INT16 = auto()
-    INT32 = auto()
-    INT64 = auto()
     UINT = auto()
-    UINT8 = auto()
-    UINT16 = auto()
-    UINT32 = auto()
-    UINT64 = auto()
-    FLOAT32 = auto()
-    FLOAT64 = auto()
+    FLOAT = auto()
     COMPLEX128 = auto()
     STRING = auto()
     ARRAY = auto()
@@ -34,29 +25,12 @@ class Kind(Enum):
     POINTER = auto()
     FUNC = auto()
     INTERFACE = auto()
-    VALUE = (
-        auto()
-    )  # a parameter that takes anything as it is, also nothing at all: Go's `reflect.Value`
+    # A parameter that takes anything as it is, also nothing at all: Go's `reflect.Value`.
+    VALUE = auto()
 
 
-SIGNED = frozenset({Kind.INT, Kind.INT8, Kind.INT16, Kind.INT32, Kind.INT64})
-UNSIGNED = frozenset({Kind.UINT, Kind.UINT8, Kind.UINT16, Kind.UINT32, Kind.UINT64})
-INTEGERS = SIGNED | UNSIGNED
-FLOATS = frozenset({Kind.FLOAT32, Kind.FLOAT64})
+INTEGERS = frozenset({Kind.INT, Kind.UINT})
 NILLABLE = frozenset({Kind.SLICE, Kind.MAP, Kind.POINTER, Kind.FUNC, Kind.INTERFACE})
-
-BITS: Mapping[Kind, int] = {
-    Kind.INT: 64,
-    Kind.INT8: 8,
-    Kind.INT16: 16,
-    Kind.INT32: 32,
-    Kind.INT64: 64,
-    Kind.UINT: 64,
-    Kind.UINT8: 8,
-    Kind.UINT16: 16,
-    Kind.UINT32: 32,
-    Kind.UINT64: 64,
-}
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -79,6 +53,7 @@ class GoType:
     parameters: tuple[GoType, ...] = ()
     variadic: bool = False
     result: GoType | None = None
+    bits: int = 64  # of a number
 
     def __eq__(self, other: object) -> bool:
         return self is other or (
@@ -111,17 +86,17 @@ class Method:
 
 BOOL = GoType("bool", Kind.BOOL)
 INT = GoType("int", Kind.INT)
-INT8 = GoType("int8", Kind.INT8)
-INT16 = GoType("int16", Kind.INT16)
-INT32 = GoType("int32", Kind.INT32)
-INT64 = GoType("int64", Kind.INT64)
+INT8 = GoType("int8", Kind.INT, bits=8)
+INT16 = GoType("int16", Kind.INT, bits=16)
+INT32 = GoType("int32", Kind.INT, bits=32)
+INT64 = GoType("int64", Kind.INT)
 UINT = GoType("uint", Kind.UINT)
-UINT8 = GoType("uint8", Kind.UINT8)
-UINT16 = GoType("uint16", Kind.UINT16)
-UINT32 = GoType("uint32", Kind.UINT32)
-UINT64 = GoType("uint64", Kind.UINT64)
-FLOAT32 = GoType("float32", Kind.FLOAT32)
-FLOAT64 = GoType("float64", Kind.FLOAT64)
+UINT8 = GoType("uint8", Kind.UINT, bits=8)
+UINT16 = GoType("uint16", Kind.UINT, bits=16)
+UINT32 = GoType("uint32", Kind.UINT, bits=32)
+UINT64 = GoType("uint64", Kind.UINT)
+FLOAT32 = GoType("float32", Kind.FLOAT, bits=32)
+FLOAT64 = GoType("float64", Kind.FLOAT)
 COMPLEX128 = GoType("complex128", Kind.COMPLEX128)
 STRING = GoType("string", Kind.STRING)
 ANY = GoType("interface {}", Kind.INTERFACE)

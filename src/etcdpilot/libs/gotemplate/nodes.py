@@ -15,62 +15,60 @@ class Node:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class TextNode(Node):
+class LeafNode(Node):
+    """A node without parts, which is shown as its `text`."""
+
     text: str
 
     def __str__(self) -> str:
         return self.text
 
 
+class TextNode(LeafNode):
+    """Text outside of actions."""
+
+
+class BoolNode(LeafNode):
+    """`true` or `false`."""
+
+
+class DotNode(LeafNode):
+    """`.`, the current value."""
+
+
+class NilNode(LeafNode):
+    """`nil`."""
+
+
+class IdentifierNode(LeafNode):
+    """The name of a function."""
+
+
+class JumpNode(LeafNode):
+    """`{{break}}` or `{{continue}}`."""
+
+
+class EndNode(LeafNode):
+    """Only while parsing: it closes a list."""
+
+
+class ElseNode(LeafNode):
+    """Only while parsing: it closes a list and opens another."""
+
+
 @dataclass(frozen=True, slots=True, eq=False)
-class BoolNode(Node):
-    value: bool
-
-    def __str__(self) -> str:
-        return "true" if self.value else "false"
-
-
-@dataclass(frozen=True, slots=True, eq=False)
-class NumberNode(Node):
+class NumberNode(LeafNode):
     """A constant as each kind of number. None if it does not fit."""
 
-    text: str
     integer: int | None = None
     unsigned: int | None = None
     real: float | None = None
     complex: complex | None = None
 
-    def __str__(self) -> str:
-        return self.text
-
 
 @dataclass(frozen=True, slots=True, eq=False)
-class StringNode(Node):
-    quoted: str
-    text: str
-
-    def __str__(self) -> str:
-        return self.quoted
-
-
-@dataclass(frozen=True, slots=True, eq=False)
-class DotNode(Node):
-    def __str__(self) -> str:
-        return "."
-
-
-@dataclass(frozen=True, slots=True, eq=False)
-class NilNode(Node):
-    def __str__(self) -> str:
-        return "nil"
-
-
-@dataclass(frozen=True, slots=True, eq=False)
-class IdentifierNode(Node):
-    name: str
-
-    def __str__(self) -> str:
-        return self.name
+class StringNode(LeafNode):
+    value: str
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -135,63 +133,17 @@ class ActionNode(Node):
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class BreakNode(Node):
-    def __str__(self) -> str:
-        return "{{break}}"
-
-
-@dataclass(frozen=True, slots=True, eq=False)
-class ContinueNode(Node):
-    def __str__(self) -> str:
-        return "{{continue}}"
-
-
-@dataclass(frozen=True, slots=True, eq=False)
-class EndNode(Node):
-    """Only while parsing: it closes a list."""
-
-    def __str__(self) -> str:
-        return "{{end}}"
-
-
-@dataclass(frozen=True, slots=True, eq=False)
-class ElseNode(Node):
-    """Only while parsing: it closes a list and opens another."""
-
-    def __str__(self) -> str:
-        return "{{else}}"
-
-
-@dataclass(frozen=True, slots=True, eq=False)
 class BranchNode(Node):
-    """What `if`, `range` and `with` have in common; `otherwise` is None without an `else`."""
+    """An `if`, `range` or `with`; `otherwise` is None without an `else`."""
 
+    keyword: str
     pipe: PipeNode
     body: ListNode
     otherwise: ListNode | None
 
-    @property
-    def keyword(self) -> str:
-        return type(self).__name__.removesuffix("Node").lower()
-
     def __str__(self) -> str:
         otherwise = f"{{{{else}}}}{self.otherwise}" if self.otherwise is not None else ""
         return f"{{{{{self.keyword} {self.pipe}}}}}{self.body}{otherwise}{{{{end}}}}"
-
-
-@dataclass(frozen=True, slots=True, eq=False)
-class IfNode(BranchNode):
-    pass
-
-
-@dataclass(frozen=True, slots=True, eq=False)
-class RangeNode(BranchNode):
-    pass
-
-
-@dataclass(frozen=True, slots=True, eq=False)
-class WithNode(BranchNode):
-    pass
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -226,8 +178,7 @@ Operand = (
     | ChainNode
     | PipeNode
 )
-Branch = IfNode | RangeNode | WithNode
-Statement = TextNode | ActionNode | BreakNode | ContinueNode | Branch | TemplateNode
+Statement = TextNode | ActionNode | JumpNode | BranchNode | TemplateNode
 Anything = Statement | Operand | CommandNode | ListNode
 
 

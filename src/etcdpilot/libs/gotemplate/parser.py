@@ -21,46 +21,32 @@ from etcdpilot.libs.gotemplate.lexer import Lexer
 from etcdpilot.libs.gotemplate.nodes import (
     ActionNode,
     BoolNode,
-    Branch,
-    BreakNode,
+    BranchNode,
     ChainNode,
     CommandNode,
-    ContinueNode,
     DotNode,
     ElseNode,
     EndNode,
     FieldNode,
     IdentifierNode,
-    IfNode,
+    JumpNode,
     ListNode,
     NilNode,
     NumberNode,
     Operand,
     PipeNode,
-    RangeNode,
     Statement,
     StringNode,
     TemplateNode,
     TextNode,
     VariableNode,
-    WithNode,
     is_empty,
 )
 from etcdpilot.libs.gotemplate.string_literals import BadLiteral, quote, unquote
 from etcdpilot.libs.gotemplate.tokens import KEYWORDS, Token, TokenKind
 
 _STRINGS = (TokenKind.STRING, TokenKind.RAW_STRING)
-_NUMBERS = (TokenKind.CHARACTER, TokenKind.COMPLEX, TokenKind.NUMBER)
-_OPERANDS = frozenset(
-    {TokenKind.BOOL, *_NUMBERS, TokenKind.DOT, TokenKind.FIELD, TokenKind.IDENTIFIER, TokenKind.NIL}
-)
-_COMMAND_STARTS = _OPERANDS | {*_STRINGS, TokenKind.VARIABLE, TokenKind.LEFT_PAREN}
 _LITERALS = (BoolNode, StringNode, NumberNode, NilNode, DotNode)
-_BRANCHES: dict[TokenKind, type[Branch]] = {
-    TokenKind.IF: IfNode,
-    TokenKind.RANGE: RangeNode,
-    TokenKind.WITH: WithNode,
-}
 _CHAINS = (TokenKind.IF, TokenKind.WITH)
 
 
@@ -215,8 +201,6 @@ class _Parser:
 
     def action(self) -> Statement | EndNode | ElseNode:
         token = self.next_non_space()
-        if token.kind in _BRANCHES:
-            return self.branch(token.kind)
         control = _CONTROLS.get(token.kind)
         if control is not None:
             return control(self, token)
@@ -224,56 +208,45 @@ class _Parser:
         return ActionNode(token.position, self.pipeline("command", TokenKind.RIGHT_DELIMITER))
 
     def end(self, _: Token) -> EndNode:
-        return EndNode(self.expect("end", TokenKind.RIGHT_DELIMITER).position)
+        return EndNode(self.expect("end", TokenKind.RIGHT_DELIMITER).position, "{{end}}")
 
     def otherwise(self, _: Token) -> ElseNode:
         # `else if` and `else with` leave their keyword for the branch that they continue.
         token = self.peek_non_space()
         if token.kind not in _CHAINS:
             token = self.expect("else", TokenKind.RIGHT_DELIMITER)
-        return ElseNode(token.position)
+        return ElseNode(token.position, "{{else}}")
 
-    def break_(self, token: Token) -> BreakNode:
-        self.leaves_range("{{break}}")
-        return BreakNode(token.position)
-
-    def continue_(self, token: Token) -> ContinueNode:
-        self.leaves_range("{{continue}}")
-        return ContinueNode(token.position)
-
-    def leaves_range(self, action: str) -> None:
-        token = self.next_non_space()
-        if token.kind is not TokenKind.RIGHT_DELIMITER:
-            self.unexpected(token, action)
+    def jump(self, keyword: Token) -> JumpNode:
+        action = "{{" + keyword.text + "}}"
+        self.expect(action, TokenKind.RIGHT_DELIMITER)
         if not self.range_depth:
             raise self.error(f"{action} outside {{{{range}}}}")
+        return JumpNode(keyword.position, action)
 
-    def branch(self, kind: TokenKind) -> Branch:
+    def branch(self, keyword: Token) -> BranchNode:
         """An `if`, `range` or `with` whose keyword has been read.
 
         A chain of `else if` is read in a loop and put together from its end: it may be long.
         """
-        seen = len(self.variables)
-        links: list[tuple[int, PipeNode, ListNode]] = []
+        seen, kind = len(self.variables), keyword.kind
+        deeper = 1 if kind is TokenKind.RANGE else 0
+        links: list[tuple[PipeNode, ListNode]] = []
         while True:
-            pipe, body, end = self.link(kind)
-            links.append((pipe.position, pipe, body))
+            pipe = self.pipeline(keyword.text, TokenKind.RIGHT_DELIMITER)
+            self.range_depth += deeper
+            body, end = self.items()
+            self.range_depth -= deeper
+            links.append((pipe, body))
             if isinstance(end, EndNode) or kind not in _CHAINS or self.peek().kind is not kind:
                 break
             self.next()
-        last = None if isinstance(end, EndNode) else self.last_else()
+        otherwise = None if isinstance(end, EndNode) else self.last_else()
         del self.variables[seen:]
-        return _chained(_BRANCHES[kind], links, last)
-
-    def link(self, kind: TokenKind) -> tuple[PipeNode, ListNode, EndNode | ElseNode]:
-        pipe = self.pipeline(
-            _BRANCHES[kind].__name__.removesuffix("Node").lower(), TokenKind.RIGHT_DELIMITER
-        )
-        deeper = 1 if kind is TokenKind.RANGE else 0
-        self.range_depth += deeper
-        body, end = self.items()
-        self.range_depth -= deeper
-        return pipe, body, end
+        for pipe, body in reversed(links):
+            branch = BranchNode(pipe.position, keyword.text, pipe, body, otherwise)
+            otherwise = ListNode(branch.position, [branch])
+        return branch
 
     def last_else(self) -> ListNode:
         body, end = self.items()
@@ -283,8 +256,8 @@ class _Parser:
 
     def block(self, _: Token) -> TemplateNode:
         context = "block clause"
-        token = self.next_non_space()
-        name = self.template_name(token, context)
+        token = self.expect(context, *_STRINGS)
+        name = self.literal(token)
         pipe = self.pipeline(context, TokenKind.RIGHT_DELIMITER)
         inner = self.definition_parser()
         body, end = inner.items()
@@ -295,18 +268,13 @@ class _Parser:
 
     def template(self, _: Token) -> TemplateNode:
         context = "template clause"
-        token = self.next_non_space()
-        name = self.template_name(token, context)
+        token = self.expect(context, *_STRINGS)
+        name = self.literal(token)
         following, pipe = self.next_non_space(), None
         if following.kind is not TokenKind.RIGHT_DELIMITER:
             self.back(following)
             pipe = self.pipeline(context, TokenKind.RIGHT_DELIMITER)
         return TemplateNode(token.position, name, pipe)
-
-    def template_name(self, token: Token, context: str) -> str:
-        if token.kind not in _STRINGS:
-            self.unexpected(token, context)
-        return self.literal(token)
 
     # Pipelines.
 
@@ -315,7 +283,7 @@ class _Parser:
         assigns, variables = self.declarations(context)
         commands: list[CommandNode] = []
         while (token := self.next_non_space()).kind is not end:
-            if token.kind not in _COMMAND_STARTS:
+            if token.kind not in _TERMS:
                 self.unexpected(token, context)
             self.back(token)
             commands.append(self.command())
@@ -430,33 +398,25 @@ class _Parser:
         return self.pipeline("parenthesized pipeline", TokenKind.RIGHT_PAREN)
 
 
-def _chained(
-    kind: type[Branch], links: list[tuple[int, PipeNode, ListNode]], last: ListNode | None
-) -> Branch:
-    position, pipe, body = links.pop()
-    branch = kind(position, pipe, body, last)
-    while links:
-        position, pipe, body = links.pop()
-        branch = kind(position, pipe, body, ListNode(branch.position, [branch]))
-    return branch
-
-
 _CONTROLS: dict[TokenKind, Callable[[_Parser, Token], Statement | EndNode | ElseNode]] = {
     TokenKind.BLOCK: _Parser.block,
-    TokenKind.BREAK: _Parser.break_,
-    TokenKind.CONTINUE: _Parser.continue_,
+    TokenKind.BREAK: _Parser.jump,
+    TokenKind.CONTINUE: _Parser.jump,
     TokenKind.ELSE: _Parser.otherwise,
     TokenKind.END: _Parser.end,
+    TokenKind.IF: _Parser.branch,
+    TokenKind.RANGE: _Parser.branch,
     TokenKind.TEMPLATE: _Parser.template,
+    TokenKind.WITH: _Parser.branch,
 }
 
 _TERMS: dict[TokenKind, Callable[[_Parser, Token], Operand]] = {
     TokenKind.IDENTIFIER: _Parser.identifier,
-    TokenKind.DOT: lambda _, token: DotNode(token.position),
-    TokenKind.NIL: lambda _, token: NilNode(token.position),
+    TokenKind.DOT: lambda _, token: DotNode(token.position, token.text),
+    TokenKind.NIL: lambda _, token: NilNode(token.position, token.text),
     TokenKind.VARIABLE: _Parser.variable,
     TokenKind.FIELD: lambda _, token: FieldNode(token.position, (token.text[1:],)),
-    TokenKind.BOOL: lambda _, token: BoolNode(token.position, token.text == "true"),
+    TokenKind.BOOL: lambda _, token: BoolNode(token.position, token.text),
     TokenKind.CHARACTER: _Parser.number,
     TokenKind.COMPLEX: _Parser.number,
     TokenKind.NUMBER: _Parser.number,

@@ -2,13 +2,17 @@ r"""Go's string literals: written as `strconv.Quote` does, read as `strconv.Unqu
 
 from __future__ import annotations
 
-import unicodedata
+import re
 
-from etcdpilot.libs.gotemplate.values import from_bytes, to_bytes
+from etcdpilot.libs.gotemplate.values import from_bytes
 
 _SHORT = {"\a": r"\a", "\b": r"\b", "\f": r"\f", "\n": r"\n", "\r": r"\r", "\t": r"\t", "\v": r"\v"}
-_ESCAPES = {"a": 7, "b": 8, "f": 12, "n": 10, "r": 13, "t": 9, "v": 11, "\\": 92}
-_HEX_DIGITS = {"x": 2, "u": 4, "U": 8}
+# One character of a literal. Python has the same escapes. A wrong one gives a lone backslash.
+_CHARACTER = re.compile(
+    r"(?P<byte>\\x[0-9a-fA-F]{2}|\\[0-3][0-7]{2})"
+    r"|\\(?P<rune>u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8})"
+    r"""|\\[abfnrtv\\'"]|."""
+)
 MAX_RUNE = 0x10FFFF
 REPLACEMENT = "\ufffd"
 
@@ -23,11 +27,6 @@ class BadLiteral(ValueError):
 def is_escaped_byte(character: str) -> bool:
     """Whether the character represents a byte that is not UTF-8."""
     return "\udc80" <= character <= "\udcff"
-
-
-def is_print(character: str) -> bool:
-    """Letters, marks, numbers, punctuation, symbols and the ASCII space."""
-    return character == " " or unicodedata.category(character)[0] in "LMNPS"
 
 
 def quote(text: str, *, ascii_only: bool = False) -> str:
@@ -58,7 +57,7 @@ def _escaped(character: str, mark: str, ascii_only: bool) -> str:
         return "\\" + character
     if is_escaped_byte(character):
         return f"\\x{ord(character) - 0xDC00:02x}"
-    if is_print(character) and not (ascii_only and character >= "\x80"):
+    if character.isprintable() and not (ascii_only and character >= "\x80"):
         return character
     return _SHORT.get(character) or _numeric_escape(ord(character))
 
@@ -74,58 +73,29 @@ def unquote(literal: str) -> str:
     mark, body = literal[0], literal[1:-1]
     if mark == "`":
         return body.replace("\r", "")
-    if "\n" in body:
-        raise BadLiteral
     out = bytearray()
-    while body:
-        data, body = _one_of_string(body, mark)
-        out += data
+    for character in _CHARACTER.finditer(body):
+        rune = _rune(character, mark)
+        out += bytes([rune]) if character["byte"] else chr(rune).encode()
     return from_bytes(bytes(out))
 
 
-def _one_of_string(text: str, mark: str) -> tuple[bytes, str]:
-    # \x and octal escapes are single bytes, all others are characters.
-    rune, is_byte, rest = unquote_character(text, mark)
-    if is_byte:
-        return bytes([rune]), rest
-    return to_bytes(chr(rune)), rest
+def unquote_rune(literal: str) -> int:
+    """The value of a literal in single quotes. Raises BadLiteral."""
+    first, *others = _CHARACTER.finditer(literal, 1)
+    rune = _rune(first, "'")
+    if len(others) != 1:  # the closing quote
+        raise BadLiteral(f"malformed character constant: {literal}")
+    return rune
 
 
-def unquote_character(text: str, mark: str) -> tuple[int, bool, str]:
-    """The first character of a literal's inside, whether it is a byte alone, and the rest; raises
-    BadLiteral."""
-    if not text or text[0] == mark:
+def _rune(character: re.Match[str], mark: str) -> int:
+    written = character[0]
+    other_mark = '"' if mark == "'" else "'"
+    if written in (mark, "\\", "\\" + other_mark):
         raise BadLiteral
-    if text[0] != "\\":
-        first = text[0]
-        return (0xFFFD if is_escaped_byte(first) else ord(first)), False, text[1:]
-    if len(text) < 2:
+    if character["rune"] and not is_valid_rune(int(written[2:], 16)):
         raise BadLiteral
-    letter, rest = text[1], text[2:]
-    if letter in _ESCAPES:
-        return _ESCAPES[letter], False, rest
-    if letter in _HEX_DIGITS:
-        return _hex_escape(letter, rest)
-    if letter in "01234567":
-        return _octal_escape(letter, rest)
-    if letter in "'\"" and letter == mark:
-        return ord(letter), False, rest
-    raise BadLiteral
-
-
-def _hex_escape(letter: str, text: str) -> tuple[int, bool, str]:
-    count = _HEX_DIGITS[letter]
-    digits = text[:count]
-    if len(digits) < count or not all(digit in "0123456789abcdefABCDEF" for digit in digits):
-        raise BadLiteral
-    rune = int(digits, 16)
-    if letter != "x" and not is_valid_rune(rune):
-        raise BadLiteral
-    return rune, letter == "x", text[count:]
-
-
-def _octal_escape(letter: str, text: str) -> tuple[int, bool, str]:
-    digits = letter + text[:2]
-    if len(digits) < 3 or not all(digit in "01234567" for digit in digits) or int(digits, 8) > 255:
-        raise BadLiteral
-    return int(digits, 8), True, text[2:]
+    if len(written) == 1:
+        return ord(REPLACEMENT if is_escaped_byte(written) else written)
+    return ord(written.encode().decode("unicode_escape"))

@@ -161,11 +161,11 @@ def made(wanted: GoType, scalar: Any) -> Value:
     return scalar if _PLAIN.get(type(scalar)) is wanted else Typed(wanted, scalar)
 
 
-def wrapped(kind: Kind, number: int) -> int:
+def wrapped(of: GoType, number: int) -> int:
     """An integer as it is left in so many bits, as Go's arithmetic and conversions leave it."""
-    bits = kinds.BITS[kind]
+    bits = of.bits
     number &= (1 << bits) - 1
-    return number - (1 << bits) if kind in kinds.SIGNED and number >> (bits - 1) else number
+    return number - (1 << bits) if of.kind is Kind.INT and number >> (bits - 1) else number
 
 
 def zero(wanted: GoType) -> Value:
@@ -190,9 +190,7 @@ def zero(wanted: GoType) -> Value:
         case Kind.VALUE:
             return NO_VALUE
         case kind:
-            return made(
-                wanted, 0.0 if kind in kinds.FLOATS else 0j if kind is Kind.COMPLEX128 else 0
-            )
+            return made(wanted, 0.0 if kind is Kind.FLOAT else 0j if kind is Kind.COMPLEX128 else 0)
 
 
 def truth(value: Value) -> bool:

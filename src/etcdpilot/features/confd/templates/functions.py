@@ -4,6 +4,7 @@ they do there."""
 from __future__ import annotations
 
 import base64
+import re
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -80,14 +81,8 @@ def _of_tree(tree: KeyTree) -> dict[str, Func]:
     }
 
 
-def _typed(
-    parameters: tuple[GoType, ...],
-    result: GoType,
-    call: Callable[..., Value],
-    *,
-    variadic: bool = False,
-) -> Func:
-    return Func(function_type(parameters, result, variadic=variadic), call)
+def _typed(parameters: tuple[GoType, ...], result: GoType, call: Callable[..., Value]) -> Func:
+    return Func(function_type(parameters, result), call)
 
 
 def _value(tree: KeyTree, key: str, *default: str) -> str:
@@ -223,7 +218,7 @@ def _quotient(left: int, right: int) -> int:
 
 
 def _int(number: int) -> int:
-    return wrapped(Kind.INT, number)
+    return wrapped(kinds.INT, number)
 
 
 def _sequence(first: int, last: int) -> Sequenced:
@@ -272,56 +267,26 @@ _PURE: Mapping[str, Func] = {
 # named by its byte.
 
 
-_ALPHABET = frozenset(b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/")
-_LINE_ENDS = frozenset(b"\r\n")
-_PAD = ord("=")
+_BASE64 = re.compile(rb"(?P<digits>[A-Za-z0-9+/\r\n]*)(?P<pad>=[\r\n]*)?(?P<second>=[\r\n]*)?")
 
 
 def decode(data: bytes) -> bytes:
     """Raises FunctionError with the place of the first byte that cannot be there."""
-    place = 0
-    while place < len(data):
-        place = _after_group(data, place)
-    return base64.b64decode(bytes(byte for byte in data if byte not in _LINE_ENDS))
-
-
-def _after_group(data: bytes, place: int) -> int:
-    """Where the next group of four begins; padding ends the text."""
-    seen = 0
-    while seen < 4:
-        if place == len(data):
-            if seen:
-                raise _bad(place - seen)
-            return place
-        byte = data[place]
-        place += 1
-        if byte in _ALPHABET:
-            seen += 1
-        elif byte not in _LINE_ENDS:
-            return _after_padding(data, place, seen, byte)
-    return place
-
-
-def _after_padding(data: bytes, place: int, seen: int, byte: int) -> int:
-    if byte != _PAD or seen < 2:
-        raise _bad(place - 1)
-    if seen == 2:
-        place = _after_line_ends(data, place)
-        if place == len(data):
-            raise _bad(place)
-        if data[place] != _PAD:
-            raise _bad(place - 1)
-        place += 1
-    place = _after_line_ends(data, place)
-    if place < len(data):
-        raise _bad(place)
-    return place
-
-
-def _after_line_ends(data: bytes, place: int) -> int:
-    while place < len(data) and data[place] in _LINE_ENDS:
-        place += 1
-    return place
+    parts = _BASE64.match(data)
+    assert parts is not None  # each is optional
+    end = parts.end("digits")
+    in_last_group = len(parts["digits"].translate(None, b"\r\n")) % 4
+    if in_last_group and end == len(data):
+        raise _bad(end - in_last_group)
+    if parts["pad"] and in_last_group == 3:
+        end = parts.end("pad")
+    elif parts["pad"] and in_last_group == 2:
+        end = parts.end()
+        if not parts["second"]:
+            raise _bad(end if end == len(data) else end - 1)
+    if end < len(data):
+        raise _bad(end)
+    return base64.b64decode(data)
 
 
 def _bad(place: int) -> FunctionError:
