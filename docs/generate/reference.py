@@ -75,7 +75,7 @@ def commands_below(
 def commands_page() -> str:
     parts = [
         "# Commands",
-        "`etcdpilot COMMAND --help` prints the same texts.",
+        "`etcdpilot help COMMAND` prints the same texts, and `--help` a short form.",
     ]
     for name, command, context in all_commands():
         depth = 2 if name.count(" ") < 2 else 3

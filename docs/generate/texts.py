@@ -13,6 +13,7 @@ VARIABLES = {
     "one. `{version}` and `{arch}` are filled in. The archive's SHA-256 may follow as `#sha256=…`.",
     "ETCDPILOT_BACKUPS": "Where backups are, as `--store` of `etcdpilot backup`.",
     "ETCDPILOT_PASSWORD": "The password of the etcd user in `--user NAME`.",
+    "ETCDPILOT_V2_USER": "`NAME:PASSWORD` for the v2 API, if it has authentication. Backups, exports and upgrades need it.",
     "ETCDPILOT_PASSPHRASE": "The passphrase for encrypted copies of the state directory (`etcdpilot state`).",
     "ETCDPILOT_CA_PASSPHRASE": "The passphrase of the CA keys, if they are encrypted.",
     "ETCDPILOT_CA_PASSPHRASE_FILE": "A file that holds the passphrase of the CA keys.",

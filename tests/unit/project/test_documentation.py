@@ -187,7 +187,7 @@ def whole_with(path: str, keys: dict[str, object]) -> str:
 
 def test_every_environment_variable_is_documented() -> None:
     pattern = re.compile(
-        r"\b(?:ETCDPILOT_[A-Z_]+|AWS_[A-Z0-9_]+|XDG_[A-Z_]+|NO_COLOR|SSL_CERT_FILE"
+        r"\b(?:ETCDPILOT_[A-Z0-9_]+|AWS_[A-Z0-9_]+|XDG_[A-Z_]+|NO_COLOR|SSL_CERT_FILE"
         r"|GOOGLE_APPLICATION_CREDENTIALS|AZURE_STORAGE_CONNECTION_STRING)\b"
     )
     read = {name for path in SOURCE.rglob("*.py") for name in pattern.findall(path.read_text())}
