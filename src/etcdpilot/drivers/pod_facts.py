@@ -188,6 +188,7 @@ def observation_of(
 ) -> HostObservation:
     claim, pod, files = found.claim, found.pod, tuple(files)
     size = claim.size if claim else pods_of(found.wanted).storage_size
+    is_unscheduled = pod is not None and condition(pod, "PodScheduled").get("status") == "False"
     return HostObservation(
         machine=Machine("", "", 0, 0, 0, time.time(), False, (), int(amount(size))),
         files=files,
@@ -198,6 +199,7 @@ def observation_of(
         data=data_in(found),
         marker=host_facts.marker(files, found.member.paths.marker),
         busy_ports=(),
+        is_stranded=is_unscheduled and data_in(found).has_member,
         pod=MemberPod(
             claim=claim.name if claim else "",
             size=claim.size if claim else "",
@@ -207,8 +209,7 @@ def observation_of(
             node=pod["spec"].get("nodeName", "") if pod else "",
             is_ready=pod is not None and is_ready(pod),
             is_node_silent=pod is not None and is_on_silent_node(pod),
-            is_unscheduled=pod is not None
-            and condition(pod, "PodScheduled").get("status") == "False",
+            is_unscheduled=is_unscheduled,
             obstacle=""
             if delay.passes
             else "; ".join(filter(None, (obstacle_of(pod), delay.text))),

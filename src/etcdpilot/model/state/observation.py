@@ -173,6 +173,7 @@ class HostObservation:
     original: Known[tuple[UsedCertificate, ...]] | Absent | Unknown = ABSENT
     node: NodeObservation | None = None  # only of static pods
     pod: MemberPod | None = None  # only of members in ordinary pods
+    is_stranded: bool = False  # it has data, but no machine takes it
 
     @property
     def runs(self) -> bool:
@@ -195,11 +196,6 @@ class HostObservation:
     @property
     def is_between_crashes(self) -> bool:
         return self.service.restarts > 0 and not self.runs
-
-    @property
-    def is_stranded(self) -> bool:
-        """Tell whether it has data, but no machine takes it."""
-        return self.pod is not None and self.pod.is_unscheduled and self.data.has_member
 
     @property
     def has_just_crashed(self) -> bool:
