@@ -47,6 +47,7 @@ def test_repair_heals_a_mistake_and_keeps_the_keys(tmp_path):
         (11112, "data/started-alone"),
         (20017, "data/truncated/db"),
         (21273, "option/other-value/initial-cluster-token"),
+        (21055, "option/copied/listen-peer-urls"),  # and a damaged database
         (2042, "address/unexpanded"),
         (20019, "option/wrong-word/experimental"),
         (20054, "option/wrong-scale/heartbeat-interval"),

@@ -331,6 +331,7 @@ def test_lost_options_come_back_from_the_journal(tmp_path: Path) -> None:
         ("variables", "LISTEN_CLIENT_URLS=", 'LISTEN_CLIENT_URLS="'),
         ("drop-in", r"\[Service\]", ""),
         ("config", "listen-client", "\tlisten-client"),
+        ("drop-in", '2379"', "2379"),
         ("config", "listen-client", "  listen-client"),
     ],
 )

@@ -84,7 +84,7 @@ def mistakes_of(member: MemberViews) -> list[Mistake]:
     compared = [each for rule in rules for each in rule(member)] if is_read else []
     outdated = list(comparisons.not_in_force(member))
     lost = list(whole_files.without_options(member))
-    mended = [each for each in lost if each.edits]
+    mended = [each for each in (*lost, *whole_files.open_quotes(member)) if each.edits]
     for kind in (mended, misread, lost, compared, whole_files.lost_ca(member), linted, outdated):
         if causes := [each for each in kind if each.is_cause]:
             return causes

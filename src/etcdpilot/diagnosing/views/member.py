@@ -53,7 +53,8 @@ class MemberViews:
         self.options, self.seen = installed.options, installed.seen
         self.data = failed.data if failed else NOT_READ
         self.faults = {each.fault for each in failed.faults} if failed else set()
-        self.crash = failed.log.crash if failed and not self.faults & OF_HOST else None
+        is_of_host = self.faults & OF_HOST and StartFault.OPTION not in self.faults
+        self.crash = failed.log.crash if failed and not is_of_host else None
         self.served = failed.log.served_with if failed else {}
         self.others: list[MemberViews] = []
         self.first_peers = [

@@ -18,6 +18,7 @@ from etcdpilot.rendering.process_options import configured_options
 ROLES = {"EnvironmentFile": FileRole.ENVIRONMENT, "config-file": FileRole.CONFIG}
 # New options are written beside the first one.
 BEGINNINGS = {FileRole.UNIT: "[Service]\nEnvironment=ETCD_NAME=x\n", FileRole.CONFIG: "name: x\n"}
+OPEN_QUOTE = re.compile(r'^Environment="(ETCD_\w+)=[^\s"\\]+$', re.MULTILINE)
 # In a configuration file, only the options of TLS are indented.
 INDENT = re.compile(r"^[ \t]+(?=name:|[\w-]+-(urls|dir):|initial-)", re.MULTILINE)
 
@@ -82,6 +83,17 @@ def text_with(options: Mapping[str, str | None], file: StartFile, member: Member
         {"name": member.installed.name, **options, "force-new-cluster": None}
     )
     return changed.files[-1].text if changed and changed.files[:-1] == others else file.text
+
+
+def open_quotes(member: MemberViews) -> Iterator[Mistake]:
+    for file in member.installed.files:
+        if file.path.startswith("/etc/") and (line := OPEN_QUOTE.search(file.text)):
+            text = OPEN_QUOTE.sub(r'\g<0>"', file.text)
+            edit = FileEdit(target_of(member.installed), file.path, file.text, text)
+            what = f"{file.path}: {line[1]} has a quote that is not closed."
+            yield Mistake(
+                "LINT-005", what, "systemd ignores the line.", {}, member.fails, edits=(edit,)
+            )
 
 
 def lost_ca(member: MemberViews) -> Iterator[Mistake]:

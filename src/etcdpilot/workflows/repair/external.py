@@ -95,10 +95,11 @@ def candidates(
     if in_containers:  # the user changes their options
         editable = [each for each in editable if keeps_options(each)]
     certain = [x for x in editable if not any(edit.is_guess for edit in member_edits(x.remedy))]
-    edits = [*unfinished_edits(config), *(x for each in certain for x in member_edits(each.remedy))]
-    if edits:
+    if begun := unfinished_edits(config):  # a member gets no other edit until these are made
+        yield Repair(INTERRUPTED, Remedy("Finish the corrections:", REPAIR, edits=begun))
+    if edits := [edit for each in certain for edit in member_edits(each.remedy)]:
         remedy = Remedy("Correct and start the members in place:", REPAIR, edits=edits)
-        yield Repair((certain or faults)[0], remedy)
+        yield Repair(certain[0], remedy)
     for fault in faults:
         if fault in editable and fault not in certain:
             yield question_about_guess(fault)
