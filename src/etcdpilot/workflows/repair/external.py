@@ -92,8 +92,8 @@ def candidates(
     has_hosts = is_allowed and bool(config.installed) and not is_ours(config)
     editable = [each for each in faults if has_hosts and member_edits(each.remedy)]
     in_containers = any(each.engine for each in config.installed)
-    if in_containers:  # the user changes their options
-        editable = [each for each in editable if keeps_options(each)]
+    # In containers, the user changes the options.
+    editable = [each for each in editable if not in_containers or keeps_options(each)]
     certain = [x for x in editable if not any(edit.is_guess for edit in member_edits(x.remedy))]
     if begun := unfinished_edits(config):  # a member gets no other edit until these are made
         yield Repair(INTERRUPTED, Remedy("Finish the corrections:", REPAIR, edits=begun))
