@@ -4,7 +4,8 @@ import pytest
 
 from tests.store_life import events, losses
 from tests.store_life.life import Life
-from tests.store_life.sequence import Sequence
+from tests.store_life.model import STORES
+from tests.store_life.sequence import LONGEST_WAIT, Sequence
 from tests.store_life.simulated import simulated_hosts
 
 
@@ -35,3 +36,22 @@ def test_the_snapshot_before_a_rotation_can_be_the_first_encrypted_backup(life):
     losses.start_empty(life)
     events.rotate_ca(life)
     assert life.stores.backups(life.site.cluster, "first")[-1].is_signed
+
+
+def test_a_clone_that_lacks_only_the_new_retention_of_a_change_deletes_nothing(life):
+    life.site.backup["recovery-key"] = life.new_key()
+    life.site.clone = events.clone_of(life.site)
+    life.chance.choice = lambda choices: choices[-1]
+    events.outdated_clone(life)
+    assert len(life.stores.backups(life.site.cluster, *STORES)) == 2
+
+
+def test_a_base_that_a_gap_has_cancelled_does_not_write_into_the_next_one(life):
+    events.record(life)
+    segment = life.stores.segments(life.site.cluster, *STORES)[1]
+    for file in life.stores.files_of(segment, *STORES):
+        life.stores.damage(file, b"cut")
+    life.hosts.pass_time(LONGEST_WAIT)
+    events.record(life)
+    for backup in life.stores.backups(life.site.cluster, *STORES):
+        assert life.run(f"backup verify {backup.name}").code == 0

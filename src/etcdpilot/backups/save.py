@@ -182,10 +182,20 @@ async def _fetch_and_prove(
         await _stream(connection, member, drafts, arrival)
     finally:
         arrival.end()
-        await asyncio.wait((proving, encrypting))  # both use the drafts
+        await _outlast(proving, encrypting)
         verdict, _ = await asyncio.gather(proving, encrypting)
     source = connection.client().at(connection.endpoints[member])
     return await compared_with(source, verdict, draft.path, arrival=arrival)
+
+
+async def _outlast(*threads: asyncio.Task[object]) -> None:
+    """Wait even if the save is cancelled. A thread that outlives the drafts would write into the
+    next file that gets their descriptor."""
+    try:
+        await asyncio.wait(threads)
+    except asyncio.CancelledError:
+        await _outlast(*threads)
+        raise
 
 
 async def _stream(

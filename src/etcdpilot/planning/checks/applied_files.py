@@ -18,6 +18,7 @@ INCIDENTAL = re.compile(
     r"(hosts|members\[.*\])\.ssh\b.*|hosts\.kubernetes\.(kubeconfig|context)|etcd\.source\b.*"
     r"|members\[.*\]\.retire|etcd\.options"
 )
+RETENTION = re.compile(r"backup\.(stream\.)?keep\b")
 
 
 def differences(before: Settings, after: Settings) -> tuple[SettingChange, ...]:
@@ -44,6 +45,9 @@ def missing_edits(settings: Settings, applied: AppliedFile) -> tuple[SettingChan
     """What the file with these settings needs to take nothing back."""
     origin = min(applied_settings(applied), key=lambda x: len(essential(differences(x, settings))))
     since = {each.key for each in differences(origin, applied.settings)}
+    # An earlier retention deletes backups, so it counts even if the rest of the file is new.
+    of_retention = (x for changes in applied.changes for x in changes if RETENTION.match(x.key))
+    since |= {each.key for each in of_retention if settings.get(each.key) == each.before}
     missing = tuple(each for each in differences(settings, applied.settings) if each.key in since)
     return missing if essential(missing) else ()
 
