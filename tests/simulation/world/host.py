@@ -24,7 +24,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import DataReport, StartEvidence
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.state import observation
-from etcdpilot.observing.installed.adoptable_members import ASK_RELEASE
+from etcdpilot.observing.installed.adoptable_members import ASK_RELEASE, FIRST_BYTES
 from tests.simulation.world import raft
 from tests.simulation.world.machine import PANIC, UNITS, Data, File, Service, StartFailed, Unit
 from tests.simulation.world.salvage import DAMAGED
@@ -91,7 +91,12 @@ class MemoryHost:
             return sent_files(self.machine, *arguments)
         if script == ASK_RELEASE:
             return f"etcd Version: {self.machine.binaries(arguments[0])[1]}".encode()
-        answers = {SIZE: b"0", ACTIVITY: b"0", v2_store.CHECK_AS_ROOT: b"none"}
+        answers = {
+            SIZE: b"0",
+            ACTIVITY: b"0",
+            FIRST_BYTES: b"\x7fE",
+            v2_store.CHECK_AS_ROOT: b"none",
+        }
         if script not in answers:
             raise NotSimulated(f"the script for {doing}")
         return answers[script]

@@ -49,6 +49,9 @@ exit 0
 )
 
 
+FIRST_BYTES = 'head -c 2 -- "$1" || :'
+
+
 async def members_on(host: SshHost, login: HostArgument) -> tuple[FoundMember, ...]:
     """Those that run. If none has opened its database, as in a crash loop, those that are
     installed. ValueError for options that cannot be read."""
@@ -61,7 +64,7 @@ async def members_on(host: SshHost, login: HostArgument) -> tuple[FoundMember, .
         return static_pods_among(opened, installed) or opened
     stopped = []
     for each in installed:
-        start = await runner(host)("reading its program", 'head -c 2 -- "$1" || :', each.program)
+        start = await runner(host)("reading its program", FIRST_BYTES, each.program)
         stopped.append(replace(of_files(login, each), is_script=start == b"#!"))
     return tuple(stopped) or tuple(of_process(login, each) for each in processes)
 
