@@ -32,7 +32,7 @@ from etcdpilot.backups.member_comparison import hash_of_member
 from etcdpilot.etcd.errors import Compacted
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.libs.snapshot.revision_bump import write_raised
+from etcdpilot.libs.snapshot.continuation import write_raised
 from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed, Refused

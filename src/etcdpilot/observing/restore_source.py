@@ -242,7 +242,7 @@ def keys_after_restore(
 
     To bump the revision, etcd's tool adds one empty record with the new revision, and marks that
     revision as compacted. So the restored member keeps only the newest record of each live key, and
-    the empty one. If not `by_etcd`, `libs.snapshot.revision_bump` does it.
+    the empty one. If not `by_etcd`, `libs.snapshot.continuation` does it.
     """
     if not bump:
         return hash_of_keys(database)

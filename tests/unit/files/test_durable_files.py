@@ -31,7 +31,6 @@ TEMPORARY_FILES_CACHES_AND_LOCKS = (
     "hosts/port_reservations.py",
     "hosts/stand_in.py",
     "libs/archives/",
-    "libs/snapshot/revision_bump.py",
     "releases/",
     "state/runs.py",
     "testing/",

@@ -8,8 +8,9 @@ import pytest
 
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BRANCH, PAGE, BoltFile
+from etcdpilot.libs.snapshot.continuation import write_raised
 from etcdpilot.libs.snapshot.events import record_name, record_value
-from etcdpilot.libs.snapshot.mvcc import live_keys
+from etcdpilot.libs.snapshot.mvcc import Revisions, live_keys, read_revisions
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.libs.snapshot.writer import CHILDREN, PAGE_SIZE, write_snapshot
 
@@ -45,3 +46,15 @@ def test_a_failure_leaves_no_file_and_replaces_none(tmp_path: Path) -> None:
     with pytest.raises(FileExistsError):
         write_snapshot(tmp_path / "b.db", {b"key": []})
     assert {each.name: each.read_text() for each in tmp_path.iterdir()} == {"b.db": "mine"}
+
+
+def test_a_raised_copy_keeps_the_keys_and_replaces_that_of_an_interrupted_run(tmp_path):
+    written, base, copy = keys(300, 100), tmp_path / "a.db", tmp_path / "b.db"
+    records = ((record_name(each.mod_revision, 0), record_value(each)) for each in written)
+    write_snapshot(base, {b"key": records, b"meta": []})
+    copy.write_text("half")
+    write_raised(base, copy, 5000)
+    assert verify(copy).sound
+    with BoltFile.open(copy) as database:
+        assert list(live_keys(database)) == written
+        assert read_revisions(database) == Revisions(5000, 5000, scheduled_compaction=4999)

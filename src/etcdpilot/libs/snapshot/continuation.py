@@ -12,7 +12,8 @@ from pathlib import Path
 
 from etcdpilot.libs.messages import MESSAGES
 from etcdpilot.libs.snapshot.bbolt import BoltFile
-from etcdpilot.libs.snapshot.mvcc import KEYS
+from etcdpilot.libs.snapshot.events import record_name
+from etcdpilot.libs.snapshot.mvcc import KEYS, META, SCHEDULED
 from etcdpilot.libs.snapshot.writer import Item, write_snapshot
 
 LEASES = b"lease"
@@ -30,10 +31,7 @@ def write_extended(
     Corrupt if `base` is damaged; ValueError if the records do not follow its own in order.
     """
     with BoltFile.open(base) as database:
-        database.require_whole()
-        buckets: dict[bytes, Iterable[Item]] = {
-            each.name: database.items(each) for each in database.buckets()
-        }
+        buckets = buckets_with(database, records)
         leases, assumed = dict(buckets.get(LEASES, ())), 0
         for lease, ttl in ttls.items():
             name = lease.to_bytes(8, "big", signed=True)
@@ -42,6 +40,24 @@ def write_extended(
                 leases[name] = record.SerializeToString()
                 assumed += ttl == NOT_KNOWN
         buckets[LEASES] = sorted(leases.items())
-        buckets[KEYS] = chain(buckets[KEYS], records)
         write_snapshot(target, buckets)
     return assumed
+
+
+def write_raised(base: Path, target: Path, revision: int) -> None:
+    """Raise the revision, for releases whose restore tool cannot. `base` must be verified.
+
+    Like later tools, this adds an empty record, and schedules a compaction, which etcd carries out
+    at its start. It stays below `revision`: these releases give no hash of keys at a compacted one.
+    """
+    target.unlink(missing_ok=True)
+    with BoltFile.open(base) as database:
+        buckets = buckets_with(database, [(record_name(revision, 0), b"")])
+        meta = dict(buckets.get(META, ())) | {SCHEDULED: record_name(revision - 1, 0)}
+        write_snapshot(target, buckets | {META: sorted(meta.items())})
+
+
+def buckets_with(database: BoltFile, records: Iterable[Item]) -> dict[bytes, Iterable[Item]]:
+    database.require_whole()
+    buckets = {each.name: database.items(each) for each in database.buckets()}
+    return {**buckets, KEYS: chain(buckets[KEYS], records)}
