@@ -11,7 +11,6 @@ from etcdpilot.libs.kubernetes.wire import BYTES, VARINT, Field, Malformed, fiel
 from etcdpilot.libs.kubernetes.words import (
     duration,
     int_or_string,
-    micro_time,
     quantity,
     raw_json,
     strings,
@@ -25,13 +24,14 @@ WORDS: dict[str, Callable[[bytes], object]] = {
     "string": lambda raw: raw.decode("utf-8", errors="replace"),
     "bytes": lambda raw: base64.b64encode(raw).decode(),
     "time": time,
-    "microtime": micro_time,
+    "microtime": lambda raw: time(raw, "microseconds"),
     "duration": duration,
     "quantity": quantity,
     "intorstring": int_or_string,
     "json": raw_json,
     "strings": strings,
 }
+STRUCTS = ("time", "microtime", "duration", "quantity", "intorstring", "json")
 EMPTY: dict[str, object] = {
     "string": "",
     "int": 0,
@@ -140,14 +140,7 @@ def _put(found: Document, rule: FieldRule, seen: dict[int, object]) -> None:
 
 def _is_struct(kind: str) -> bool:
     """Whether this is a struct in Go. Empty structs are never left out."""
-    return is_type(kind) or kind in (
-        "time",
-        "microtime",
-        "duration",
-        "quantity",
-        "intorstring",
-        "json",
-    )
+    return is_type(kind) or kind in STRUCTS
 
 
 def _is_nothing(rule: FieldRule, value: object) -> bool:

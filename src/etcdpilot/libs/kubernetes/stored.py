@@ -8,10 +8,11 @@ its media type.
 from __future__ import annotations
 
 import json
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.kubernetes.cbor import SELF_DESCRIBED, from_cbor
-from etcdpilot.libs.kubernetes.wire import BYTES, Field, Malformed, by_number, fields
+from etcdpilot.libs.kubernetes.wire import Malformed, by_number, texts
 from etcdpilot.libs.values import dataclass
 
 if TYPE_CHECKING:
@@ -74,20 +75,13 @@ def _from_document(body: object, stored_as: str) -> KubernetesObject | None:
 
 def _from_envelope(envelope: bytes) -> KubernetesObject:
     try:
-        parts = _last(envelope)
-        kind = _last(parts.get(1, b""))
+        parts = texts(envelope)
+        kind = texts(parts.get(1, b""))
     except Malformed as wrong:
         note = f"the envelope cannot be read: {wrong}"
         return KubernetesObject("", "", "", "", None, "protobuf", whole=False, note=note)
     words = [kind.get(number, b"").decode("utf-8", errors="replace") for number in (1, 2)]
     return _of_kind(words[0], words[1], parts.get(2, b""))
-
-
-def _last(message: bytes) -> dict[int, bytes]:
-    """The parts of a message that are bytes, by number."""
-    return {
-        field.number: field.value for field in fields(message) if isinstance(field.value, bytes)
-    }
 
 
 def _of_kind(api_version: str, kind: str, raw: bytes) -> KubernetesObject:
@@ -114,26 +108,15 @@ def _of_kind(api_version: str, kind: str, raw: bytes) -> KubernetesObject:
 def _with_metadata(raw: bytes) -> Document:
     """Every object of Kubernetes has its metadata in field 1; of the others only the numbers are
     known."""
-    body: Document = by_number(raw)
-    first = next((field for field in fields(raw) if field.number == 1), None)
-    metadata = _metadata(first) if first else None
-    if metadata is not None:
-        body = {"metadata": metadata} | {
-            name: value for name, value in body.items() if name != "#1"
-        }
-    return body
-
-
-def _metadata(field: Field) -> Document | None:
-    if field.wire_type != BYTES or not isinstance(field.value, bytes):
-        return None
     from etcdpilot.libs.kubernetes.decode import decode
     from etcdpilot.libs.kubernetes.schema import OBJECT_META
 
-    try:
-        return decode(OBJECT_META, field.value)
-    except Malformed:
-        return None
+    body, metadata = by_number(raw), texts(raw).get(1)
+    if metadata is not None:
+        with suppress(Malformed):
+            body = {"metadata": decode(OBJECT_META, metadata), **body}
+            del body["#1"]
+    return body
 
 
 def _object(

@@ -38,6 +38,11 @@ def fields(message: bytes) -> Iterator[Field]:
         yield Field(number, wire_type, value)
 
 
+def texts(message: bytes) -> dict[int, bytes]:
+    """The fields that are bytes, by number. Of a repeated one the last counts, as in Go."""
+    return {each.number: each.value for each in fields(message) if isinstance(each.value, bytes)}
+
+
 def _value(message: bytes, at: int, wire_type: int) -> tuple[int | bytes, int]:
     match wire_type:
         case 0:

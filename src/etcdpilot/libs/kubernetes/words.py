@@ -8,7 +8,7 @@ import re
 from datetime import UTC, datetime, timedelta
 
 from etcdpilot.libs.kubernetes.cbor import SELF_DESCRIBED, from_cbor
-from etcdpilot.libs.kubernetes.wire import Malformed, fields
+from etcdpilot.libs.kubernetes.wire import Malformed, fields, texts
 from etcdpilot.libs.varint import signed
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -16,32 +16,17 @@ UNITS = (("h", 3600 * 10**9), ("m", 60 * 10**9))
 QUANTITY = re.compile(rb"[+-]?\d*\.?\d*([KMGTPE]i|[numkMGTPE]|[eE][+-]?\d+)?")
 
 
-def time(raw: bytes) -> object:
-    """Whole seconds, as `2024-05-06T07:08:09Z`; the zero time is null."""
-    moment = _moment(raw)
-    return (
-        moment.strftime("%Y-%m-%dT%H:%M:%SZ").zfill(20) if isinstance(moment, datetime) else moment
-    )
-
-
-def micro_time(raw: bytes) -> object:
-    moment = _moment(raw)
-    return (
-        moment.strftime("%Y-%m-%dT%H:%M:%S.%fZ").zfill(27)
-        if isinstance(moment, datetime)
-        else moment
-    )
-
-
-def _moment(raw: bytes) -> datetime | int | None:
+def time(raw: bytes, precision: str = "seconds") -> str | int | None:
+    """As `2024-05-06T07:08:09Z`; the zero time is null."""
     numbers = _numbers(raw)
     seconds, nanos = numbers.get(1, 0), numbers.get(2, 0)
     if not seconds and not nanos:
         return None
     try:
-        return EPOCH + timedelta(seconds=seconds, microseconds=nanos // 1000)
+        moment = EPOCH + timedelta(seconds=seconds, microseconds=nanos // 1000)
     except OverflowError:
         return seconds
+    return moment.isoformat(timespec=precision).replace("+00:00", "Z")
 
 
 def duration(raw: bytes) -> str:
@@ -75,12 +60,10 @@ def _decimal(number: int, size: int) -> str:
 
 def quantity(raw: bytes) -> str:
     """`100m`, `1Gi`: also a string in protobuf."""
-    for field in fields(raw):
-        if field.number == 1 and isinstance(field.value, bytes):
-            if not QUANTITY.fullmatch(field.value):
-                raise Malformed("a quantity that is not a number")
-            return field.value.decode()
-    return "0"
+    text = texts(raw).get(1, b"0")
+    if not QUANTITY.fullmatch(text):
+        raise Malformed("a quantity that is not a number")
+    return text.decode()
 
 
 def strings(raw: bytes) -> list[str]:
@@ -91,29 +74,20 @@ def strings(raw: bytes) -> list[str]:
 
 def int_or_string(raw: bytes) -> object:
     """1 says which of the two it is, 2 holds the number, 3 the text."""
-    text = next(
-        (
-            field.value
-            for field in fields(raw)
-            if field.number == 3 and isinstance(field.value, bytes)
-        ),
-        b"",
-    )
+    text = texts(raw).get(3, b"")
     numbers = _numbers(raw)
     return text.decode("utf-8", errors="replace") if numbers.get(1) == 1 else numbers.get(2, 0)
 
 
 def raw_json(raw: bytes) -> object:
     """JSON or CBOR inside a message, such as the fields that a manager owns."""
-    for field in fields(raw):
-        if field.number == 1 and isinstance(field.value, bytes) and field.value:
-            if field.value.startswith(SELF_DESCRIBED):
-                return from_cbor(field.value)
-            try:
-                return json.loads(field.value.decode("utf-8", errors="replace"))
-            except (ValueError, RecursionError):
-                raise Malformed("what should be JSON is not") from None
-    return None
+    text = texts(raw).get(1) or b"null"
+    if text.startswith(SELF_DESCRIBED):
+        return from_cbor(text)
+    try:
+        return json.loads(text.decode("utf-8", errors="replace"))
+    except (ValueError, RecursionError):
+        raise Malformed("what should be JSON is not") from None
 
 
 def _numbers(raw: bytes) -> dict[int, int]:
