@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator
 
 import grpc
 
@@ -142,65 +142,39 @@ class SnapshotStream:
 
 
 TRAILER_BYTES = 32
-# Hashing is a third of the work of taking a snapshot. A thread hashes pieces of this size while
-# reading continues.
-PIECE_BYTES = 1024 * 1024
-
-Bytes = bytes | memoryview
 
 
 class TrailingDigest:
     """Computes the SHA-256 of all but the last 32 bytes of a stream whose length is not known
-    before its end. Keeps two megabytes at most: one is hashed while the other is collected."""
+    before its end. That is a third of the work of taking a snapshot, so a thread hashes each piece
+    while the next one is read."""
 
     def __init__(self) -> None:
         self._digest = hashlib.sha256()
-        self._gathered: list[Bytes] = []
-        self._waiting = 0
+        self._tail = b""  # not hashed yet, because it may be the trailer
         self._hashing: asyncio.Future[None] | None = None
         self.size = 0
         self.of_everything = ""  # hex, the trailer included; known once finished
 
-    async def feed(self, chunk: bytes) -> None:
-        self._gathered.append(chunk)
-        self._waiting += len(chunk)
-        self.size += len(chunk)
-        if self._waiting >= PIECE_BYTES + TRAILER_BYTES:
-            await self._hash_all_but_the_tail()
-
-    async def _hash_all_but_the_tail(self) -> bytes:
-        """Start to hash what is gathered, and keep its last 32 bytes: they may be the trailer."""
-        pieces, tail = without_tail(self._gathered)
-        await self._hashed()
-        self._hashing = asyncio.get_running_loop().run_in_executor(None, self._update, pieces)
-        self._gathered, self._waiting = [tail], len(tail)
-        return tail
-
-    def _update(self, pieces: Sequence[Bytes]) -> None:
-        for piece in pieces:
-            self._digest.update(piece)
-
-    async def _hashed(self) -> None:
+    async def feed(self, piece: bytes) -> None:
+        self.size += len(piece)
         if self._hashing is not None:
             await self._hashing
-            self._hashing = None
+        self._hashing = asyncio.get_running_loop().run_in_executor(None, self._update, piece)
+
+    def _update(self, piece: bytes) -> None:
+        if len(piece) < TRAILER_BYTES:
+            piece = self._tail + piece
+        else:  # without a copy
+            self._digest.update(self._tail)
+        self._digest.update(memoryview(piece)[:-TRAILER_BYTES])
+        self._tail = piece[-TRAILER_BYTES:]
 
     async def finish(self) -> tuple[bytes, bytes]:
         """The computed digest, and the received trailer."""
-        tail = await self._hash_all_but_the_tail()
-        await self._hashed()
+        if self._hashing is not None:
+            await self._hashing
         whole = self._digest.copy()
-        whole.update(tail)
+        whole.update(self._tail)
         self.of_everything = whole.hexdigest()
-        return self._digest.digest(), tail
-
-
-def without_tail(pieces: Sequence[Bytes]) -> tuple[Sequence[Bytes], bytes]:
-    """The pieces without the last 32 bytes, and these 32 bytes. Copies no large pieces if the last
-    one contains them all."""
-    if pieces and len(pieces[-1]) >= TRAILER_BYTES:
-        *before, last = pieces
-        return (*before, memoryview(last)[:-TRAILER_BYTES]), bytes(last[-TRAILER_BYTES:])
-    joined = b"".join(pieces)
-    tail = joined[-TRAILER_BYTES:]
-    return (memoryview(joined)[: len(joined) - len(tail)],), tail
+        return self._digest.digest(), self._tail

@@ -8,13 +8,12 @@ import hashlib
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdpilot.etcd import snapshots
 from etcdpilot.etcd.snapshots import TrailingDigest
 
 
-@given(st.binary(max_size=5000), st.lists(st.integers(1, 900), max_size=20), st.integers(1, 700))
+@given(st.binary(max_size=5000), st.lists(st.integers(1, 900), max_size=20))
 def test_the_digest_of_a_stream_excludes_its_trailer_however_it_is_split(
-    body: bytes, cuts: list[int], piece: int
+    body: bytes, cuts: list[int]
 ) -> None:
     async def digest() -> tuple[bytes, bytes, int]:
         found, rest = TrailingDigest(), stream
@@ -25,9 +24,4 @@ def test_the_digest_of_a_stream_excludes_its_trailer_however_it_is_split(
         return (*await found.finish(), found.size)
 
     stream = body + hashlib.sha256(body).digest()
-    whole = snapshots.PIECE_BYTES
-    snapshots.PIECE_BYTES = piece
-    try:
-        assert asyncio.run(digest()) == (stream[-32:], stream[-32:], len(stream))
-    finally:
-        snapshots.PIECE_BYTES = whole
+    assert asyncio.run(digest()) == (stream[-32:], stream[-32:], len(stream))
