@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncGenerator
 from typing import TYPE_CHECKING
 
 import grpc.aio
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd.calls import TryFailed, failure_of, failure_of_ended
+from etcdpilot.etcd.calls import TryFailed
 from etcdpilot.etcd.errors import Compacted, Failure
 from etcdpilot.etcd.failures import error_of
 from etcdpilot.etcd.keys import key_range
@@ -33,13 +32,12 @@ async def answers_from(
     create = pb.WatchCreateRequest(
         key=start, range_end=end, start_revision=revision, fragment=fragments
     )
-    stream = None
     try:
-        stream = await calls.stream(connection, WATCH)
-        await stream.write(pb.WatchRequest(create=create))
-        while (answer := await stream.read()) is not grpc.aio.EOF and not answer.canceled:
-            if answer.events:
-                yield answer
+        async with calls.stream(connection, WATCH) as stream:
+            await stream.write(pb.WatchRequest(create=create))
+            while (answer := await stream.read()) is not grpc.aio.EOF and not answer.canceled:
+                if answer.events:
+                    yield answer
         is_ended = answer is grpc.aio.EOF
         why = "the member ended the watch" if is_ended else answer.cancel_reason
         failure = Failure(str(connection.endpoint), "UNAVAILABLE", why)
@@ -48,13 +46,6 @@ async def answers_from(
             raise Compacted(WATCH.name, what, failure, revision=answer.compact_revision)
     except TryFailed as failed:
         failure = failed.failure
-    except grpc.aio.AioRpcError as error:
-        failure = failure_of(connection, error)
-    except asyncio.InvalidStateError:  # the stream ended before we wrote to it
-        failure = await failure_of_ended(connection, stream)
-    finally:
-        if stream is not None:
-            stream.cancel()
     calls.move_on_from(connection)
     raise error_of(WATCH.name, (failure,), changes_something=False)
 

@@ -9,7 +9,8 @@ it out twice does no harm.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
+from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any, Protocol
 
 import grpc
@@ -323,15 +324,24 @@ class Calls:
             return f"no answer to the login within {within:.1f} s"
         return ""
 
+    @asynccontextmanager
     async def stream(
-        self, connection: Connection, method: RpcMethod[Request, Answer], *request: Request
-    ) -> Any:
-        """Open a stream to one endpoint. The caller reads and cancels it. Raises TryFailed."""
+        self, connection: Connection, method: RpcMethod[Request, Answer]
+    ) -> AsyncIterator[Any]:
+        """Keep a stream to one endpoint open while the block runs. Raises TryFailed if it fails."""
         await self._connect_for_stream(connection, method)
         metadata = await self.metadata(method, self.timeout)
-        stream = connection.stub(method)(*request, metadata=metadata)
+        stream = connection.stub(method)(metadata=metadata)
         STREAMS.add(stream)
-        return stream
+        try:
+            yield stream
+        except grpc.aio.AioRpcError as error:
+            raise TryFailed(failure_of(connection, error)) from None
+        except asyncio.InvalidStateError:  # the stream ended before we wrote to it
+            code, text = await stream.code(), await stream.details()
+            raise TryFailed(Failure(str(connection.endpoint), code.name, text or "")) from None
+        finally:
+            stream.cancel()
 
     async def raw_stream(
         self, connection: Connection, method: RpcMethod[Request, Answer], request: bytes
@@ -407,12 +417,6 @@ async def finish(task: asyncio.Task[None]) -> None:
 def failure_of(connection: Connection, error: Any) -> Failure:
     """Convert an error of gRPC, from asyncio or from a thread."""
     return Failure(str(connection.endpoint), error.code().name, error.details() or "")
-
-
-async def failure_of_ended(connection: Connection, stream: Any) -> Failure:
-    """Why a stream ended before the request was written."""
-    code, text = await stream.code(), await stream.details()
-    return Failure(str(connection.endpoint), code.name, text or "")
 
 
 def connect_seconds() -> float:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Protocol
 
 import grpc.aio
 
@@ -14,12 +14,10 @@ from etcdpilot.etcd.calls import (
     Calls,
     TryFailed,
     cancel_and_wait,
-    failure_of,
-    failure_of_ended,
     finish,
 )
 from etcdpilot.etcd.connections import Connection
-from etcdpilot.etcd.errors import EtcdError, Failure
+from etcdpilot.etcd.errors import EtcdError
 from etcdpilot.etcd.failures import FailureMeaning, classify_failure
 from etcdpilot.etcd.methods import LEASE_KEEP_ALIVE
 from etcdpilot.model.etcd.answers import Lease
@@ -101,9 +99,10 @@ class KeptLease:
 
     async def _renew_at(self, connection: Connection) -> bool:
         """Renew at this member while it answers. True if the lease is gone."""
-        with suppress(EtcdError):  # the login failed: another member may accept it
+        with suppress(EtcdError, TimeoutError):  # another member may accept the login, or answer
             try:
-                return await self._renew_on_a_stream(connection)
+                if await self._renew_on_a_stream(connection):
+                    return True
             except TryFailed as failed:
                 if classify_failure(failed.failure) is FailureMeaning.LOG_IN:
                     await self._calls.log_in_again()
@@ -111,36 +110,19 @@ class KeptLease:
         return False
 
     async def _renew_on_a_stream(self, connection: Connection) -> bool:
-        stream = await self._calls.stream(connection, LEASE_KEEP_ALIVE)
-        try:
+        """True if the lease is gone, and False if the member has closed the stream."""
+        async with self._calls.stream(connection, LEASE_KEEP_ALIVE) as stream:
             while True:
                 sent = now()
-                ttl = await self._renew_once(connection, stream)
-                if ttl <= 0:
+                async with asyncio.timeout(self.ttl / 4):
+                    await stream.write(pb.LeaseKeepAliveRequest(id=self.id))
+                    answer = await stream.read()
+                if answer is grpc.aio.EOF:
+                    return False
+                if answer.ttl <= 0:
                     return True
-                self.deadline = sent + ttl * USED
-                await asyncio.sleep(ttl / 3)
-        finally:
-            stream.cancel()
-
-    async def _renew_once(self, connection: Connection, stream: Any) -> int:
-        """Renew once. Returns the new time to live in seconds, or 0 if the lease is gone."""
-        endpoint = str(connection.endpoint)
-        try:
-            async with asyncio.timeout(self.ttl / 4):
-                await stream.write(pb.LeaseKeepAliveRequest(id=self.id))
-                answer = await stream.read()
-        except grpc.aio.AioRpcError as error:
-            raise TryFailed(failure_of(connection, error)) from None
-        except asyncio.InvalidStateError:  # the stream ended before we wrote to it
-            raise TryFailed(await failure_of_ended(connection, stream)) from None
-        except TimeoutError:
-            raise TryFailed(
-                Failure(endpoint, "UNAVAILABLE", "the renewal was not answered")
-            ) from None
-        if answer is grpc.aio.EOF:
-            raise TryFailed(Failure(endpoint, "UNAVAILABLE", "the stream was closed"))
-        return int(answer.ttl)
+                self.deadline = sent + answer.ttl * USED
+                await asyncio.sleep(answer.ttl / 3)
 
 
 if not TYPE_CHECKING:

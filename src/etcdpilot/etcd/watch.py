@@ -22,7 +22,7 @@ import grpc.aio
 
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd import responses
-from etcdpilot.etcd.calls import Calls, TryFailed, cancel_and_wait, failure_of, failure_of_ended
+from etcdpilot.etcd.calls import Calls, TryFailed, cancel_and_wait
 from etcdpilot.etcd.connections import Connection
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Compacted, EtcdError, Failure, Unavailable
@@ -265,20 +265,14 @@ class WatchReader:
 
     async def _follow(self, connection: Connection) -> None:
         """Deliver what this member sends until the stream ends."""
-        self.stream = stream = await self._calls.stream(connection, WATCH)
+        request = self._interest.request(self.point.revision, fragments=self._fragments)
         try:
-            await stream.write(
-                self._interest.request(self.point.revision, fragments=self._fragments)
-            )
-            while (answer := await stream.read()) is not grpc.aio.EOF:
-                await self._handle(connection, answer)
-        except grpc.aio.AioRpcError as error:
-            raise TryFailed(failure_of(connection, error)) from None
-        except asyncio.InvalidStateError:  # the stream ended before we wrote to it
-            raise TryFailed(await failure_of_ended(connection, stream)) from None
+            async with self._calls.stream(connection, WATCH) as self.stream:
+                await self.stream.write(request)
+                while (answer := await self.stream.read()) is not grpc.aio.EOF:
+                    await self._handle(connection, answer)
         finally:
             self.stream = self.endpoint = None
-            stream.cancel()
 
     async def _handle(self, connection: Connection, answer: pb.WatchResponse) -> None:
         if answer.canceled:

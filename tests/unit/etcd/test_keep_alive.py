@@ -1,6 +1,7 @@
 """When the client gives up on members that have gone silent."""
 
 import asyncio
+from contextlib import nullcontext
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -28,7 +29,7 @@ def test_a_lease_is_lost_before_etcd_can_let_it_expire(monkeypatch, renewals):
 
     async def hold():
         stream = Mock(write=AsyncMock(), read=answer_slowly)
-        calls = Mock(spawn=asyncio.create_task, stream=AsyncMock(return_value=stream))
+        calls = Mock(spawn=asyncio.create_task, stream=lambda *_: nullcontext(stream))
         async with keep_alive.KeptLease(calls, AsyncMock(grant=answer_slowly), TTL) as lease:
             await lease.lost.wait()
 

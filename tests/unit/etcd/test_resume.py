@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import nullcontext
 from types import SimpleNamespace
 from typing import Any
 
@@ -92,13 +93,10 @@ def watch_of(answers: list[pb.WatchResponse]) -> Watcher[WatchEvent]:
                 await asyncio.Event().wait()
             return answers.pop(0)
 
-        def cancel(self) -> None: ...
-
-    async def stream(*_: object) -> Stream:
-        return Stream()
-
     calls: Any = SimpleNamespace(
-        current=SimpleNamespace(endpoint="a"), spawn=asyncio.create_task, stream=stream
+        current=SimpleNamespace(endpoint="a"),
+        spawn=asyncio.create_task,
+        stream=lambda *_: nullcontext(Stream()),
     )
     return Watcher(calls, Interest(b"", b"\0"), 2)
 
