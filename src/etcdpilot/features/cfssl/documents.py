@@ -4,7 +4,6 @@ error."""
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import timedelta
@@ -13,21 +12,11 @@ from typing import Any, TypeVar
 from etcdpilot.features.cfssl.errors import CfsslError
 from etcdpilot.files.user_files import parse_json
 from etcdpilot.libs.saved_text import text_of
+from etcdpilot.model.etcd.etcd_values import nanoseconds
 from etcdpilot.model.inputs import CFSSL_JSON
 
 Value = TypeVar("Value")
 
-_UNITS = {
-    "ns": 1e-9,
-    "us": 1e-6,
-    "µs": 1e-6,
-    "μs": 1e-6,
-    "ms": 1e-3,
-    "s": 1.0,
-    "m": 60.0,
-    "h": 3600.0,
-}
-_DURATION = re.compile(r"(\d+\.?\d*|\.\d+)(ns|us|µs|μs|ms|s|m|h)")
 _LONGEST = timedelta(days=106751)  # what fits into Go's count of nanoseconds: 292 years
 
 
@@ -47,7 +36,7 @@ class JsonObject:
             document = parse_json(text if isinstance(text, str) else text_of(text), CFSSL_JSON)
         except ValueError as error:
             raise CfsslError(code, f"{name} is not JSON: {error}") from None
-        return cls(_object(document, name, code), name, code)
+        return _object(document, name, code)
 
     def text(self, key: str) -> str:
         return self._value(key, str, "a text", "")
@@ -70,31 +59,16 @@ class JsonObject:
 
     def section(self, key: str) -> JsonObject | None:
         found = self._find(key)
-        return (
-            None
-            if found is None
-            else JsonObject(
-                _object(found, f"{self.path}.{key}", self.code), self._at(key), self.code
-            )
-        )
+        return None if found is None else _object(found, self._at(key), self.code)
 
     def sections(self, key: str) -> tuple[JsonObject, ...]:
-        values = self._value(key, list, "a list of objects", [])
-        places = (f"{self._at(key)}[{place}]" for place in range(len(values)))
-        return tuple(
-            JsonObject(_object(value, place, self.code), place, self.code)
-            for value, place in zip(values, places, strict=True)
-        )
+        numbered = enumerate(self._value(key, list, "a list of objects", []))
+        return tuple(_object(each, self._at(f"{key}[{at}]"), self.code) for at, each in numbered)
 
     def named_sections(self, key: str) -> dict[str, JsonObject]:
         inner = self.section(key)
-        if inner is None:
-            return {}
-        place = f"{self._at(key)}."
-        return {
-            name: JsonObject(_object(value, place + name, self.code), place + name, self.code)
-            for name, value in inner.values.items()
-        }
+        named = inner.values.items() if inner else ()
+        return {name: _object(each, self._at(f"{key}.{name}"), self.code) for name, each in named}
 
     def duration(self, key: str) -> timedelta | None:
         """Go's words for a duration (87600h, 1h30m); None where there is none."""
@@ -132,20 +106,19 @@ class JsonObject:
 
 def go_duration(text: str) -> timedelta:
     """`87600h`, `1h30m`, `1.5h`; ValueError for anything else. Negative ones mean nothing here."""
-    parts = _DURATION.findall(text)
-    if text == "0":
-        return timedelta(0)
-    if not parts or "".join(number + unit for number, unit in parts) != text:
-        raise ValueError(f'is not a duration: "{text}"; write hours, such as 87600h for ten years')
-    seconds = sum(float(number) * _UNITS[unit] for number, unit in parts)
+    try:
+        seconds = 0.0 if text == "0" else float(nanoseconds(text) / 10**9)
+    except ValueError:
+        what = f'is not a duration: "{text}"; write hours, such as 87600h for ten years'
+        raise ValueError(what) from None
     if seconds > _LONGEST.total_seconds():
         raise ValueError(f'is too long: "{text}"; at most 292 years are possible')
     return timedelta(seconds=seconds)
 
 
-def _object(value: object, place: str, code: int) -> Mapping[str, Any]:
+def _object(value: object, place: str, code: int) -> JsonObject:
     if not isinstance(value, dict):
         raise CfsslError(
             code, f"{place} must be an object, not {json.dumps(value, ensure_ascii=False)[:60]}"
         )
-    return value
+    return JsonObject(value, place, code)

@@ -31,7 +31,7 @@ from etcdpilot.features.cfssl.x509_layout import CfsslSigner, request_pem, self_
 from etcdpilot.libs.pem import certificate_request
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import name_text
-from etcdpilot.pki.certificate_parser import ca_constraints, extension_of, pem
+from etcdpilot.pki.certificate_parser import extension_of, pem
 from etcdpilot.pki.keys import PrivateKey, load_key, public_key_digest, traditional_key_pem
 from etcdpilot.pki.names import distinguished_name
 
@@ -77,7 +77,7 @@ def init_authority(
     warnings = (
         advise_on_authority(certificate, read_policy(configuration), now) if configuration else ()
     )
-    asked = request_pem(request, request.hosts.general_names(), key)
+    asked = request_pem(request, request.hosts, key)
     return Output(pem(certificate), asked, b"" if key_pem else traditional_key_pem(key), warnings)
 
 
@@ -87,8 +87,11 @@ def renew_authority(
     """`gencert -renewca`: the same name and key for as long again."""
     signer = load_signer(certificate_pem, key_pem, passphrase=passphrase)
     old = signer.certificate
+    limits = _constraints(old)
+    if not limits.ca:
+        raise CfsslError(CA_MISMATCH, "the certificate to renew is not a CA's")
     lifetime = old.not_valid_after_utc - old.not_valid_before_utc
-    return Output(pem(self_signed(old.subject, signer.key, now, lifetime, _path_length(old))))
+    return Output(pem(self_signed(old.subject, signer.key, now, lifetime, limits.path_length)))
 
 
 def generate(
@@ -96,7 +99,7 @@ def generate(
 ) -> Output:
     """`gencert`: a key, its request, and the certificate that the CA makes of it."""
     request = read_request(request_text, hostname)
-    key, names = request.key.make(), request.hosts.general_names()
+    key, names = request.key.make(), request.hosts
     certificate = signed_leaf(signer, request.subject, names, key.public_key(), now)
     warnings = advise_on_leaf(certificate, signer, has_names=bool(names))
     return Output(
@@ -119,7 +122,7 @@ def sign(
     if subject_text is not None:
         subject = read_subject(JsonObject.read(subject_text, "the subject", REQUEST))
     if hostname:
-        names = read_hosts(hostname.split(",")).general_names()
+        names = read_hosts(hostname.split(","))
     else:
         names = list(extension_of(request, x509.SubjectAlternativeName) or ())
     certificate = signed_leaf(signer, subject, names, request.public_key(), now)
@@ -144,12 +147,11 @@ def load_private_key(text: bytes, passphrase: bytes | None, source: str) -> Priv
         ) from None
 
 
-def _path_length(authority: x509.Certificate) -> int | None:
-    """The path length of a CA. Raises CfsslError if the certificate is not one of a CA."""
-    constraints = ca_constraints(authority)
-    if constraints is None:
-        raise CfsslError(CA_MISMATCH, "the certificate to renew is not a CA's")
-    return constraints.path_length
+def _constraints(certificate: x509.Certificate) -> x509.BasicConstraints:
+    try:
+        return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value
+    except x509.ExtensionNotFound:
+        return x509.BasicConstraints(ca=False, path_length=None)
 
 
 def load_request(text: bytes) -> x509.CertificateSigningRequest:
@@ -188,15 +190,10 @@ def advise_on_leaf(
         warnings.append(
             "the certificate contains no hosts, so clients reject it as a server certificate"
         )
-    return (*warnings, *_warn_of_issuer(issuer))
-
-
-def _warn_of_issuer(issuer: x509.Certificate) -> tuple[str, ...]:
-    if ca_constraints(issuer):
-        return ()
-    return (
-        f"{name_text(distinguished_name(issuer.subject))} is not a CA, so its certificates are rejected",
-    )
+    if not _constraints(issuer).ca:
+        name = name_text(distinguished_name(issuer.subject))
+        warnings.append(f"{name} is not a CA, so its certificates are rejected")
+    return tuple(warnings)
 
 
 def advise_on_authority(

@@ -6,9 +6,9 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Any
 from urllib.parse import urlsplit
 
 from cryptography import x509
@@ -28,26 +28,9 @@ DEFAULT_AUTHORITY_EXPIRY = timedelta(
 # writes a subject.
 PART_ORDER = ("C", "ST", "L", "O", "OU")
 
-IpAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
+HOST_ORDER = (x509.DNSName, x509.RFC822Name, x509.IPAddress, x509.UniformResourceIdentifier)
 
 _NAME = re.compile(r"[A-Za-z0-9_*](?:[A-Za-z0-9_*-]*[A-Za-z0-9_])?", re.ASCII)
-
-
-@dataclass(frozen=True, slots=True)
-class AlternativeNames:
-    """The alternative names: what is an address, a mail address or a URI is one, the rest are DNS
-    names."""
-
-    dns_names: tuple[str, ...] = ()
-    addresses: tuple[IpAddress, ...] = ()
-    mails: tuple[str, ...] = ()
-    uris: tuple[str, ...] = ()
-
-    def general_names(self) -> list[x509.GeneralName]:
-        names: list[x509.GeneralName] = [x509.DNSName(name) for name in self.dns_names]
-        names += [x509.RFC822Name(mail) for mail in self.mails]
-        names += [x509.IPAddress(address) for address in self.addresses]
-        return names + [x509.UniformResourceIdentifier(uri) for uri in self.uris]
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +51,7 @@ class CfsslRequest:
     """What one JSON asks for. `expiry` and `path_length` count for a CA alone."""
 
     subject: x509.Name
-    hosts: AlternativeNames
+    hosts: list[x509.GeneralName]
     key: KeyOptions
     expiry: timedelta | None
     path_length: int | None
@@ -107,36 +90,31 @@ def read_subject(document: JsonObject) -> x509.Name:
         raise CfsslError(REQUEST, f"the subject cannot be written: {error}") from None
 
 
-def read_hosts(hosts: Iterable[str]) -> AlternativeNames:
+def read_hosts(hosts: Iterable[str]) -> list[x509.GeneralName]:
     """Sort the hosts by kind; CfsslError lists those that are neither names nor addresses.
 
     An empty one is passed over: the classic tutorials write `"hosts": [""]` for none.
     """
-    found: dict[str, dict[Any, None]] = {"dns": {}, "ip": {}, "mail": {}, "uri": {}, "": {}}
-    for host in map(str.strip, hosts):
-        if host:
-            kind, value = _host(host)
-            found[kind][value] = None
-    if bad := list(found[""]):
+    names = {host: _host(host) for host in map(str.strip, hosts) if host}
+    if bad := [host for host, name in names.items() if name is None]:
         raise CfsslError(
             REQUEST_INVALID,
             f"neither host names nor addresses: {', '.join(map(repr, bad))}",
             why="No client could use a certificate for them.",
             remedy="Write addresses without a port, and names of letters, digits, dots and hyphens.",
         )
-    return AlternativeNames(*(tuple(found[kind]) for kind in ("dns", "ip", "mail", "uri")))
+    distinct = dict.fromkeys(names.values())
+    return [name for kind in HOST_ORDER for name in distinct if isinstance(name, kind)]
 
 
-def _host(host: str) -> tuple[str, Any]:
-    try:
-        return "ip", ipaddress.ip_address(host.strip("[]"))
-    except ValueError:
-        pass
+def _host(host: str) -> x509.GeneralName | None:
+    with suppress(ValueError):
+        return x509.IPAddress(ipaddress.ip_address(host.strip("[]")))
     if "://" in host and host.isascii() and (parts := urlsplit(host)).scheme and parts.netloc:
-        return "uri", host
+        return x509.UniformResourceIdentifier(host)
     if re.fullmatch(r"[^@\s<>]+@[^@\s<>]+", host, re.ASCII) and _is_name(host.partition("@")[2]):
-        return "mail", host
-    return ("dns", host) if _is_name(host) else ("", host)
+        return x509.RFC822Name(host)
+    return x509.DNSName(host) if _is_name(host) else None
 
 
 def _is_name(name: str) -> bool:

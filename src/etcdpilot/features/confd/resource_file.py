@@ -14,10 +14,9 @@ from typing import Any
 from etcdpilot.features.confd.values import Resource
 from etcdpilot.files.user_files import parse_toml
 from etcdpilot.model.errors import Problem, SpecError
+from etcdpilot.model.etcd.etcd_values import nanoseconds
 from etcdpilot.model.inputs import CONFD_TOML
 
-_DURATION = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
-_SECONDS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
 _LARGEST_ID = 2**32 - 2
 
 
@@ -127,10 +126,10 @@ class _TemplateTable:
 
 def parse_duration(text: str) -> float | None:
     """`1m30s` in seconds; None if it is not a duration in Go's notation."""
-    parts = _DURATION.findall(text)
-    if not parts or "".join(number + unit for number, unit in parts) != text:
+    try:
+        return float(nanoseconds(text) / 10**9)
+    except ValueError:
         return 0.0 if text == "0" else None
-    return sum(float(number) * _SECONDS[unit] for number, unit in parts)
 
 
 def _octal(text: str) -> int | None:
