@@ -24,6 +24,7 @@ from etcdpilot.etcd.errors import EtcdError, Failure, Unavailable
 from etcdpilot.etcd.failures import FailureMeaning, classify_failure, error_of
 from etcdpilot.etcd.login import TokenLogin
 from etcdpilot.etcd.methods import AUTHENTICATE, Answer, Request, RpcMethod
+from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.libs.request_log import is_tracing, traced
 
 CONNECT_SECONDS = 2.0
@@ -420,4 +421,4 @@ def failure_of(connection: Connection, error: Any) -> Failure:
 
 
 def connect_seconds() -> float:
-    return CONNECT_SECONDS + dialer.opening_seconds()
+    return max(CONNECT_SECONDS, scaled(1)) + dialer.opening_seconds()

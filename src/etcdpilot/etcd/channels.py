@@ -11,6 +11,7 @@ import grpc.aio
 from etcdpilot.etcd import dialer
 from etcdpilot.etcd.authorities import system_authorities
 from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.etcd.tls_files import read_client_files
 from etcdpilot.files.user_files import UnreadableFile
 from etcdpilot.libs.values import dataclass
@@ -30,9 +31,6 @@ SETTINGS: tuple[tuple[str, int], ...] = (
     # By default, gRPC waits up to two minutes before it connects to a failed member again.
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.max_reconnect_backoff_ms", 1_000),
-    # Despite its name, this is the time limit for one attempt to connect. TLS needs three round
-    # trips, which take a while over a WAN.
-    ("grpc.min_reconnect_backoff_ms", 3_000),
     ("grpc.dns_min_time_between_resolutions_ms", 1_000),
     # By default, gRPC uses $http_proxy even for 127.0.0.1.
     ("grpc.enable_http_proxy", 0),
@@ -103,23 +101,29 @@ class Tls:
             )
 
 
+def settings() -> tuple[tuple[str, int], ...]:
+    """Add the time limit for one attempt to connect, which has a misleading name. TLS needs three
+    round trips, which take a while over a WAN."""
+    return (*SETTINGS, ("grpc.min_reconnect_backoff_ms", round(1000 * max(3, scaled(1)))))
+
+
 def open_channel(endpoint: Endpoint, tls: Tls | None) -> grpc.aio.Channel:
     """A channel that connects when it is first used. Call this in the event loop that uses the
     channel."""
     endpoint = dialer.near(endpoint)
     if not endpoint.secure:
-        return grpc.aio.insecure_channel(endpoint.address, options=SETTINGS)
+        return grpc.aio.insecure_channel(endpoint.address, options=settings())
     credentials, name = _credentials(endpoint, tls or Tls())
-    return grpc.aio.secure_channel(endpoint.address, credentials, options=(*SETTINGS, *name))
+    return grpc.aio.secure_channel(endpoint.address, credentials, options=(*settings(), *name))
 
 
 def open_plain_channel(endpoint: Endpoint, tls: Tls | None) -> grpc.Channel:
     """A channel without asyncio, for a thread that waits for its answers."""
     endpoint = dialer.near(endpoint)
     if not endpoint.secure:
-        return grpc.insecure_channel(endpoint.address, options=SETTINGS)
+        return grpc.insecure_channel(endpoint.address, options=settings())
     credentials, name = _credentials(endpoint, tls or Tls())
-    return grpc.secure_channel(endpoint.address, credentials, options=(*SETTINGS, *name))
+    return grpc.secure_channel(endpoint.address, credentials, options=(*settings(), *name))
 
 
 def _credentials(

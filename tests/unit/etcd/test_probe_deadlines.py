@@ -3,6 +3,8 @@
 import pytest
 
 from etcdpilot.cli.main import run_command
+from etcdpilot.etcd.calls import connect_seconds
+from etcdpilot.etcd.channels import settings
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.probe_deadlines import SCALE_VARIABLE
 from etcdpilot.observing.members.member_status import DECIDING_SECONDS, time_to_answer
@@ -23,3 +25,9 @@ def test_a_bad_factor_is_refused_before_a_command_begins(monkeypatch, capsys, tm
     monkeypatch.setattr("sys.argv", ["etcdpilot", "-f", str(tmp_path / "none.yaml"), "status"])
     assert run_command() == 2
     assert f"${SCALE_VARIABLE} must be a number from 1 to 10" in capsys.readouterr().err
+
+
+def test_a_large_factor_also_gives_more_time_to_connect(monkeypatch):
+    monkeypatch.setenv(SCALE_VARIABLE, "10")
+    assert connect_seconds() >= 10
+    assert dict(settings())["grpc.min_reconnect_backoff_ms"] == 10_000
