@@ -231,7 +231,8 @@ def remedy_for(crash: Crash, member: FailedMember, evidence: ClusterEvidence) ->
             Command.shell("mount {}", member.seen.unmounted),
             "Then run: " + Command("doctor"),
         )
-    if crash.fault is StartFault.OTHER_CLUSTER and is_unfounded(evidence) and not evidence.managed:
+    tokens = {each.options.get("initial-cluster-token") for each in evidence.installed}
+    if crash.fault is StartFault.OTHER_CLUSTER and len(tokens) == 1 and is_unfounded(evidence):
         edit = SetAside(
             target_of(member.asked), (f"{member.asked.data}/member", *data_folders(member)[1:])
         )

@@ -92,7 +92,12 @@ def start(flags):
         ("a.yml", "data-dir:\u00a0/d\n", "no-break space", "data-dir: /d\n"),
         ("a.env", 'ETCD_METRICS="basic" # few\n', "comment", '# few\nETCD_METRICS="basic"\n'),
         ("a.env", "ETCD_DATA_DIR=/d # fast\n", "first see where its data is", None),
-        ("a.env", 'ETCD_NAME="a\nETCD_DATA_DIR="/d"\n', "not closed", None),
+        (
+            "a.env",
+            'ETCD_NAME="a\nETCD_DATA_DIR="/d"\n',
+            "not closed",
+            'ETCD_NAME="a"\nETCD_DATA_DIR="/d"\n',
+        ),
         ("a.env", "ETCD_NAME=a\nETCD_DATA_DIR: /d\n", "not in the form NAME=value", None),
         ("a.env", "ETCD_QUOTA_BACKEND_BYTES=8\n", "is 8 bytes", None),
         ("a.sh", "etcd --name a\n  --pre-vote\n", "backslash", "etcd --name a \\\n  --pre-vote\n"),
