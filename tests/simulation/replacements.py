@@ -110,7 +110,7 @@ def of_etcdpilot(stage):
 
     async def read_stored(wanted, name, hosts):
         machine = (await hosts.host(name)).machine
-        return start_evidence_of(machine, wanted.member(name).paths).data.value
+        return start_evidence_of(machine, wanted.machine(name).paths).data.value
 
     return {
         stored_data.stored_data: read_stored,

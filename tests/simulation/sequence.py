@@ -11,7 +11,7 @@ from tests.simulation.adopting import adopt_broken
 from tests.simulation.commands import CHANGING, LOOKING, WHEN_SHARED
 from tests.simulation.drawing import simpler
 from tests.simulation.editing import edit_as_advised, edit_for
-from tests.simulation.endings import EXCLUSIONS, QUESTIONS
+from tests.simulation.endings import EXCLUSIONS, QUESTIONS, lost_hosts
 from tests.simulation.health import why_unhealthy
 from tests.simulation.questions import is_question
 from tests.simulation.repairs import judge, repair
@@ -166,7 +166,9 @@ def filled_in(user, words):
 
 def needs_recovery_key(user):
     """Otherwise the user tries the ways without it. Pods have none without CAs, or with half a
-    state."""
+    state. New CAs need a lock on most hosts."""
+    if "state lost" in user.notes and 2 * len(lost_hosts(user)) >= len(user.members):
+        return True
     is_half = any(user.counts[each, "killed"] for each in ("state import", "state take-over"))
     return user.site.variant.in_pods and (is_half or user.site.variant.tls == "off")
 

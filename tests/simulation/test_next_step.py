@@ -7,9 +7,11 @@ import pytest
 from etcdpilot.observing.members import cluster
 from etcdpilot.workflows.repair.trials import Trials
 from tests.extent import only_long
-from tests.simulation.actions import edit, fault
+from tests.simulation.actions import edit, fault, lose_state
+from tests.simulation.disasters import downgrade
 from tests.simulation.health import why_unhealthy
 from tests.simulation.repairs import repair
+from tests.simulation.variants import HOSTS
 
 
 def broken(user, faults):
@@ -106,3 +108,40 @@ def test_repair_removes_no_voter_that_is_only_missing_from_the_file(begin):
 def test_repair_asks_for_the_backup_if_a_recovery_finds_only_empty_volumes(begin):
     user = broken(begin(in_pods=True, members=1), "wipe")
     assert repair(user, answers=True).code == 0
+
+
+@pytest.mark.parametrize("origin", ["built", "adopted"])
+def test_a_leaving_member_that_the_quorum_needs_gets_its_release_back(begin, origin):
+    user = begin(members=1, origin=origin)
+    downgrade(user)
+    assert user.type(f"member replace etcd-0 {HOSTS[1]}").code == 0, user.transcript[-1]
+
+
+def test_a_pod_that_no_node_takes_is_replaced_and_its_old_claim_is_named(begin):
+    user = begin(in_pods=True)
+    user.type("down")
+    result = repair(broken(user, "lose"), answers=True)
+    assert result.code == 0
+    assert "PersistentVolumeClaim" in result.text and ".aside-" not in result.text
+
+
+def test_without_most_hosts_and_the_state_the_next_step_is_to_get_the_state(begin):
+    user = broken(begin(), "lose lose")
+    lose_state(user)
+    assert "state take-over" in document_of(user, "doctor")["next_step"]["remedy"]
+
+
+def test_a_waiting_restart_does_not_hide_the_question_about_a_lost_node(begin):
+    user = broken(begin(in_pods=True), "lose wipe")
+    user.type("recover quorum --lost etcd-0")
+    edit(user, "option", 0)
+    assert document_of(user, "doctor")["next_step"]["topic"] == "lost-host"
+    assert repair(user, answers=True).code == 0
+
+
+def test_a_leaving_member_is_started_for_the_quorum_if_no_node_takes_another(begin):
+    user = begin(in_pods=True)
+    user.type("down")
+    broken(user, "lose").type("member remove etcd-1")
+    user.type("repair --yes")
+    assert user.world.leader

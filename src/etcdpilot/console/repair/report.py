@@ -32,7 +32,7 @@ class RepairReport:
         self.changes.append(step.title)
         match step:
             case MoveDataAside():
-                self.kept.append((step.member, f"{step.path}.aside-*"))
+                self.kept.append((step.member, step.wording.aside_place.format(path=step.path)))
             case InstallBinaries() if self.cluster_file:
                 self.kept += [(name, "/usr/local/bin/*.before-etcdpilot") for name in step.members]
             case WriteFiles() if self.cluster_file:

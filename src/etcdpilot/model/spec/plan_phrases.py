@@ -15,6 +15,7 @@ class Wording:
     # Templates for the descriptions of steps.
     set_aside: str
     set_aside_title: str
+    aside_place: str
     set_all_aside: str
     uninstall: str
 
@@ -26,6 +27,7 @@ FOR_HOSTS = Wording(
     reach_machine="Start the host, or correct its address in the cluster file",
     set_aside="rename the data of {member} in {path}",
     set_aside_title="rename the old data of {member}",
+    aside_place="{path}.aside-*",
     set_all_aside="rename the data directories of {members}: their names get the suffix .{suffix}",
     uninstall="remove the service, configuration, certificates and unused etcd binaries of {members} from {hosts}",
 )
@@ -37,6 +39,7 @@ FOR_PODS = Wording(
     reach_machine="Start the node",
     set_aside="label the old volume of {member} as set aside",
     set_aside_title="label the old volume of {member} as set aside",
+    aside_place="its old PersistentVolumeClaim, labelled as set aside",
     set_all_aside="label the volumes of {members} as set aside; none is deleted",
     uninstall="delete the StatefulSet, the settings and the certificates of {members}",
 )

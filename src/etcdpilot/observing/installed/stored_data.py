@@ -22,7 +22,8 @@ from etcdpilot.observing.starts.failed_starts import examine
 async def with_stored_data(
     observed: Observation, wanted: ClusterSpec, hosts: ClusterHosts
 ) -> Observation:
-    down = (x for x in wanted.names if observed.membership.state_of(x) is MemberState.DOWN)
+    needed = wanted.names if observed.membership.quorum.holds else observed.reachable
+    down = (x for x in needed if observed.membership.state_of(x) is MemberState.DOWN)
     names = sorted(observed.reachable.keys() & down)
     stored = await asyncio.gather(
         *(data_of_member(wanted, x, observed.reachable[x], hosts) for x in names)
@@ -36,7 +37,7 @@ async def data_of_member(
     data = await stored_data(wanted, name, hosts)
     own = (each.peer_urls for each in data.stored if as_hex(each.id) == data.member_id)
     release = ""
-    unit = f"{wanted.member(name).service.unit}.service"  # a configuration file can hide its data
+    unit = f"{wanted.machine(name).service.unit}.service"  # a configuration file can hide its data
     etcds = (x for x in host.etcds if x.member_id == data.member_id or x.unit == unit)
     for etcd in (x for x in etcds if x.program):
         with suppress(HostFailed):

@@ -108,9 +108,13 @@ def cannot_start_as_found(inputs: PlanningInput, name: str) -> bool:
         for old in wanted.before
     )
     as_found = is_as_found(wanted, inputs.observed.reachable[name])
+    is_unfit = moves_alone or has_wrong_binary(inputs, name)
+    return as_found and (is_unfit or has_missed_a_rescue(inputs, name))
+
+
+def has_wrong_binary(inputs: PlanningInput, name: str) -> bool:
     data = dict(inputs.observed.stored).get(name)
-    has_wrong_binary = data is not None and must_give_way(inputs, name, data.own_release)
-    return as_found and (moves_alone or has_wrong_binary or has_missed_a_rescue(inputs, name))
+    return data is not None and must_give_way(inputs, name, data.own_release)
 
 
 def must_give_way(inputs: PlanningInput, name: str, release: str) -> bool:

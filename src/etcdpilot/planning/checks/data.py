@@ -154,10 +154,10 @@ def lost_data(inputs: PlanningInput) -> dict[str, str]:
 
 
 def crashing_members(inputs: PlanningInput) -> set[str]:
-    """Name the voters of the cluster file that are down, although their service restarts them."""
+    """Name the voters of the cluster file that are down, although their service tries to start."""
     observed = inputs.observed
-    restarted = {x for x, host in observed.reachable.items() if host.is_between_crashes}
-    return restarted & inputs.wanted.names & observed.membership.unusable.keys()
+    trying = {x for x, on in observed.reachable.items() if on.is_between_crashes or on.is_stranded}
+    return trying & inputs.wanted.names & observed.membership.unusable.keys()
 
 
 def expected_index(inputs: PlanningInput, name: str) -> int:

@@ -12,6 +12,8 @@ from etcdpilot.model.sentences import listed
 def moved_members(inputs: PlanningInput) -> Iterator[str]:
     """Name the members that are down, and whose data lists them at another address."""
     for name, data in inputs.observed.stored:
+        if name not in inputs.wanted.names:
+            continue
         old = {url.partition("://")[2] for url in data.peer_urls}
         new = {url.partition("://")[2] for url in inputs.wanted.member(name).advertise_peer_urls}
         if old and old.isdisjoint(new):

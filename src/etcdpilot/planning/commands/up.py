@@ -26,7 +26,7 @@ from etcdpilot.planning.checks.general_checks import NOTHING_TO_DO, OptOuts, pla
 from etcdpilot.planning.checks.last_runs import behind, files_as_they_were, missing_release_refusals
 from etcdpilot.planning.checks.lifetimes import renewals_of_leaving
 from etcdpilot.planning.checks.versions import install_steps
-from etcdpilot.planning.converge.services import enable_steps, start_steps
+from etcdpilot.planning.converge.services import enable_steps, installs_of_leaving, start_steps
 from etcdpilot.platforms.member_files import all_files
 from etcdpilot.platforms.registry import platform_of
 
@@ -135,6 +135,7 @@ def starting_steps(inputs: PlanningInput) -> Iterator[Step]:
     for step in install_steps(wanted, observed, had):
         if names := tuple(name for name in step.members if name in stopped):
             yield InstallBinaries(names, step.version)
+    yield from installs_of_leaving(inputs)
     lacking = files_needed_to_start(inputs, had) | renewals_of_leaving(inputs)
     if lacking:
         yield WriteFiles(tuple(lacking.items()), because="the members cannot start without them")

@@ -8,6 +8,7 @@ from dataclasses import replace
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import Files, FileSpec
@@ -31,6 +32,7 @@ from etcdpilot.planning.converge.encryption import (
 from etcdpilot.planning.converge.members import leftovers, membership_steps, needs_binary, voting
 from etcdpilot.planning.converge.services import (
     enable_steps,
+    installs_of_leaving,
     is_authority,
     is_silent,
     newer_bundle,
@@ -174,6 +176,8 @@ def recorded_members(inputs: PlanningInput) -> Iterator[MemberEntry]:
     members = {member.name: member for member in (*inputs.wanted.members, *inputs.wanted.former)}
     for name, member_id in inputs.recorded.member_ids:
         member = members.get(name)
+        if member is not None and member.retire == member_id:
+            member = members.get(retired(name), member)  # its successor may have other URLs
         if member is not None:
             yield MemberEntry(
                 int(member_id, 16),
@@ -262,6 +266,7 @@ def start_stopped_members(
             tuple(silent.items()), because="the files on the host differ from the cluster file"
         )
     yield from stop_outdated(inputs, silent, old_runs)
+    yield from installs_of_leaving(inputs)
     yield from start_steps(inputs)
     yield from later
 

@@ -24,7 +24,7 @@ from etcdpilot.model.steps.steps import (
     Step,
     WriteFiles,
 )
-from etcdpilot.planning.checks.adopted import comparable, is_as_found
+from etcdpilot.planning.checks.adopted import comparable, has_wrong_binary, is_as_found
 from etcdpilot.planning.checks.data import (
     can_start,
     crashing_members,
@@ -33,6 +33,7 @@ from etcdpilot.planning.checks.data import (
     lost_data,
     once_others_run,
 )
+from etcdpilot.planning.checks.last_runs import last_run_of
 from etcdpilot.planning.converge.members import hand_over, leader_last, needs_binary
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.options import initial_cluster, member_options
@@ -54,6 +55,21 @@ def start_steps(inputs: PlanningInput) -> Iterator[StartMembers]:
     needed = leaving_but_needed(inputs, lost, silent)
     if silent or needed:
         yield StartMembers((*silent, *needed))
+
+
+def installs_of_leaving(inputs: PlanningInput) -> Iterator[InstallBinaries]:
+    """Give a leaving member that must start its last release, if another one is in its place."""
+    if not inputs.wanted.abilities.installs_binaries:
+        return
+    starting = {name for step in start_steps(inputs) for name in step.members}
+    for name in sorted(starting - inputs.wanted.names):
+        host = inputs.observed.reachable[name]
+        run = last_run_of(inputs, name)
+        if is_as_found(inputs.wanted, host):
+            if has_wrong_binary(inputs, name):
+                yield InstallBinaries((name,), str(inputs.wanted.version))
+        elif run and host.binary != Known(run.release):
+            yield InstallBinaries((name,), str(run.release))
 
 
 def leaving_but_needed(

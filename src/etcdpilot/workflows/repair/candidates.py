@@ -30,7 +30,7 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.model.steps.member_steps import AddLearner
-from etcdpilot.model.steps.steps import StartMembers, WriteFiles
+from etcdpilot.model.steps.steps import RestartMember, StartMembers, WriteFiles
 from etcdpilot.observing.starts.log_endings import log_report
 from etcdpilot.planning.checks.data import lost_data, once_others_run
 from etcdpilot.planning.checks.scattered import moved_members, new_address_refusals
@@ -69,10 +69,10 @@ class Situation:
         self.gone = tuple(x for x in (*unreachable, *self.stranded()) if not self.votes(x))
 
     def stranded(self) -> list[str]:
-        """Name the pods that the quorum lacks and no node takes, unless a change is at fault."""
+        """Name the pods that no node takes, unless a change may be at fault."""
         hosts = self.inputs.observed.reachable
-        may_be_change = self.inputs.recorded.rollout and not any(x.runs for x in hosts.values())
-        if self.members.quorum.holds or may_be_change:
+        may_be_change = self.members.quorum.holds or not any(x.runs for x in hosts.values())
+        if self.inputs.recorded.rollout and may_be_change:
             return []
         return [name for name, x in hosts.items() if x.is_stranded]
 
@@ -126,13 +126,16 @@ class Situation:
         is_full = any(x.type is AlarmType.NOSPACE for x in self.inputs.observed.etcd.alarms)
         if command.verb == "member replace" and is_full:
             return False  # it would remove the old member, and then refuse to add the new one
+        if command.verb == "member replace" and not command.placeholders and only_restarts(plan):
+            return False  # a member that is out of reach does not join
         if command.verb == "restart" and any(map(is_blocking, self.faults)):
             return False  # with expired certificates, a member only seems to hang
         if command.verb in DISCARDING:
             return self.can_have_quorum
         if command.verb not in ("apply", "up"):
             return bool(plan.steps)
-        if self.inputs.wanted.names.intersection(self.gone) and is_housekeeping(plan):
+        brings_none_back = is_housekeeping(plan) or only_restarts(plan)
+        if self.inputs.wanted.names.intersection(self.gone) and brings_none_back:
             return False
         steps = [each.step for each in plan.steps]
         rewritten = {name for x in steps if isinstance(x, WriteFiles) for name in x.hosts}
@@ -229,6 +232,11 @@ def damaged_leaving(inputs: PlanningInput) -> Iterator[str]:
         crash = log_report(host.service.log_tail).crash if host else None
         if crash and crash.fault.spoils_data:
             yield name
+
+
+def only_restarts(plan: Plan) -> bool:
+    restarts = any(isinstance(each.step, RestartMember) for each in plan.steps)
+    return restarts and dict(plan.steps[-1].leaves.states) == dict(plan.start.states)
 
 
 def keeps_cluster(command: Command) -> bool:

@@ -22,6 +22,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.abilities import LockPlace
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.restore_record import Restore, RestoreSource, identity_of
+from etcdpilot.planning.checks.ownership import is_of_another_state, of_another_state
 from etcdpilot.planning.commands.recover_quorum import majority_refusal, quorum_refusals
 from etcdpilot.planning.commands.restore import restore_plan
 from etcdpilot.workflows.backup.restore_plans import staying
@@ -79,6 +80,8 @@ class Trials:
         names = (wanted.names | (voters & wanted.former_names)) - lost
         missing = (self.inputs.observed.unreachable.keys() & names) - {moving}
         if wanted.abilities.lock is LockPlace.HOSTS and 2 * len(missing) >= len(names):
+            if strangers := tuple(x for x in sorted(names) if is_of_another_state(x, self.inputs)):
+                raise of_another_state(self.inputs, strangers).error  # a recovery needs the state
             edits = [SpecEdit("", None, name, is_guess=True) for name in sorted(missing - voters)]
             remedy = Remedy(f"Start those of {listed(tuple(sorted(missing)))}.", edits=edits)
             raise Refused("Too few hosts can be reached.", remedy=remedy, code="I18")
