@@ -84,7 +84,7 @@ $(VENV)/.browser-test: $(STAMP) requirements/browser-test.txt
 # Each part is also a target, so that several machines can share the work (.github/workflows/long.yml). SEED selects the random
 # moments and sequences. With SHARE=2/3, faults-changes runs the second third of its runs.
 FAULTS := faults-tests faults-tests-hosts faults-kubernetes faults-changes faults-locks faults-simulation faults-sequences faults-sequences-hosts
-FAULTS += faults-parsers faults-salvage faults-defects faults-power faults-installations
+FAULTS += faults-parsers faults-salvage faults-stores faults-defects faults-power faults-installations
 SEED   ?= 1
 SHARE  ?= 1/1
 .PHONY: $(FAULTS)
@@ -109,6 +109,10 @@ faults-locks: $(STAMP) lab
 
 faults-salvage: $(STAMP) lab
 	@$(BIN)/python lab/salvage --seed $(SEED) --runs 300
+
+faults-stores: $(STAMP) lab-releases
+	@$(BIN)/python lab/stores --seed $(SEED)0000 --runs 2000
+	@$(BIN)/python lab/stores --seed $(SEED)0000 --runs 30 --etcd
 
 faults-installations: $(STAMP) lab
 	@$(BIN)/python lab/broken --seed $(SEED)000 --broken 300 --jobs 4
