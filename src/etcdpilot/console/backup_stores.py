@@ -18,6 +18,7 @@ from etcdpilot.console.text import clean
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
+from etcdpilot.workflows.context.backup_stores import LOCAL_STORE, keyring_of, store_of
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
@@ -116,8 +117,6 @@ class BackupLocation:
 def find_where(
     file: str | None, state: str | None, url: str | None, *, needs_hosts: bool = False
 ) -> BackupLocation:
-    from etcdpilot.workflows.backup.backups import store_of
-
     chosen = select_cluster(file, state, needs_hosts=needs_hosts)
     return BackupLocation(store_of(chosen.wanted, chosen.state, url), chosen.wanted.name, chosen)
 
@@ -126,7 +125,6 @@ def select_for_reading(file: str | None, state: str | None, url: str | None) -> 
     """Select the cluster. Stand-ins replace a missing cluster file, and an unusable state."""
     from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
     from etcdpilot.model.spec.external import external_cluster
-    from etcdpilot.workflows.context.backup_stores import keyring_of
 
     try:
         cluster = select_cluster(file, state, needs_hosts=False)
@@ -188,7 +186,6 @@ def other_folder(where: BackupLocation) -> Path | None:
     """The folder for backups in the state directory, if it exists and the store is another
     place."""
     from etcdpilot.backups.store_urls import open_store
-    from etcdpilot.workflows.backup.backups import LOCAL_STORE
 
     folder = where.chosen.state / LOCAL_STORE
     return folder if folder.is_dir() and open_store(str(folder)).url != where.store.url else None
@@ -213,8 +210,6 @@ class Finder:
 
     @property
     def where(self) -> BackupLocation:
-        from etcdpilot.workflows.context.backup_stores import store_of
-
         chosen = select_for_reading(self.file, self.state, self.url)
         store = store_of(chosen.wanted, chosen.state, self.url)
         return BackupLocation(store, chosen.wanted.name, chosen)
@@ -222,7 +217,6 @@ class Finder:
     def keyring(self) -> Keyring:
         """That of the cluster. A file can also be read where there is no cluster file."""
         from etcdpilot.backups.keyring import Keyring
-        from etcdpilot.workflows.backup.backups import keyring_of
 
         try:
             chosen = select_for_reading(self.file, self.state, None)

@@ -19,8 +19,8 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.member_files import wanted_files
 from etcdpilot.rendering.certificate_files import server_certificate
 from etcdpilot.rendering.pods import budget
-from etcdpilot.workflows.backup.backups import stores_of
 from etcdpilot.workflows.context import named_secrets
+from etcdpilot.workflows.context.backup_stores import stores_of
 
 
 def file_with(settings: str = "", members: str = "3", version: str = "3.6.16") -> str:

@@ -99,7 +99,7 @@ def install_here(
     call: Invocation, chosen: SelectedCluster, when: str, keep: dict[str, int], *, cron: bool
 ) -> None:
     from etcdpilot.workflows.backup.backup_schedule import schedule_edit
-    from etcdpilot.workflows.backup.backups import store_of
+    from etcdpilot.workflows.context.backup_stores import store_of
     from etcdpilot.workflows.timers.jobs import backup_job
     from etcdpilot.workflows.timers.systemd_timer import require_systemd
     from etcdpilot.workflows.timers.timer_changes import install_timer

@@ -89,7 +89,7 @@ def login_times(wanted: ClusterSpec) -> dict[str, int]:
 
 def has_usable_logins(chosen: SelectedCluster) -> bool:
     """One that is half written must not end the recording."""
-    from etcdpilot.workflows.backup.backups import stores_of
+    from etcdpilot.workflows.context.backup_stores import stores_of
 
     try:
         return bool(stores_of(chosen.wanted, chosen.state))

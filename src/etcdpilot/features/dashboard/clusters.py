@@ -361,7 +361,7 @@ class WatchedCluster:
         """That of the cluster file, if there is one. HostFailed while the cluster was never
         reached."""
         from etcdpilot.backups.store_urls import open_store
-        from etcdpilot.workflows.backup.backups import LOCAL_STORE, store_of
+        from etcdpilot.workflows.context.backup_stores import LOCAL_STORE, store_of
 
         if isinstance(self.chosen, SelectedCluster):
             return store_of(self.chosen.wanted, self.chosen.state)

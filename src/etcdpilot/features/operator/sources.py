@@ -13,8 +13,8 @@ from etcdpilot.backups.stream.point_in_time import rebuilt
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.features.operator.conditions import timestamp
 from etcdpilot.model.advice import Advice, Command
-from etcdpilot.workflows.backup.backups import store_of
 from etcdpilot.workflows.backup.restore import SnapshotFile, terms_for
+from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.recorded_changes import chains_in
 from etcdpilot.workflows.state.lost_site import check_predecessor
 

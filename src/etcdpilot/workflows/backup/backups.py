@@ -12,37 +12,53 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.backups.catalogue import (
+    GIVEN_UP,
+    backups,
+    discard_backup,
+    is_foreign,
+    mark_verdict,
+    read_manifest,
+)
+from etcdpilot.backups.interface import FileLocked, InUse, Protection, SnapshotStore, StorePair
+from etcdpilot.backups.lineage import timeline_of
+from etcdpilot.backups.save import Saved, save_to_file, save_to_store
+from etcdpilot.backups.second_store import with_copy
+from etcdpilot.backups.source import choose_source
+from etcdpilot.backups.stream.chain_retention import delete_segments, expired_segments
+from etcdpilot.backups.v2_keys import v2_exporter
+from etcdpilot.backups.verification import is_as_saved
 from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.libs.snapshot.values import RetentionPolicy
+from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import EtcdpilotError, HostFailed, Outdated, SpecError
+from etcdpilot.model.errors import Busy, EtcdpilotError, HostFailed, Outdated, SpecError
 from etcdpilot.model.etcd.releases import OLDEST_LINE
 from etcdpilot.model.etcd.v2_api import REMOVED, V2Store
 from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.spec.backups import LastBackup, StreamSpec
 from etcdpilot.model.spec.cluster import Automatic, ClusterSpec
 from etcdpilot.model.state.restore_record import V2_ELSEWHERE, V2_IS_MISSING, V2_IS_NOT_SAVED
+from etcdpilot.planning.commands.retention import Kept, displacing, kept
 from etcdpilot.state.directory import StateFolder, state_home
 from etcdpilot.state.last_backup import forget_backup, note_backup, note_damage
 from etcdpilot.state.places import DRILL
 from etcdpilot.state.records import SAVED_CLUSTER
+from etcdpilot.state.restores import unfinished
 from etcdpilot.state.schedules import note_scheduled_run
-from etcdpilot.workflows.context.backup_stores import LOCAL_STORE as LOCAL_STORE
-from etcdpilot.workflows.context.backup_stores import keyring_of as keyring_of
-from etcdpilot.workflows.context.backup_stores import open_with_login as open_with_login
-from etcdpilot.workflows.context.backup_stores import store_of as store_of
-from etcdpilot.workflows.context.backup_stores import stores_of as stores_of
+from etcdpilot.workflows.context.backup_stores import (
+    LOCAL_STORE,
+    keyring_of,
+    open_with_login,
+    store_of,
+)
+from etcdpilot.workflows.context.cluster_context import ClusterContext, keep_assumed, open_cluster
+from etcdpilot.workflows.context.recorded_changes import chains_in
 
 if TYPE_CHECKING:
-    from etcdpilot.backups.interface import SnapshotStore
-    from etcdpilot.backups.save import Saved
-    from etcdpilot.libs.snapshot.values import Manifest
     from etcdpilot.model.state.generations import Outdatedness
-    from etcdpilot.planning.commands.retention import Kept
     from etcdpilot.workflows.backup.restore_plans import Drilled
-    from etcdpilot.workflows.context.cluster_context import ClusterContext
     from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 IN_USE, IS_DAMAGED = "in use", "damaged"
@@ -65,7 +81,6 @@ async def completed(
     outdated: Outdatedness | None = None,
 ) -> Saved:
     """Add the copy of the state directory to a new backup, and copy both to the second store."""
-    from etcdpilot.backups.second_store import with_copy
     from etcdpilot.workflows.change.state_in_backups import keep_state_copy
 
     wanted, root = context.wanted, context.state.root
@@ -92,8 +107,6 @@ async def completed(
 
 async def follows_foreign(store: SnapshotStore, new: Manifest) -> bool:
     """Tell whether the backup before this one is another cluster's."""
-    from etcdpilot.backups.catalogue import is_foreign, read_manifest
-
     with suppress(EtcdpilotError):
         names = {each.name for each in await store.list(f"{new.cluster}/")} - {new.manifest_name}
         if others := [each for each in names if each.endswith(".json")]:
@@ -136,13 +149,6 @@ async def save(
     """Take a snapshot of `member`, or of the healthiest one, verify and store it.
 
     The cluster file's `keep` applies only to `scheduled` ones."""
-    from etcdpilot.backups.interface import StorePair
-    from etcdpilot.backups.save import save_to_file, save_to_store
-    from etcdpilot.backups.source import choose_source
-    from etcdpilot.backups.v2_keys import v2_exporter
-    from etcdpilot.model.errors import Busy
-    from etcdpilot.workflows.context.cluster_context import keep_assumed
-
     cluster, connection = context.wanted.name, context.connection
     source = member or await choose_source(connection)
     # The first records of an adopted cluster. A restore needs them when no member runs.
@@ -204,8 +210,6 @@ async def v2_left_out(context: ClusterContext) -> tuple[str, ...]:
 
 
 async def v2_left_out_of(chosen: SelectedCluster) -> tuple[str, ...]:
-    from etcdpilot.workflows.context.cluster_context import open_cluster
-
     async with open_cluster(chosen.wanted, chosen.state) as context:
         return await v2_left_out(context)
 
@@ -243,15 +247,6 @@ async def prune(
     only to those that a schedule has taken, unless `every`. Those stay that a command reads, that
     an interrupted restore or recorded changes need, or that the store has locked. Changes are
     kept as long as `stream` says, and are deleted before the snapshots that they need."""
-    from etcdpilot.backups.catalogue import GIVEN_UP
-    from etcdpilot.backups.interface import Protection
-    from etcdpilot.backups.lineage import timeline_of
-    from etcdpilot.backups.stream.chain_retention import delete_segments, expired_segments
-    from etcdpilot.backups.verification import backups
-    from etcdpilot.planning.commands.retention import Kept, kept
-    from etcdpilot.state.restores import unfinished
-    from etcdpilot.workflows.context.recorded_changes import chains_in
-
     stored, now = await backups(store, cluster), datetime.now(UTC)
     restore = unfinished(StateFolder(root))
     lineages = {stored.attribution.lineage_of(timeline_of(each)) for each in stored.manifests}
@@ -312,10 +307,6 @@ async def kept_after_checks(
 ) -> list[Kept]:
     """Apply the rules so that a backup goes only if the next one that stays was read, and is
     intact. A damaged one fills no place, and stays as long as a sound one would."""
-    from etcdpilot.backups.catalogue import is_foreign, mark_verdict
-    from etcdpilot.backups.verification import is_as_saved
-    from etcdpilot.planning.commands.retention import Kept, displacing
-
     verdicts: dict[str, bool | None] = dict.fromkeys(damaged, False)
     while True:
         usable = [each for each in own if verdicts.get(each.name, True)]
@@ -338,9 +329,6 @@ async def kept_after_checks(
 
 async def discard(store: SnapshotStore, manifest: Manifest, root: Path) -> str:
     """Returns why the backup stays; empty if it was deleted."""
-    from etcdpilot.backups.catalogue import discard_backup
-    from etcdpilot.backups.interface import FileLocked, InUse
-
     try:
         await discard_backup(store, manifest.name)
     except InUse:
@@ -450,9 +438,7 @@ async def prune_both(
     """With the first store, the second one is pruned too. Each is judged by the backups that it
     has, so one that lags behind loses none that it needs. An outdated machine deletes nothing: if
     the user has asked for `every` backup, that raises Outdated."""
-    from etcdpilot.backups.interface import StorePair
     from etcdpilot.workflows.change.state_in_backups import keep_state_copy
-    from etcdpilot.workflows.context.cluster_context import open_cluster
 
     if wanted.has_hosts and StateFolder(root).identity() is not None:
         async with open_cluster(wanted, root) as context:
@@ -497,7 +483,5 @@ async def take_backup(
 
 
 def record_sound(root: Path, store: SnapshotStore, manifest: Manifest) -> None:
-    from etcdpilot.backups.catalogue import is_foreign
-
     if not is_foreign(store, manifest):
         note_verified(root, manifest, f"{store.url}/{manifest.snapshot_name}")

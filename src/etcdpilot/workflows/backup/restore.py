@@ -25,12 +25,12 @@ from etcdpilot.state.restores import (
     unfinished,
 )
 from etcdpilot.workflows.backup import restore_plans
-from etcdpilot.workflows.backup.backups import store_of
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.backup.revisions import present_floor
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.interface import Agreement, Change, Goal, Planner
 from etcdpilot.workflows.change.separate_histories import evidence_for_plan
+from etcdpilot.workflows.context.backup_stores import store_of
 
 if TYPE_CHECKING:
     from etcdpilot.backups.plain_snapshot import BackupInput

@@ -28,8 +28,9 @@ from etcdpilot.model.reports.stream import Recording, StreamGap
 from etcdpilot.model.spec.backups import StreamSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RECORDING
-from etcdpilot.workflows.backup.backups import store_of, stores_of, take_backup
+from etcdpilot.workflows.backup.backups import take_backup
 from etcdpilot.workflows.change.outdated_copies import require_current
+from etcdpilot.workflows.context.backup_stores import store_of, stores_of
 from etcdpilot.workflows.context.recorded_changes import chains_in
 
 if TYPE_CHECKING:

@@ -131,7 +131,7 @@ def writable(chosen: SelectedCluster) -> list[str]:
     """The state directory, the cluster file's, the stores, temporary files, and where certificates
     of clients are renewed."""
     from etcdpilot.state.clients import issued_clients
-    from etcdpilot.workflows.backup.backups import stores_of
+    from etcdpilot.workflows.context.backup_stores import stores_of
 
     folders = [str(chosen.state.absolute()), str(chosen.file.absolute().parent), "/tmp", "/var/tmp"]
     urls = [store.url for store in stores_of(chosen.wanted, chosen.state.absolute())]

@@ -38,7 +38,7 @@ def store_variables(wanted: ClusterSpec, environment: Mapping[str, str]) -> dict
 async def require_store_credentials(wanted: ClusterSpec, root: Path) -> None:
     """SpecError if there are no keys, and no role gives any."""
     from etcdpilot.backups.object_store import ObjectStore
-    from etcdpilot.workflows.backup.backups import stores_of
+    from etcdpilot.workflows.context.backup_stores import stores_of
 
     for store in stores_of(wanted, root):
         if isinstance(store, ObjectStore):

@@ -14,8 +14,8 @@ from etcdpilot.backups.source import choose_source
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.health import Proof, ProofOf
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows.backup.backups import stores_of
 from etcdpilot.workflows.change.plan_loop import require_no_refusals
+from etcdpilot.workflows.context.backup_stores import stores_of
 from etcdpilot.workflows.pki.certificates import renew_due
 
 if TYPE_CHECKING:

@@ -25,6 +25,7 @@ from etcdpilot.state.schedules import note_scheduled_run
 from etcdpilot.state.upkeep import TASKS, only_run
 from etcdpilot.workflows.change.interface import ChangeOutcome
 from etcdpilot.workflows.change.status import health_of_cluster
+from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.upkeep.expiry import certificates_result
 from etcdpilot.workflows.upkeep.notifications import notify
 from etcdpilot.workflows.upkeep.repairs import repair_problems
@@ -126,7 +127,7 @@ async def renew_own_certificates(cluster: MaintainedCluster) -> list[str]:
 
 
 async def back_up(cluster: MaintainedCluster) -> TaskResult:
-    from etcdpilot.workflows.backup.backups import note_verified, prune_both, save, store_of
+    from etcdpilot.workflows.backup.backups import note_verified, prune_both, save
 
     wanted, store = cluster.wanted, store_of(cluster.wanted, cluster.root)
     async with cluster.opened() as context:
@@ -169,7 +170,6 @@ async def restore_a_backup(cluster: MaintainedCluster) -> TaskResult:
     """Verify the stores, and then restore the newest data into a temporary cluster."""
     from etcdpilot.backups.verification import judge
     from etcdpilot.libs.snapshot.values import Expected
-    from etcdpilot.workflows.backup.backups import store_of
     from etcdpilot.workflows.backup.store_checks import StoreCheck
 
     store, examine = store_of(cluster.wanted, cluster.root), partial(judge, expected=Expected())
@@ -190,7 +190,7 @@ async def drill(cluster: MaintainedCluster, *, has_chain: bool) -> TaskResult:
     from etcdpilot.backups.stream.point_in_time import rebuilt
     from etcdpilot.backups.verification import snapshot_named
     from etcdpilot.model.moments import PastMoment
-    from etcdpilot.workflows.backup.backups import restore_as_test, store_of
+    from etcdpilot.workflows.backup.backups import restore_as_test
     from etcdpilot.workflows.context.recorded_changes import chains_in
 
     store = store_of(cluster.wanted, cluster.root)
