@@ -5,6 +5,8 @@ import shutil
 
 import pytest
 
+from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.interface import StoreFailed
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import CLIENT_CA
 from tests.extent import only_long
@@ -135,3 +137,71 @@ def test_a_machine_without_the_state_does_not_restore_over_running_members(begin
     user.site.lose_local_state()
     assert user.type("restore latest").code == 3
     assert StateFolder(user.site.state).identity() is None
+
+
+def advised(result):
+    return re.findall(r"^ +etcdpilot (.*)", result.text, re.MULTILINE)
+
+
+@pytest.mark.parametrize("how", ["changed", pytest.param("missing", marks=only_long)])
+def test_verify_fails_until_the_store_has_an_intact_copy_of_the_state(begin, how):
+    user = begin(members=1)
+    (copy,) = user.site.home.glob("backups/*/*.state")
+    copy.write_bytes(copy.read_bytes()[:-9] + bytes(9))
+    if how == "missing":
+        copy.unlink()
+    result = user.type("backup verify --repair")
+    assert result.code == 1 and "BAK-011" in user.type("doctor").text
+    assert "damaged" not in user.type("backup list").text
+    assert [user.type(each).code for each in advised(result)] == [0, 0]
+    assert "BAK-011" not in user.type("doctor").text
+
+
+def test_a_restore_into_a_successor_says_how_to_get_the_cas_back(begin):
+    user = begin(members=1)
+    ca = protect(user)
+    lose_site(user)
+    user.site.must("apply")
+    for command in advised(user.type("restore latest --of-another-cluster"))[:2]:
+        result = user.type(command.replace("FILE", str(user.site.home / "recovery.key")))
+    assert result.code == 0 and "keeps its own CAs" not in result.text
+    assert StateFolder(user.site.state).read(CLIENT_CA) == ca
+
+
+@only_long
+def test_a_wrong_key_does_not_lead_to_new_cas(begin):
+    user = begin(members=1)
+    wrong = user.site.home / "wrong.key"
+    user.site.must("state", "new-key", str(wrong))
+    lose_site(user)
+    assert user.type(f"restore latest --decrypt-with {wrong}").code == 2
+    assert StateFolder(user.site.state).identity() is None
+
+
+@only_long
+def test_a_replaced_signer_does_not_return_with_an_outdated_cluster_file(begin):
+    user = begin(members=1)
+    protect(user)
+    site, signer = user.site, user.site.state / "backup-signing.json"
+    signer.unlink()
+    site.must("backup", "sign", *site.read()["backup"]["signed-by"])
+    new = signer.read_text()
+    lose_site(user)
+    site.must("restore", "latest", "--trust-state-copy")
+    assert signer.read_text() == new
+
+
+@only_long
+def test_an_unreadable_old_copy_of_the_state_stops_no_restore(begin, monkeypatch):
+    user = begin(members=1)
+    (old,) = user.site.home.glob("backups/*/*.state")
+    ca, get = protect(user), DirectoryStore.get
+
+    def failing(store, name):
+        if name.endswith(old.name):
+            raise StoreFailed(store.url, "Input/output error.")
+        return get(store, name)
+
+    lose_site(user)
+    monkeypatch.setattr(DirectoryStore, "get", failing)
+    restore(user, ca)

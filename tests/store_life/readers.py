@@ -113,7 +113,7 @@ def check_drill(life):
 
 
 def check_verify(life, stores):
-    ended = life.run(f"backup verify {life.option_for(stores)} -o json")
+    ended = life.run(f"backup verify --all-copies {life.option_for(stores)} -o json")
     entries = ended.document if ended.out.startswith("[") else []
     verdicts = {(os.path.basename(x["store"]), x["name"]): x for x in entries}
     has_damage = False

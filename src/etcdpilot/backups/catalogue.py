@@ -3,8 +3,8 @@ written last: a snapshot without one is incomplete, and is ignored.
 
 prod/20260131T235959Z-1234-0a1b2c3d.db
 prod/20260131T235959Z-1234-0a1b2c3d.json
-prod/20260131T235959Z-1234-0a1b2c3d.state   with a recovery key: the state directory, encrypted
-prod/20260131T235959Z-1234-0a1b2c3d.v0001.state   the same after a later change
+prod/20260131T235959Z-1234-0a1b2c3d.v0000-4e5f6a7b.state   the state, for the recovery key;
+    with a number and the start of its SHA-256. Earlier releases wrote only `.state`
 prod/20260131T235959Z-1234-0a1b2c3d.damaged   a check has found the backup damaged
 prod/20260131T235959Z-1234-0a1b2c3d.lost   the user has accepted that
 prod/20260131T235959Z-1234-0a1b2c3d.v2.jsonl   an export of the v2 keys, if that API is on

@@ -140,14 +140,14 @@ class Attribution:
         parallel = {timeline_of(each) for each in manifests if newest and each.taken_at < newest}
         return related - parallel - self.own.timelines.keys()
 
-    def require_newest_timeline(self, manifests: Collection[Manifest], url: str) -> None:
+    def require_newest_timeline(self, manifests: Collection[Manifest]) -> None:
         """Refuse `latest` if the lineage was restored after this copy of the state was made."""
         if self.requested or not any(map(self.own.owns, manifests)):
             return
         if self.later_timelines(manifests):
             name = next(iter(self.own.timelines))
             raise UnclearLineage(
-                f"{url} has newer backups, from a restore that this state does not know. Nothing was changed.",
+                "The store has newer backups, from a restore that this state does not know. Nothing was changed.",
                 why="The state may be an outdated copy.",
                 remedy=Remedy(
                     f"Add --lineage {name} to use the newest, or name a backup:",
@@ -155,16 +155,16 @@ class Attribution:
                 ),
             )
 
-    def require_one(self, selected: Collection[str], stored: Iterable[str], url: str) -> None:
+    def require_one(self, selected: Collection[str], stored: Iterable[str]) -> None:
         """Refuse to choose among these timelines if all are foreign, or of several clusters."""
         names = sorted({self.lineage_of(each) for each in selected or stored})
         named = {self.lineages[each] for each in selected if each in self.lineages}
         advice = "Add --lineage ID to say which one you mean."
         if names and not selected:
-            what = f"{url} has this only from another cluster with the same name."
+            what = "The store has this only from another cluster with the same name."
             advice += " For a restore, --of-another-cluster does too." if len(names) == 1 else ""
         elif len(named) > 1 and not self.is_certain:
-            what = f"{url} has backups of several clusters with this name."
+            what = "The store has backups of several clusters with this name."
         else:
             return
         raise UnclearLineage(

@@ -275,8 +275,8 @@ async def backup_named(word: str, store: SnapshotStore, cluster: str) -> tuple[s
             raise await _no_such_backup(name, store, cluster)
         return name, stored
     stored = await backups(store, cluster)
-    require_own(stored, store.url)
-    stored.attribution.require_newest_timeline(stored.manifests, store.url)
+    require_own(stored)
+    stored.attribution.require_newest_timeline(stored.manifests)
     if stored.latest is None:
         raise NoBackup(
             f"There is no backup of {cluster} in {store.url}.",
@@ -286,6 +286,6 @@ async def backup_named(word: str, store: SnapshotStore, cluster: str) -> tuple[s
     return stored.latest, stored
 
 
-def require_own(stored: StoredBackups, url: str) -> None:
+def require_own(stored: StoredBackups) -> None:
     own = set(map(timeline_of, stored.own))
-    stored.attribution.require_one(own, map(timeline_of, stored.manifests), url)
+    stored.attribution.require_one(own, map(timeline_of, stored.manifests))

@@ -41,6 +41,8 @@ from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
+tell = partial(say, err=True)
+
 
 @click.command()
 @shared(FILE, OUTPUT)
@@ -115,6 +117,7 @@ def restore(
     )
     from etcdpilot.workflows.backup.restore_plans import RestoreOptions
     from etcdpilot.workflows.change.execute import execute
+    from etcdpilot.workflows.state.lost_site import warn_of_other_cas
 
     select_target = partial(select_cluster, into, None) if into else call.select_cluster
 
@@ -126,12 +129,14 @@ def restore(
         await execute(target.file, target.state, change, terminal)
 
     async def restore_named(word: str) -> None:
-        if of_another and not into and not REQUESTED.get():
-            REQUESTED.set(ANOTHER_CLUSTER)
+        REQUESTED.set(REQUESTED.get() or (ANOTHER_CLUSTER if of_another and not into else ""))
         finder = Finder(call.file, call.state, url)
         async with snapshot_or_moment(finder, word, moment, ignore_hash=ignore_hash) as found:
             if word == "latest" and not into and (advice := later_recording(finder, found)):
-                say(advice, err=True)
+                tell(advice)
+            if not into and not (word and is_path(word)):
+                command = restore_command(url, word, moment)
+                await warn_of_other_cas(chosen, finder.where.store, word, command, tell)
             if found.manifest is not None and moment is None and call.prints_text:
                 say(backup_text(found.name, found.manifest, datetime.now(UTC)))
             terms = terms_for(
@@ -185,19 +190,21 @@ def prepare_state(
     """Bring back the state of a lost site, or check that `latest` means the right cluster."""
     from etcdpilot.workflows.state import lost_site, take_over
 
-    tell = partial(say, err=True)
-    again = Command("restore {}", [word] if word else [], again=True).option("--store", url)
-    if moment is not None:
-        again = again.option("--at", moment.words).option("--revision", moment.revision or None)
     if asyncio.run(lost_site.is_site_lost(cluster)):
-        public = cluster.wanted.backup.recovery_key if cluster.wanted.backup else ""
-        private = given_recovery_key(public) if public and is_wanted else ""
+        private = given_recovery_key(cluster.wanted) if is_wanted else ""
         decide = partial(believes, is_trusted=is_trusted)
-        again = again.plus("{}", key_options())
+        again = replace(restore_command(url, word, moment).plus("{}", key_options()), again=True)
         request = take_over.StateRequest(private, again, decide, tell, word)
         asyncio.run(lost_site.recover_state(cluster, request, url))
     elif word == "latest" or (moment and not moment.time and not moment.revision):
         asyncio.run(lost_site.check_predecessor(cluster, url, tell))
+
+
+def restore_command(url: str | None, word: str, moment: PastMoment | None) -> Command:
+    command = Command("restore {}", [word] if word else []).option("--store", url)
+    if moment is not None:
+        command = command.option("--at", moment.words).option("--revision", moment.revision or None)
+    return command
 
 
 def source_state(call: Invocation) -> Path | None:

@@ -14,6 +14,7 @@ from etcdpilot.console.text import wrapped
 from etcdpilot.files.user_files import read_text
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import DECRYPTION_KEY
+from etcdpilot.model.spec.cluster import ClusterSpec
 
 PASSPHRASE = "ETCDPILOT_PASSPHRASE"
 TRUST_STATE_COPY = click.option(
@@ -30,12 +31,14 @@ def believes(doubt: str, *, is_trusted: bool) -> bool:
     return ask("Use its CAs and passwords anyway?")
 
 
-def given_recovery_key(public: str) -> str:
+def given_recovery_key(wanted: ClusterSpec) -> str:
     """Return the private key if the user has given it. The keys may be only for the backups."""
     from etcdpilot.state.sealed_copy import is_for_age, needs_passphrase
     from etcdpilot.workflows.context.shared_places import key_files
     from etcdpilot.workflows.state.state_copies import recovery_key
 
+    if wanted.backup is None or not (public := wanted.backup.recovery_key):
+        return ""
     if needs_passphrase(public) and (PASSPHRASE in os.environ or sys.stdin.isatty()):
         return recovery_key(public, None, passphrase)
     for file in key_files():
@@ -44,6 +47,8 @@ def given_recovery_key(public: str) -> str:
             # The copies may be for an earlier recovery key.
             texts = (read_text(Path(each), DECRYPTION_KEY) for each in key_files())
             return "\n".join(texts) if is_for_age(public) else private
+    if key_files() and not wanted.backup.keys.encrypt_to and wanted.state is None:
+        recovery_key(public, key_files()[0], passphrase)  # it has no other use: raise its fault
     return ""
 
 

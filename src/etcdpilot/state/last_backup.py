@@ -32,7 +32,7 @@ def note_damage(state: StateFolder, findings: dict[str, str]) -> None:
 
 def noted_backups(state: StateFolder, url: str, prefix: str) -> set[str]:
     """Name what this machine expects in the store at `url`."""
-    places = list(state.read(DAMAGED_COPIES))
+    places = [each for each in state.read(DAMAGED_COPIES) if not each.endswith(".state")]
     if newest := state.read(LAST_BACKUP):
         places.append(newest.where.rpartition(".db")[0])
     return {x.removeprefix(f"{url}/") for x in places if x.startswith(f"{url}/{prefix}")}

@@ -156,7 +156,7 @@ def test_a_new_clone_reads_the_shared_state_and_the_segments_of_a_release(folder
 
     assert "rotate-ca" in team.run("state history")
     assert "etcd-0" in team.run("journal")
-    verified = json.loads(team.run("-o json backup verify"))
+    verified = json.loads(team.run("-o json backup verify --all-copies"))
     assert [each["kind"] for each in verified] == ["snapshot", "chain"]
     listed = json.loads(team.run("-o json backup list"))
     assert len(listed["periods"]) == 1 and not listed["stream_problems"]

@@ -142,8 +142,26 @@ def test_a_lost_store_is_reported_and_filled_again(cluster, store):
     assert is_reported(cluster)
     follow(cluster, advice)
     assert not is_reported(cluster)
-    copies = cluster.run("backup", "verify", "--store", store, "-o", "json").document
+    copies = cluster.run(
+        "backup", "verify", "--store", store, "--all-copies", "-o", "json"
+    ).document
     assert [each["kind"] for each in copies if each["sound"]] == ["snapshot"] * 3 + ["chain"]
+
+
+def test_scripts_get_one_entry_for_each_backup(cluster):
+    damage(cluster, "second", "snapshot", "changed")
+    for names, sound in (((), [True, False]), (("latest",), [False])):
+        entries = cluster.run("backup", "verify", *names, "-o", "json", code=1).document
+        assert [each["sound"] for each in entries] == sound
+
+
+def test_a_lost_store_has_no_intact_chain(cluster):
+    shutil.rmtree(cluster.path / "first")
+    (cluster.state / "recording.json").unlink()
+    for segment in cluster.path.glob("second/dev.stream/*/*.seg"):
+        segment.write_bytes(b"cut")
+    entries = cluster.run("backup", "verify", "--all-copies", "-o", "json", code=1).document
+    assert [each["sound"] for each in entries if each["kind"] == "chain"] == [False]
 
 
 def test_a_cut_copy_holds_up_no_later_one(cluster):

@@ -39,7 +39,7 @@ def test_a_successor_is_told_from_a_restore_although_older_backups_name_no_linea
         later = replace(
             lost, cluster_id=2, lineage=lineage, revision=revision, taken_at=START + timedelta(1)
         )
-        Attribution.of(Lineage(), (lost, later)).require_one({"1", "2"}, (), "store")
+        Attribution.of(Lineage(), (lost, later)).require_one({"1", "2"}, ())
 
     require_one(2_000_000_000)
     with pytest.raises(UnclearLineage):

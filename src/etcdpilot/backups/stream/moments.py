@@ -50,12 +50,12 @@ async def locate(chains: Chains, moment: PastMoment) -> Located:
     stored, every = await chains.judged()
     found = [each for each in every if each.is_selected(stored.attribution)]
     timelines = [each.cluster_id for each in found]
-    stored.attribution.require_one(timelines, (x.cluster_id for x in every), chains.store.url)
+    stored.attribution.require_one(timelines, (x.cluster_id for x in every))
     located: Located | None
     if moment.revision:
         located = at_revision(begun_by(found, moment.time), moment.revision)
     elif moment.time is None:
-        stored.attribution.require_newest_timeline(stored.manifests, chains.store.url)
+        stored.attribution.require_newest_timeline(stored.manifests)
         located = at_end(found)
     else:
         located = await at_time(chains, found, moment.time)

@@ -45,6 +45,7 @@ if TYPE_CHECKING:
     is_flag=True,
     help="Replace damaged files from the other store. Give up those without a sound copy, if a newer backup is sound.",
 )
+@click.option("--all-copies", is_flag=True, help="In JSON, list each store's copies and chains.")
 def verify(
     call: Invocation,
     url: str | None,
@@ -52,6 +53,7 @@ def verify(
     live: bool,
     cluster_id: str | None,
     repair: bool,
+    all_copies: bool,
 ) -> None:
     """Verify backups, without etcd. Without a name, verify all backups and recorded changes in both
     stores. Exits with 1 if a copy is damaged, missing or cannot be read, or if there is no backup.
@@ -66,7 +68,8 @@ def verify(
         x for name in names or ("",) for x in asyncio.run(check(finder, name, examine, repair))
     ]
     if call.wants_json:
-        click.echo(documents.dump([views.checked_document(each) for each in copies]))
+        listed = copies if all_copies else worst_copies(copies)
+        click.echo(documents.dump([views.checked_document(each) for each in listed]))
     elif copies:
         click.echo(views.checked_text(copies))
     if not copies:
@@ -77,6 +80,15 @@ def verify(
         is_known = settings and finder.where.store.url in (x.store for x in settings.stores)
         click.echo(shown(repair_advice(None if is_known else url, *key_options())), err=True)
     sys.exit(0 if copies and all(each.verdict.sound or each.given_up for each in copies) else 1)
+
+
+def worst_copies(copies: list[CheckedCopy]) -> list[CheckedCopy]:
+    """Keep one entry for each backup, which scripts rely on, and for whatever else has a fault."""
+    worst: dict[str, CheckedCopy] = {}
+    for copy in copies:
+        if worst.setdefault(copy.name, copy).verdict.sound and not copy.verdict.sound:
+            worst[copy.name] = copy
+    return [each for each in worst.values() if each.kind == "snapshot" or not each.verdict.sound]
 
 
 async def check(finder: Finder, name: str, examine: Examiner, repair: bool) -> list[CheckedCopy]:

@@ -260,7 +260,7 @@ async def prune(
     kept_names = {each.manifest.name for each in staying}
     if delete and copy_state and len(staying) < len(own) and not stored.attribution.requested:
         with suppress(HostFailed):  # a full store must still be pruned
-            await copy_state(store, own[-1])  # only the recovery key could check the copy there
+            await copy_state(store, own[-1])  # the copy there may be damaged
     gone, only_hidden, chains = [], False, chains_in(store, cluster, root)
     expired = await expired_segments(chains, now - (stream or StreamSpec()).keep)
     if delete and not await delete_segments(chains, expired.segments):

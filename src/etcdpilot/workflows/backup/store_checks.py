@@ -15,14 +15,16 @@ from etcdpilot.backups.second_store import repair_backup
 from etcdpilot.backups.store_check import ChainCopy, CheckedCopy, Examiner, check_backup, unreadable
 from etcdpilot.backups.stream.mirror import repair_segment
 from etcdpilot.backups.verification import backup_named, require_own
-from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.libs.snapshot.values import Fault, FaultKind, Manifest, Verdict
 from etcdpilot.model.spec.backups import StreamSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.planning.commands.retention import kept
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.last_backup import forget_backup, note_damage
-from etcdpilot.state.records import DAMAGED_COPIES
+from etcdpilot.state.record_types import file_record
+from etcdpilot.state.records import DAMAGED_COPIES, IDENTITY
 from etcdpilot.workflows.backup.backups import record_sound
+from etcdpilot.workflows.change.state_in_backups import read_copy
 from etcdpilot.workflows.context.recorded_changes import chains_in
 
 
@@ -52,7 +54,7 @@ class StoreCheck:
         cluster, settings = self.wanted.name, self.wanted.backup
         stored, chains = await chains_in(self.store, cluster, self.root).own()
         if not stored.names and not chains:
-            require_own(stored, self.store.url)
+            require_own(stored)
         stream = (settings.stream if settings else None) or StreamSpec()
         keep_since = datetime.now(UTC) - stream.keep
         if chains and chains[-1].stretches:  # the newest stretch is never pruned
@@ -69,9 +71,27 @@ class StoreCheck:
                 for name in sorted(self._expected(stored, store) | bases)
             ]
             copies += snapshots
-            copies += [await each.check(snapshots, marks=not REQUESTED.get()) for each in recorded]
+            for chain in recorded:
+                checked = await chain.check(snapshots, marks=not REQUESTED.get())
+                copies += [checked] if chain.present or checked.damaged else []
+            copies += await self._state_damage(store, stored.by_store[store])
         self._note(stored, copies, is_complete=True)
         return [*copies, *self._failed_stores()]
+
+    async def _state_damage(self, store: SnapshotStore, alone: StoredBackups) -> list[CheckedCopy]:
+        """Check the newest copy of the state. Older ones may have former CAs."""
+        own, settings = tuple(alone.names), self.wanted.backup
+        names = [each for each in alone.files if each.endswith(".state") and each.startswith(own)]
+        has_state = not REQUESTED.get() and StateFolder(self.root).read(file_record(IDENTITY.name))
+        is_expected = (settings and settings.recovery_key) if has_state else names
+        if not alone.own or not is_expected:
+            return []
+        name = max(names, default=alone.own[-1].state_name)
+        if await read_copy(store, name):
+            return []
+        kind = FaultKind.CHANGED if names else FaultKind.MISSING
+        fault = Fault(kind, "this store has no intact copy of the present state, with the CA keys")
+        return [CheckedCopy(name, Verdict((fault,)), store, "state", (name,))]
 
     async def repair(self) -> list[CheckedCopy]:
         before = await self.everything()
@@ -102,6 +122,8 @@ class StoreCheck:
         newest = next((each for each in stored.sound if each.name == stored.latest), None)
         if newest is None or (chains and chains[-1].has_loss_after(newest.taken_at)):
             return list(copies)
+        states = [each for each in copies if each.kind == "state"]  # a new backup replaces them
+        copies = [each for each in copies if each not in states]
         for copy in copies:
             for name in copy.damaged if copy.needs_repair else ():
                 assert copy.store is not None
@@ -109,7 +131,7 @@ class StoreCheck:
                     await copy.store.put(name + GIVEN_UP, b"No store has a sound copy.\n")
         accepted = [replace(each, given_up=bool(each.damaged)) for each in copies]
         self._note(stored, accepted)
-        return accepted
+        return accepted + states
 
     def _expected(self, stored: StoredBackups, store: SnapshotStore) -> set[str]:
         """Name the backups that a store must have. It may lack what `keep` deletes, what is older

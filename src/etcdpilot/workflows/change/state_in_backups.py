@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from contextlib import suppress
-from itertools import count
+from hashlib import sha256
 from pathlib import Path
 
 from etcdpilot.backups.catalogue import state_copies_of
-from etcdpilot.backups.interface import NAME, AlreadyThere, SnapshotStore, StoredFile
+from etcdpilot.backups.interface import SnapshotStore, StoreFailed, read_all
 from etcdpilot.backups.verification import backups
 from etcdpilot.libs.snapshot.values import Manifest
-from etcdpilot.model.errors import Busy, EtcdpilotError
+from etcdpilot.model.errors import Busy, EtcdpilotError, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.store_errors import StateUnavailable
 from etcdpilot.observing.clock import SystemClock
@@ -23,6 +24,7 @@ from etcdpilot.workflows.context.backup_stores import open_with_login
 
 LARGEST = 64 * 2**20
 STORE_SECONDS = 20.0
+NUMBER_AND_DIGEST = re.compile(r"\.v(\d{4,9})-([0-9a-f]{8})\.state$")
 
 
 async def keep_state_copy(
@@ -65,13 +67,15 @@ async def renew_state_copy(wanted: ClusterSpec, state: StateFolder) -> None:
 
 async def add_copy(store: SnapshotStore, manifest: Manifest, copy: bytes) -> None:
     """Store it under a new name, because an earlier copy may have keys that this state has lost."""
-    for number in count(len(await state_copies_of(store, manifest.name))):
-        name = f"{manifest.name}.v{number:04d}.state" if number else manifest.state_name
-        with suppress(AlreadyThere):
-            return await store.put(name, copy)
+    earlier = map(NUMBER_AND_DIGEST.search, await state_copies_of(store, manifest.name))
+    number = max((int(each[1]) + 1 for each in earlier if each), default=0)
+    await store.put(f"{manifest.name}.v{number:04d}-{sha256(copy).hexdigest()[:8]}.state", copy)
 
 
-def may_be_a_copy(file: StoredFile) -> bool:
-    """Others may be able to write to the store."""
-    is_named_so = file.name.endswith(".state") and NAME.fullmatch(file.name) is not None
-    return is_named_so and file.size <= LARGEST
+async def read_copy(store: SnapshotStore, name: str) -> bytes:
+    """Return nothing if it is unreadable, or lacks the digest in its name. This needs no key."""
+    with suppress(StoreFailed, SpecError):
+        copy, named = await read_all(store, name, LARGEST), NUMBER_AND_DIGEST.search(name)
+        if not named or sha256(copy).hexdigest().startswith(named[2]):
+            return copy
+    return b""

@@ -16,7 +16,7 @@ from etcdpilot.backups.stream.protection import SegmentKeys
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.spec.backups import StoreSpec
+from etcdpilot.model.spec.backups import BackupSpec, StoreSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.state.sealed_copy import needs_passphrase
 from etcdpilot.workflows.context.backup_stores import open_with_login, store_of
@@ -58,11 +58,15 @@ class StoreSurvey:
         if not self.stores or self.wanted.backup is None:
             return Remedy(*self.unknown)
         restore = Command("restore --at latest") if self.has_changes else Command("restore latest")
-        public = self.wanted.backup.recovery_key
-        if self.wanted.backup.keys.encrypt_to or (public and not needs_passphrase(public)):
-            restore = restore.plus("--decrypt-with FILE")
+        restore = with_key(restore, self.wanted.backup)
         found = f"{self.stores[0].url} has backups of {self.wanted.name}."
         return Remedy(f"{found} If that cluster was lost, restore it:", restore)
+
+
+def with_key(restore: Command, settings: BackupSpec) -> Command:
+    public = settings.recovery_key
+    needs_file = settings.keys.encrypt_to or (public and not needs_passphrase(public))
+    return restore.plus("--decrypt-with FILE") if needs_file else restore
 
 
 async def survey_stores(

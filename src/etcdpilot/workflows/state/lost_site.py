@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from etcdpilot.backups.catalogue import backups, is_foreign
+from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.backups.lineage import REQUESTED, UnclearLineage, timeline_of
-from etcdpilot.backups.verification import backups
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import SpecError
@@ -18,10 +19,11 @@ from etcdpilot.state.restores import unfinished
 from etcdpilot.workflows.change.returned_members import HOST_SECONDS
 from etcdpilot.workflows.change.state_in_backups import STORE_SECONDS
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
-from etcdpilot.workflows.context.store_survey import survey_stores
+from etcdpilot.workflows.context.store_survey import survey_stores, with_key
 from etcdpilot.workflows.state import take_over
 from etcdpilot.workflows.state.take_over import NoStateCopy, StateRequest, has_lost_shared_state
 
+Teller = Callable[[Advice], None]
 AGAIN = Command("restore", again=True)
 
 
@@ -69,11 +71,25 @@ async def recover_state(cluster: SelectedCluster, request: StateRequest, url: st
         request.tell("! To restore the recorded changes too: " + Command("restore --at latest"))
 
 
+async def warn_of_other_cas(
+    cluster: SelectedCluster, store: SnapshotStore, word: str, again: Command, tell: Teller
+) -> None:
+    """Say how to get the CAs too, if a restore is from another cluster whose state is stored."""
+    wanted = cluster.wanted
+    if not (wanted.issues_certificates and wanted.backup and wanted.backup.recovery_key):
+        return
+    stored = await backups(store, wanted.name)
+    meant = [x for x in stored.manifests if x.name.partition("/")[2] in word] or stored.own
+    names = tuple(each.name for each in meant)
+    has_state = any(each.endswith(".state") and each.startswith(names) for each in stored.files)
+    if has_state and all(is_foreign(store, each) for each in meant):
+        again = with_key(again.option("--lineage", timeline_of(meant[-1])), wanted.backup)
+        tell("! This cluster keeps its own CAs, so the other one's clients need new certificates.")
+        tell(Remedy("  If that one was lost, restore it with its CAs:", Command("destroy"), again))
+
+
 async def check_predecessor(
-    cluster: SelectedCluster,
-    url: str | None,
-    tell: Callable[[Advice], None],
-    again: Command = AGAIN,
+    cluster: SelectedCluster, url: str | None, tell: Teller, again: Command = AGAIN
 ) -> None:
     """Before `latest` is restored, name a cluster that has ended before this one began. Refuse if
     this one is empty: it was probably built by mistake, after the loss of the other."""

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from etcdpilot.backups.catalogue import list_backups
-from etcdpilot.backups.interface import SnapshotStore, read_all
+from etcdpilot.backups.interface import NAME, SnapshotStore
 from etcdpilot.backups.lineage import REQUESTED, Attribution, Lineage, timeline_of
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Advice, Command, Remedy
@@ -39,7 +39,7 @@ from etcdpilot.state.shared_store import RecordVault
 from etcdpilot.state.shelf import DirectoryShelf
 from etcdpilot.state.vault import BEGUN
 from etcdpilot.workflows.change.cluster_lock import hosts_locked, keep_findings
-from etcdpilot.workflows.change.state_in_backups import LARGEST, may_be_a_copy, renew_state_copy
+from etcdpilot.workflows.change.state_in_backups import read_copy, renew_state_copy
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
 from etcdpilot.workflows.state.records_from_hosts import catch_up, trusted_by_members
 from etcdpilot.workflows.state.share import share, shared_records
@@ -78,15 +78,17 @@ async def fetch_state(
     with suppress(SpecError):  # no host has a CA
         trusted = () if is_site_lost else await trusted_by_members(wanted)
     copies = [each for store in stores for each in await stored_copies(store, wanted.name)]
+    own: list[Manifest] = []
     if REQUESTED.get() or not trusted:
-        copies = await of_one_lineage(copies, stores, wanted.name, request.backup)
+        own, foreign = await split_by_lineage(stores, wanted.name, request.backup)
+        copies = [(name, copy) for name, copy in copies if not name.startswith(foreign)]
     if not copies:
         raise NoStateCopy(
             f"There is no copy of the state directory of {wanted.name} in {stores[0].url}.",
             why="Backups contain one only if `backup: {recovery-key: …}` was in the cluster file when they were taken.",
         )
     if is_site_lost or (wanted.encrypted and not trusted):
-        name, found = believed_copy(copies, wanted, request)
+        name, found = believed_copy(copies, present_signers(wanted, own), request)
         found = without_hosts(found)
     else:
         operator = ROOT if wanted.tls.issuer.issues_here else ""
@@ -98,15 +100,22 @@ async def fetch_state(
     return name
 
 
+def present_signers(wanted: ClusterSpec, manifests: Sequence[Manifest]) -> tuple[str, ...]:
+    """Leave out a key that `backup sign` has replaced: its copies would bring it back into use."""
+    listed = wanted.backup.keys.signed_by if wanted.backup else ()
+    used = {each.signature.key for each in manifests if each.signature}
+    return () if used and used.isdisjoint(listed) else listed
+
+
 def believed_copy(
-    copies: Sequence[tuple[str, bytes]], wanted: ClusterSpec, request: StateRequest
+    copies: Sequence[tuple[str, bytes]], signers: tuple[str, ...], request: StateRequest
 ) -> tuple[str, dict[str, bytes]]:
     """Return the newest signed copy. Without one, the user must vouch for the newest."""
-    signers = wanted.backup.keys.signed_by if wanted.backup else ()
     signed = [each for each in copies if is_signed_copy(each[1], request.private, signers)]
     name, found = newest_of_cluster(signed or copies, request.private)
     if (last := max(copies)[0]) != name:
         request.tell(f"! The later {last} is damaged, outdated, or not signed by a trusted key.")
+        request.tell("  If the CAs or passwords were changed in between, the former ones return.")
     what = f"No key in `backup.signed-by` has signed {name}."
     why = "Whoever can write to the store could have forged this copy of the state, with its CAs."
     if signed or request.believes(f"{what} {why}"):
@@ -144,10 +153,10 @@ def share_again(cluster: SelectedCluster, tell: Callable[[Advice], None]) -> Non
             tell(f"! The shared state begins anew. Commit `state.signed-by` in {cluster.file}.")
 
 
-async def of_one_lineage(
-    copies: list[tuple[str, bytes]], stores: Sequence[SnapshotStore], cluster: str, backup: str
-) -> list[tuple[str, bytes]]:
-    """Leave out the copies of other clusters. The state here may be outdated, so it is ignored."""
+async def split_by_lineage(
+    stores: Sequence[SnapshotStore], cluster: str, backup: str
+) -> tuple[list[Manifest], tuple[str, ...]]:
+    """Return one cluster's backups, and the others' names. The state here may be outdated."""
     manifests: list[Manifest] = []
     for store in stores:
         store.keyring = replace(store.keyring, state=None)
@@ -156,9 +165,9 @@ async def of_one_lineage(
     if named := [each for each in manifests if each.name.partition("/")[2] in backup]:
         attribution = replace(attribution, requested=timeline_of(named[0]))
     selected = {timeline_of(each) for each in manifests if attribution.selects_backup(each)}
-    attribution.require_one(selected, map(timeline_of, manifests), stores[0].url)
+    attribution.require_one(selected, map(timeline_of, manifests))
     foreign = tuple(each.name for each in manifests if timeline_of(each) not in selected)
-    return [(name, copy) for name, copy in copies if not name.startswith(foreign)]
+    return [each for each in manifests if timeline_of(each) in selected], foreign
 
 
 def require_no_shared_state(cluster: SelectedCluster) -> None:
@@ -200,10 +209,10 @@ async def stored_copies(store: SnapshotStore, cluster: str) -> list[tuple[str, b
 
     async def read(name: str) -> tuple[str, bytes]:
         async with gate:
-            return name, await read_all(store, name, LARGEST)
+            return name, await read_copy(store, name)
 
-    names = [each.name for each in await store.list(f"{cluster}/") if may_be_a_copy(each)]
-    return await asyncio.gather(*map(read, names))
+    names = [each.name for each in await store.list(f"{cluster}/") if NAME.fullmatch(each.name)]
+    return await asyncio.gather(*(read(name) for name in names if name.endswith(".state")))
 
 
 def newest_of_cluster(
