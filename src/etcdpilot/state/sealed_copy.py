@@ -5,8 +5,7 @@ needs the private key, which is a file, or is derived from a passphrase.
 
 A copy for a key of age or SSH is a plain file of age. Keys from a passphrase, and those of earlier
 releases, use HPKE (RFC 9180). The first line of such a copy names the format and the generation of
-the machine that made it, so that copies of a machine that was replaced are recognised. It is
-authenticated.
+the machine that made it. It is authenticated.
 """
 
 from __future__ import annotations
@@ -14,9 +13,7 @@ from __future__ import annotations
 import base64
 import json
 import os
-import re
 from contextlib import suppress
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.archives.formats import is_age
@@ -25,7 +22,6 @@ from etcdpilot.model.advice import mention
 from etcdpilot.model.errors import SpecError
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import BLOCKS, ROUNDS, SIGNATURE, files_of, payload_of
-from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.records import BACKUP_SIGNING, CONTROLLER
 
 if TYPE_CHECKING:
@@ -33,7 +29,6 @@ if TYPE_CHECKING:
     from cryptography.hazmat.primitives.hpke import Suite
 
 MAGIC = b"etcdpilot state for a key 1 "
-HEAD = re.compile(rb"%b([0-9]{1,12})\n" % MAGIC)
 PURPOSE = "etcdpilot/state-copy/1"
 SALT, KEY = 16, 32
 OTHER_KEY = "This key does not belong to the recovery key in the cluster file."
@@ -121,17 +116,6 @@ def seal_state(state: StateFolder, public: str) -> bytes:
     head = MAGIC + str(state.read(CONTROLLER).generation).encode() + b"\n"
     key = X25519PublicKey.from_public_bytes(base64.b64decode(public)[:KEY])
     return head + suite().encrypt(payload, key, info=head)
-
-
-def generation_of(copy: bytes, private: str = "") -> int:
-    """Of the machine that made the copy; -1 for another file, or one that needs another key."""
-    if head := HEAD.match(copy):
-        return int(head[1])
-    try:
-        files = files_of(_age_payload(copy, private) or b"", "")
-    except SpecError:
-        return -1
-    return CONTROLLER.value_of(files.get(CONTROLLER.name), RecordPlaces(Path())).generation
 
 
 def open_copy(copy: bytes, private: str, where: str) -> dict[str, bytes]:

@@ -23,7 +23,7 @@ from etcdpilot.pki.authority import make_authority
 from etcdpilot.state.controller import begin_generation
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.records import AUTHORITIES
-from etcdpilot.state.sealed_copy import generation_of, key_of_passphrase, seal_state
+from etcdpilot.state.sealed_copy import key_of_passphrase, seal_state
 from etcdpilot.workflows.context import cluster_context, cluster_file
 from lab.crash_injection import WITH_CRASH, later
 from tests.etcd_versions import usual_lines
@@ -278,7 +278,6 @@ def forge_a_copy(dev: Folder) -> None:
     begin_generation(writing(forged), 0, now)  # so that it is the newest copy
     assert wanted.backup is not None
     copy = seal_state(forged, wanted.backup.recovery_key)
-    assert generation_of(copy) > 0
     (dev.path / "store" / "dev" / "forged.state").write_bytes(copy)
 
 

@@ -54,7 +54,6 @@ from etcdpilot.state.schedules import (
 from etcdpilot.workflows.backup.backup_schedule import collect
 from etcdpilot.workflows.backup.backups import Pruned
 from etcdpilot.workflows.backup.store_checks import StoreCheck
-from etcdpilot.workflows.change import state_in_backups
 from etcdpilot.workflows.change.status import known_backups
 from etcdpilot.workflows.timers import systemd_timer
 from tests.doubles.simulated_cluster import SimulatedCluster
@@ -181,7 +180,9 @@ async def test_collected_backups_contain_the_state_directory_and_may_be_older_th
     )
     collect_one = AsyncMock(return_value=Saved(MANIFEST, ""))
     monkeypatch.setattr(host_snapshots, "collect_one", collect_one)
-    monkeypatch.setattr(state_in_backups, "keep_state_copy", AsyncMock(return_value="no copy"))
+    monkeypatch.setattr(
+        "etcdpilot.workflows.backup.backups.keep_state_copy", AsyncMock(return_value="no copy")
+    )
     monkeypatch.setattr(
         "etcdpilot.etcd.v2_api.v2_store_of", AsyncMock(return_value=V2Store.HAS_KEYS)
     )

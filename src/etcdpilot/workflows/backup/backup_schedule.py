@@ -5,8 +5,18 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from etcdpilot.backups.catalogue import backups
+from etcdpilot.backups.host_snapshots import (
+    NotKept,
+    collect_one,
+    find,
+    former_at,
+    not_collected,
+    why_overdue,
+)
+from etcdpilot.backups.interface import SnapshotStore
+from etcdpilot.backups.save import Saved
 from etcdpilot.clusterfile.edit import remove_schedule, set_backup, set_value
 from etcdpilot.files.user_files import read_text
 from etcdpilot.libs.yaml_text import Setting, read_document
@@ -14,29 +24,29 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed, SpecError
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.backups import DAILY, interval_of, plain_schedule
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.observing.recorded_state import remember_identity
+from etcdpilot.planning.converge.schedule import schedule_plan, unschedule_plan
 from etcdpilot.rendering.schedule import member_schedule, on_members, timer_unit
+from etcdpilot.state.directory import LockedState
 from etcdpilot.state.records import FORMER, SCHEDULES
 from etcdpilot.state.schedules import has_timer, note_members
+from etcdpilot.workflows.backup.backups import (
+    completed,
+    note_verified,
+    with_signer,
+    with_warnings,
+)
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.change.edited_file import replace_text
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, CurrentFile, Edit, Goal
 from etcdpilot.workflows.context import cluster_file
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
-
-if TYPE_CHECKING:
-    from etcdpilot.backups.host_snapshots import NotKept
-    from etcdpilot.backups.interface import SnapshotStore
-    from etcdpilot.backups.save import Saved
-    from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.state.directory import LockedState
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 
 async def schedule_on_members(context: ClusterContext, *, remove: bool = False) -> Plan:
     """The plan that installs timers for backups on the hosts, or removes them."""
-    from etcdpilot.planning.converge.schedule import schedule_plan, unschedule_plan
-
     wanted = context.wanted
     schedule = {each.name: member_schedule(wanted, each) for each in wanted.members}
     inputs = await planning_input.look(context, remember_identity(context.identity), schedule)
@@ -106,23 +116,6 @@ async def has_access_control(context: ClusterContext) -> bool:
 
 async def collect(context: ClusterContext, store: SnapshotStore) -> AsyncIterator[Saved | NotKept]:
     """Verify and store all snapshots of the timers on the hosts that are not in the store yet."""
-    from etcdpilot.backups.host_snapshots import (
-        NotKept,
-        collect_one,
-        find,
-        former_at,
-        not_collected,
-        why_overdue,
-    )
-    from etcdpilot.backups.save import Saved
-    from etcdpilot.backups.verification import backups
-    from etcdpilot.workflows.backup.backups import (
-        completed,
-        note_verified,
-        with_signer,
-        with_warnings,
-    )
-
     wanted = on_members(context.wanted)
     stored = await backups(store, context.wanted.name)
     foreign = {(each.taken_at, each.sha256) for each in stored.foreign}

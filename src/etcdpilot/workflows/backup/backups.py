@@ -28,6 +28,7 @@ from etcdpilot.backups.source import choose_source
 from etcdpilot.backups.stream.chain_retention import delete_segments, expired_segments
 from etcdpilot.backups.v2_keys import v2_exporter
 from etcdpilot.backups.verification import is_as_saved
+from etcdpilot.etcd.v2_api import v2_store_of
 from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
@@ -39,6 +40,7 @@ from etcdpilot.model.etcd.v2_api import REMOVED, V2Store
 from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.spec.backups import LastBackup, StreamSpec
 from etcdpilot.model.spec.cluster import Automatic, ClusterSpec
+from etcdpilot.model.state.generations import Outdatedness
 from etcdpilot.model.state.restore_record import V2_ELSEWHERE, V2_IS_MISSING, V2_IS_NOT_SAVED
 from etcdpilot.planning.commands.retention import Kept, displacing, kept
 from etcdpilot.state.directory import StateFolder, state_home
@@ -47,6 +49,8 @@ from etcdpilot.state.places import DRILL
 from etcdpilot.state.records import SAVED_CLUSTER
 from etcdpilot.state.restores import unfinished
 from etcdpilot.state.schedules import note_scheduled_run
+from etcdpilot.workflows.change.outdated_copies import HINT_SECONDS, find_outdatedness
+from etcdpilot.workflows.change.state_in_backups import keep_state_copy
 from etcdpilot.workflows.context.backup_stores import (
     LOCAL_STORE,
     keyring_of,
@@ -55,12 +59,10 @@ from etcdpilot.workflows.context.backup_stores import (
 )
 from etcdpilot.workflows.context.cluster_context import ClusterContext, keep_assumed, open_cluster
 from etcdpilot.workflows.context.recorded_changes import chains_in
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
-    from etcdpilot.model.state.generations import Outdatedness
     from etcdpilot.workflows.backup.restore_plans import Drilled
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
-
 IN_USE, IS_DAMAGED = "in use", "damaged"
 UNATTRIBUTED = (
     "Nothing is deleted, because this machine cannot tell which backups are of this cluster. "
@@ -81,8 +83,6 @@ async def completed(
     outdated: Outdatedness | None = None,
 ) -> Saved:
     """Add the copy of the state directory to a new backup, and copy both to the second store."""
-    from etcdpilot.workflows.change.state_in_backups import keep_state_copy
-
     wanted, root = context.wanted, context.state.root
     if context.state.identity() is None and saved.manifest.cluster_id and store.keyring.state:
         context.state.note(SAVED_CLUSTER, as_hex(saved.manifest.cluster_id))
@@ -115,8 +115,6 @@ async def follows_foreign(store: SnapshotStore, new: Manifest) -> bool:
 
 
 async def outdated_settings(context: ClusterContext) -> Outdatedness | None:
-    from etcdpilot.workflows.change.outdated_copies import HINT_SECONDS, find_outdatedness
-
     return await find_outdatedness(context, HINT_SECONDS) if context.wanted.has_hosts else None
 
 
@@ -194,8 +192,6 @@ async def with_warnings(saved: Saved, context: ClusterContext) -> Saved:
 async def v2_left_out(context: ClusterContext) -> tuple[str, ...]:
     """The warning for backups that members take, which are only snapshots. The members are asked,
     because they may run with other options than those in a cluster file."""
-    from etcdpilot.etcd.v2_api import v2_store_of
-
     match await v2_store_of(context.connection):
         case V2Store.OFF:
             return ()
@@ -438,8 +434,6 @@ async def prune_both(
     """With the first store, the second one is pruned too. Each is judged by the backups that it
     has, so one that lags behind loses none that it needs. An outdated machine deletes nothing: if
     the user has asked for `every` backup, that raises Outdated."""
-    from etcdpilot.workflows.change.state_in_backups import keep_state_copy
-
     if wanted.has_hosts and StateFolder(root).identity() is not None:
         async with open_cluster(wanted, root) as context:
             outdated = await outdated_settings(context)

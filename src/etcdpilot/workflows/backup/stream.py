@@ -9,7 +9,6 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from time import monotonic
-from typing import TYPE_CHECKING
 
 from etcdpilot.backups.interface import NoBucket, StoreFailed, StorePair
 from etcdpilot.backups.lineage import Lineage
@@ -19,7 +18,9 @@ from etcdpilot.backups.stream.chains import Chains
 from etcdpilot.backups.stream.change_feed import OtherCluster
 from etcdpilot.backups.stream.mirror import ChainMirror
 from etcdpilot.backups.stream.recorder import Pace, Recorder, first_to_end
+from etcdpilot.backups.stream.segments import SegmentHead
 from etcdpilot.libs.memory import return_large_blocks
+from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.knowledge import Known
@@ -31,13 +32,9 @@ from etcdpilot.state.records import RECORDING
 from etcdpilot.workflows.backup.backups import take_backup
 from etcdpilot.workflows.change.outdated_copies import require_current
 from etcdpilot.workflows.context.backup_stores import store_of, stores_of
+from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.recorded_changes import chains_in
-
-if TYPE_CHECKING:
-    from etcdpilot.backups.stream.segments import SegmentHead
-    from etcdpilot.libs.snapshot.values import Manifest
-    from etcdpilot.workflows.context.cluster_context import ClusterContext
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 Opening = Callable[[], AbstractAsyncContextManager["ClusterContext"]]
 

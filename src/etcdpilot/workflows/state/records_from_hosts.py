@@ -9,7 +9,9 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
 
+from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd.errors import Denied
+from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed, Outdated, Refused, SpecError
 from etcdpilot.model.sentences import listed, quoted
@@ -23,6 +25,7 @@ from etcdpilot.observing.generations import read_generations
 from etcdpilot.observing.lost_state import identity_of_hosts, marker
 from etcdpilot.observing.recorded_state import open_connection, remember_identity
 from etcdpilot.planning.checks.outdated import outdated_file
+from etcdpilot.rendering.process_options import running_options
 from etcdpilot.state import records
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.export import move_records
@@ -131,10 +134,6 @@ def take_machines(context: ClusterContext, state: LockedState, observed: Observa
 async def trusted_by_members(wanted: ClusterSpec, *, with_peers: bool = False) -> tuple[bytes, ...]:
     """What each host that can be reached has as the CAs of clients, and perhaps of peers.
     HostFailed if none can be. Empty without TLS."""
-    from etcdpilot.drivers.registry import driver_of
-    from etcdpilot.hosts.cluster_hosts import hosts_of
-    from etcdpilot.rendering.process_options import running_options
-
     if not wanted.encrypted:
         return ()
     hosts = hosts_of(wanted)

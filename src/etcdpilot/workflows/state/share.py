@@ -8,11 +8,13 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from etcdpilot.clusterfile.edit import set_value
 from etcdpilot.clusterfile.loaded import FilePlace
 from etcdpilot.files.user_files import folder_of, read_text
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.reports.shared_state import ExposedSecret, SharedFrom, SharingPlan
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.shared_state import KEYS_VARIABLE
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.observing.clock import SystemClock
@@ -36,20 +38,18 @@ from etcdpilot.state.records import (
 )
 from etcdpilot.state.shared_document import SharedDocument, records_in
 from etcdpilot.state.shared_problems import PULL, StateFault
+from etcdpilot.state.shared_store import RecordVault
 from etcdpilot.state.shelf import require_conditional_writes
 from etcdpilot.state.store import RecordDirectory, keep_elsewhere
 from etcdpilot.state.upkeep import HISTORY, NOTICES, PROPOSALS, TASKS
 from etcdpilot.state.users import password_record
-from etcdpilot.state.vault import BEGUN
+from etcdpilot.state.vault import BEGUN, Vault, VaultSight
+from etcdpilot.workflows.change.edited_file import replace_text
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.shared_places import records_of
 
 if TYPE_CHECKING:
     from pathlib import Path
-
-    from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.state.shared_store import RecordVault
-    from etcdpilot.state.vault import Vault, VaultSight
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 COMMAND = "state share"
 
@@ -213,9 +213,6 @@ def outdated_versions(
 
 
 def write_signer(path: Path, text: str, vault: Vault, signer: str) -> None:
-    from etcdpilot.clusterfile.edit import set_value
-    from etcdpilot.workflows.change.edited_file import replace_text
-
     if vault.settings.signed_by != signer:
         key = ("state", "signed-by")
         edited = set_value(text, key, signer, FilePlace(str(path), str(folder_of(path))))

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
@@ -21,10 +20,8 @@ from etcdpilot.state.records import NEVER_REVERTED
 from etcdpilot.state.shared_document import SharedDocument, records_in
 from etcdpilot.state.shared_problems import StateFault
 from etcdpilot.state.vault import Vault, VaultSight, name_of
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.state.share import shared_records, with_entry
-
-if TYPE_CHECKING:
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 REPAIRED = (
     StateFault.DAMAGED,

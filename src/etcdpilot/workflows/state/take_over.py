@@ -18,6 +18,8 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.observing.clock import SystemClock
+from etcdpilot.observing.generations import read_generations
+from etcdpilot.pki.certificate_parser import chain, key_matches, read_certificate
 from etcdpilot.planning.commands.open_operations import refusal_by
 from etcdpilot.state.controller import begin_generation
 from etcdpilot.state.directory import StateFolder
@@ -33,13 +35,15 @@ from etcdpilot.state.records import (
     IMPORTING,
     OPERATIONS,
 )
-from etcdpilot.state.sealed_copy import generation_of, is_signed_copy, open_copy
+from etcdpilot.state.sealed_copy import is_signed_copy, open_copy
 from etcdpilot.state.shared_problems import StateFault
 from etcdpilot.state.shared_store import RecordVault
 from etcdpilot.state.shelf import DirectoryShelf
 from etcdpilot.state.vault import BEGUN
 from etcdpilot.workflows.change.cluster_lock import hosts_locked, keep_findings
+from etcdpilot.workflows.change.generations import publish, supersede
 from etcdpilot.workflows.change.state_in_backups import read_copy, renew_state_copy
+from etcdpilot.workflows.context.cluster_context import open_cluster
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
 from etcdpilot.workflows.state.records_from_hosts import catch_up, trusted_by_members
 from etcdpilot.workflows.state.share import share, shared_records
@@ -227,37 +231,31 @@ def newest_of_cluster(
 
     `trusted`: the authorities on each host. `operator`: the common name of etcdpilot, or empty.
     """
-    problem: SpecError | None = None
-    ranked = (
-        (generation_of(copy, private), time_of(copy, private), name, copy) for name, copy in copies
-    )
-    for *_, name, copy in sorted(ranked, reverse=True):
+    opened, errors = [], []
+    for name, copy in sorted(copies, reverse=True):
         try:
-            found = open_copy(copy, private, name)
-            if not trusted or is_accepted(found, trusted, operator):
-                return name, found
-            raise SpecError(
-                f"{name} does not belong to this cluster: its members do not accept the certificate in it.",
-                why="Somebody else may have written it, or the CAs were replaced after it was made.",
-                remedy=Remedy(
-                    "If there is no other copy, create new CAs:",
-                    Command("pki rescue --new-ca"),
-                ),
-            )
+            files = open_copy(copy, private, name)
+            opened.append((rank_of(files), name, files))
         except SpecError as error:
-            problem = problem or error
-    assert problem is not None
-    raise problem
+            errors.append(error)
+    if not opened:
+        raise errors[0]
+    opened.sort(key=lambda each: each[0], reverse=True)
+    for _, name, files in opened:
+        if not trusted or is_accepted(files, trusted, operator):
+            return name, files
+    raise SpecError(
+        f"{opened[0][1]} does not belong to this cluster: its members do not accept the certificate in it.",
+        why="Somebody else may have written it, or the CAs were replaced after it was made.",
+        remedy=Remedy("If there is no other copy, create new CAs:", Command("pki rescue --new-ca")),
+    )
 
 
-def time_of(copy: bytes, private: str) -> float:
-    """Of the last change that it knows. An outdated machine may have taken the newest backup."""
-    try:
-        content = open_copy(copy, private, "").get(GENERATION.name)
-    except SpecError:
-        return 0
-    generation = GENERATION.value_of(content, RecordPlaces(Path()))
-    return generation.made.at.timestamp() if generation else 0
+def rank_of(files: Mapping[str, bytes]) -> tuple[int, float]:
+    """Order copies by the machine that has made them, and then by their last change."""
+    controller = CONTROLLER.value_of(files.get(CONTROLLER.name), RecordPlaces(Path()))
+    generation = GENERATION.value_of(files.get(GENERATION.name), RecordPlaces(Path()))
+    return controller.generation, generation.made.at.timestamp() if generation else 0
 
 
 def is_accepted(found: Mapping[str, bytes], trusted: Sequence[bytes], operator: str) -> bool:
@@ -266,8 +264,6 @@ def is_accepted(found: Mapping[str, bytes], trusted: Sequence[bytes], operator: 
     The recovery key is public. With it and write access to the store, an attacker can make a copy
     that contains other authorities.
     """
-    from etcdpilot.pki.certificate_parser import chain, key_matches, read_certificate
-
     certificate, key = found.get("client.crt"), found.get("client.key")
     if not certificate or not key or not key_matches(key, certificate):
         return False
@@ -283,10 +279,6 @@ async def claim(wanted: ClusterSpec, root: Path, tell: Callable[[Advice], None])
     The state is made the newest one before the hosts are locked. If most of them are lost, a
     recovery from this machine is not refused then.
     """
-    from etcdpilot.observing.generations import read_generations
-    from etcdpilot.workflows.change.generations import publish, supersede
-    from etcdpilot.workflows.context.cluster_context import open_cluster
-
     clock = SystemClock()
     with locked(StateFolder(root), COMMAND, clock.now()) as state:
         async with open_cluster(wanted, state) as opened:
