@@ -221,9 +221,13 @@ def _sweep(drafts: Path) -> None:
 def _whole_files(root: Path, prefix: str) -> Iterator[StoredFile]:
     """All files below `root`, without links and hidden files. Skips folders in which no name
     can begin with `prefix`."""
-    if not root.is_dir():
-        return
-    for directory, subdirectories, files in os.walk(root, followlinks=False):
+
+    def require_absent(error: OSError) -> None:
+        """An unreadable folder must not look empty. Without a prefix, it may be somebody else's."""
+        if prefix and error.errno not in (errno.ENOENT, errno.ENOTDIR):
+            raise error
+
+    for directory, subdirectories, files in os.walk(root, onerror=require_absent):
         here = Path(directory).relative_to(root)
         below = {name: f"{(here / name).as_posix()}/" for name in subdirectories}
         subdirectories[:] = sorted(

@@ -18,7 +18,8 @@ from etcdpilot.backups.catalogue import (
 from etcdpilot.backups.interface import AlreadyThere, NotThere, SnapshotStore, StoreFailed, read_all
 from etcdpilot.backups.object_store import ObjectStore
 from etcdpilot.backups.save import Saved
-from etcdpilot.backups.verification import backups, digest_of, is_as_saved, stored_file
+from etcdpilot.backups.verification import backups, is_as_saved, stored_file
+from etcdpilot.files.user_files import digest_of
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.inputs import STATE_EXPORT

@@ -59,17 +59,12 @@ def v2_exporter(
 async def export_v2(
     connection: ClusterConnection, wanted: ClusterSpec, hosts: ClusterHosts, member: str = ""
 ) -> V2Export:
-    from etcdpilot.observing.keys.v2_store import (
-        LOGIN,
-        V2LoginNeeded,
-        hidden_on_hosts,
-        read_v2_store,
-    )
+    from etcdpilot.observing.keys import v2_store as v2
 
     try:
-        found = await read_v2_store(connection, hidden_on_hosts(wanted, hosts), member)
+        found = await v2.read_v2_store(connection, v2.hidden_on_hosts(wanted, hosts), member)
     except ClusterFailed as error:
-        hint = f" Set {LOGIN} to root:PASSWORD." if isinstance(error, V2LoginNeeded) else ""
+        hint = f" Set {v2.LOGIN} to root:PASSWORD." if isinstance(error, v2.V2LoginNeeded) else ""
         return V2Export(warnings=(f"The backup has no keys of the v2 API. {error.what}{hint}",))
     if found is None:
         return V2Export()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import hashlib
 import os
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -42,7 +41,7 @@ from etcdpilot.backups.plain_snapshot import (
 from etcdpilot.backups.signatures import authenticity_of
 from etcdpilot.backups.source import ANSWER_SECONDS, choose_source
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.files.user_files import UnreadableFile, parse_json, read_text
+from etcdpilot.files.user_files import UnreadableFile, digest_of, parse_json, read_text
 from etcdpilot.libs.archives.formats import is_age
 from etcdpilot.libs.snapshot.bbolt import PAGE_SIZES
 from etcdpilot.libs.snapshot.values import Expected, Fault, FaultKind, Manifest, Verdict
@@ -241,11 +240,6 @@ async def is_as_saved(store: SnapshotStore, manifest: Manifest) -> bool | None:
             return await asyncio.to_thread(digest_of, path) == manifest.stored_sha256
     except (StoreFailed, OSError):
         return None
-
-
-def digest_of(path: Path) -> str:
-    with path.open("rb") as file:
-        return hashlib.file_digest(file, "sha256").hexdigest()
 
 
 class NoBackup(SpecError):

@@ -10,6 +10,7 @@ from dataclasses import replace
 from itertools import groupby, islice
 from typing import TYPE_CHECKING, Any
 
+from etcdpilot.backups.lineage import timeline_of
 from etcdpilot.console.advice import shown
 from etcdpilot.console.documents import fields_of, line, plain
 from etcdpilot.console.text import clean, columns, mark, printable, terminal_width
@@ -114,8 +115,6 @@ def troubles_of(stored: StoredBackups, sign: str = "!") -> list[str]:
 
 
 def _abandoned(stored: StoredBackups) -> list[str]:
-    from etcdpilot.backups.lineage import timeline_of
-
     return [each.name for each in stored.backups if stored.is_abandoned(timeline_of(each))]
 
 
@@ -131,8 +130,6 @@ def _damaged_copies(stored: StoredBackups) -> Iterator[dict[str, str]]:
 
 def _by_owner(stored: StoredBackups) -> dict[str, list[tuple[str, ...]]]:
     """Group the backups that are listed apart, under headings that say whose they are."""
-    from etcdpilot.backups.lineage import timeline_of
-
     attribution = stored.attribution
     later = attribution.later_timelines(stored.manifests)
     groups: dict[str, list[tuple[str, ...]]] = {}
@@ -151,8 +148,6 @@ def _by_owner(stored: StoredBackups) -> dict[str, list[tuple[str, ...]]]:
 
 
 def _lineage(stored: StoredBackups, manifest: Manifest) -> str:
-    from etcdpilot.backups.lineage import timeline_of
-
     return stored.attribution.lineage_of(timeline_of(manifest))
 
 

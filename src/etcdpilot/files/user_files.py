@@ -287,3 +287,10 @@ def is_stream(path: Path) -> bool:
     """Whether the path is a stream that the caller has opened, such as /dev/stdin or `<(…)` in a
     shell. Its permissions cannot be checked."""
     return str(path).startswith(("/dev/fd/", "/dev/std", "/proc/self/fd/"))
+
+
+def digest_of(path: Path) -> str:
+    import hashlib
+
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()

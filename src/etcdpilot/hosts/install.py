@@ -7,7 +7,6 @@ one channel transfers at most 40 MB/s.
 from __future__ import annotations
 
 import functools
-import hashlib
 import struct
 import threading
 from collections.abc import Iterator
@@ -15,6 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.files.user_files import digest_of
 from etcdpilot.hosts.labels import LABEL
 from etcdpilot.hosts.programs import OF_ROOT, VERSION_OF
 from etcdpilot.hosts.write import GO_TO, KEEP
@@ -261,12 +261,7 @@ def hash_in_advance(directory: str) -> None:
 
 @functools.lru_cache(maxsize=8)
 def manifest_of(directory: str) -> str:
-    return "\n".join(f"{sha256(path)}  {path.name}" for path in programs(directory))
-
-
-def sha256(path: Path) -> str:
-    with path.open("rb") as file:
-        return hashlib.file_digest(file, "sha256").hexdigest()
+    return "\n".join(f"{digest_of(path)}  {path.name}" for path in programs(directory))
 
 
 def architecture_of(path: Path) -> str:

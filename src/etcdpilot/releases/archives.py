@@ -23,6 +23,7 @@ from urllib.request import Request, url2pathname
 
 from etcdpilot.files.atomic_writes import write_private, writing
 from etcdpilot.files.permissions import is_trusted, make_private_directory, require_trusted
+from etcdpilot.files.user_files import digest_of
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.reports.progress import DownloadProgress, report
@@ -282,11 +283,6 @@ def require_own(path: Path, address: str) -> None:
         require_trusted(path, "The archive", there=True)
     except OSError as error:
         raise not_fetched(address, error) from error
-
-
-def digest_of(archive: Path) -> str:
-    with archive.open("rb") as file:
-        return hashlib.file_digest(file, "sha256").hexdigest()
 
 
 def require_digest(archive: Path, wanted: str, address: str) -> None:

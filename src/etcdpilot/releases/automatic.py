@@ -16,6 +16,7 @@ from dataclasses import replace
 from itertools import chain
 from pathlib import Path
 
+from etcdpilot.files.user_files import digest_of
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.etcd.processors import lacks_archive
@@ -178,7 +179,7 @@ def source_of(address: str, digest: str) -> Archive:
     path = archives.local_path(address)
     if not digest and path is not None and not (path.parent / archives.SUMS).exists():
         archives.require_own(path, address)
-        digest = archives.digest_of(path)
+        digest = digest_of(path)
     return Archive(address, (("", digest),) if digest else ())
 
 

@@ -15,6 +15,7 @@ import pytest
 
 from lab.probes import until
 from tests.extent import LONG, only_long
+from tests.local.dashboard_server import Server
 from tests.local.stream.recorded_cluster import PATIENCE, Recording
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(900)]
@@ -162,6 +163,34 @@ def test_a_lost_store_has_no_intact_chain(cluster):
         segment.write_bytes(b"cut")
     entries = cluster.run("backup", "verify", "--all-copies", "-o", "json", code=1).document
     assert [each["sound"] for each in entries if each["kind"] == "chain"] == [False]
+
+
+@pytest.fixture
+def unlistable(cluster):
+    folder = cluster.path / "first"
+    shutil.rmtree(folder)
+    folder.symlink_to(folder)
+    yield
+    folder.unlink()
+
+
+def test_prune_fails_if_the_first_store_does(cluster, unlistable):
+    assert "not pruned" in cluster.run("backup", "prune", "--keep-last", "1", "--yes", code=5).out
+
+
+@only_long
+def test_the_dashboard_shows_damage_and_a_failed_store(cluster, unlistable):
+    damage(cluster, "second", "snapshot", "cut")
+    server = Server(cluster)
+    server.start()
+    try:
+        server.log_in()
+        until(lambda: "damaged: its snapshot" in server.ask("GET", "/c/dev/backups")[2], PATIENCE)
+        assert "Only the other store" in server.ask("GET", "/c/dev/backups")[2]
+        for name in server.document("/c/dev/backups.json")["damaged"]:
+            assert server.ask("GET", f"/c/dev/backup?name={name[4:]}")[0] < 500
+    finally:
+        server.kill()
 
 
 def test_a_cut_copy_holds_up_no_later_one(cluster):

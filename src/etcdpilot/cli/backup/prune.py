@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 
 import click
 
@@ -13,6 +14,7 @@ from etcdpilot.console.backup_stores import find_where, with_lineage, with_store
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.retention import KEEP, RULES
 from etcdpilot.libs.snapshot.values import RetentionPolicy
+from etcdpilot.model.errors import HostFailed
 
 
 @click.command()
@@ -38,3 +40,4 @@ def prune(call: Invocation, url: str | None, **keep: int) -> None:
         click.echo(documents.dump(views.pruned_document(pruned, done=call.yes)))
     else:
         say(views.pruned_text(pruned, done=call.yes))
+    sys.exit(HostFailed.exit_code if pruned.has_failed else 0)

@@ -69,6 +69,7 @@ class WatchedCluster:
     no_backups: EtcdpilotError | None = None
     backups_at: float = 0.0  # when they were listed
     backup_warnings: tuple[str, ...] = ()  # of the last backup that was taken here
+    store_warnings: tuple[str, ...] = ()
     writer: HistoryWriter = field(default_factory=HistoryWriter)
     questions: Questions = field(init=False)
     chosen: Chosen | None = None
@@ -343,7 +344,8 @@ class WatchedCluster:
 
         try:
             async with asyncio.timeout(LONGEST_LOOK * 3):
-                self.backups = await backups(self.store(), self.name)
+                self.backups = await backups(store := self.store(), self.name)
+            self.store_warnings = store.pair.warnings if store.pair else ()
             self.no_backups, self.backups_at = None, time.time()
         except TimeoutError:
             self.no_backups = HostFailed(self.name, "The store for backups does not answer.")

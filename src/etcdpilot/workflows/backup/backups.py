@@ -222,6 +222,7 @@ class Pruned:
     copy: Pruned | None = None
     warnings: tuple[str, ...] = ()
     segments: int = 0  # of recorded changes, which are gone too
+    has_failed: bool = False
 
     @property
     def has_gone(self) -> bool:
@@ -447,7 +448,7 @@ async def prune_both(
     has_copy = wanted.backup and wanted.backup.copy and is_first_store(store, wanted, root)
     pair = StorePair.of(store_of(wanted, root) if has_copy else store)
     results = await pair.from_each(lambda each: pruning(each, wanted.name, policy, root))
-    pruned = results.pop(pair.stores[0], Pruned((), ()))
+    pruned = results.pop(pair.stores[0], Pruned((), (), has_failed=True))
     failures = (f"{url} was not pruned. {why}" for url, why in pair.failures.items())
     return replace(
         pruned, copy=results.get(pair.stores[-1]), warnings=(*pruned.warnings, *failures)

@@ -6,11 +6,16 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from etcdpilot.backups.plain_snapshot import BackupInput
+from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.moments import PastMoment
+from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.reports.histories import histories_of
-from etcdpilot.model.reports.survivors import RECOVERIES
+from etcdpilot.model.reports.survivors import RECOVERIES, Survivor
+from etcdpilot.model.state.old_logs import OldLogs
+from etcdpilot.model.state.restore_record import Restore, RestoreSource
 from etcdpilot.observing.members.users import ask_whether_enabled
 from etcdpilot.observing.restore_source import Terms, judged_source
 from etcdpilot.planning.checks.scattered import separate_cluster_refusals
@@ -27,23 +32,13 @@ from etcdpilot.state.restores import (
 from etcdpilot.workflows.backup import restore_plans
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.backup.revisions import present_floor
+from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from etcdpilot.workflows.change.execute import execute
-from etcdpilot.workflows.change.interface import Agreement, Change, Goal, Planner
+from etcdpilot.workflows.change.interface import Agreement, Change, Dialog, Goal, Planner
 from etcdpilot.workflows.change.separate_histories import evidence_for_plan
 from etcdpilot.workflows.context.backup_stores import store_of
-
-if TYPE_CHECKING:
-    from etcdpilot.backups.plain_snapshot import BackupInput
-    from etcdpilot.libs.snapshot.values import Manifest
-    from etcdpilot.model.moments import PastMoment
-    from etcdpilot.model.plans.plans import Plan, PlanningInput
-    from etcdpilot.model.reports.survivors import Survivor
-    from etcdpilot.model.state.old_logs import OldLogs
-    from etcdpilot.model.state.restore_record import Restore, RestoreSource
-    from etcdpilot.workflows.backup.survivors import SurvivorCollector
-    from etcdpilot.workflows.change.interface import Dialog
-    from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 
 @dataclass(frozen=True, slots=True)

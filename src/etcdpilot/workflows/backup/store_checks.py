@@ -90,7 +90,7 @@ class StoreCheck:
         if await read_copy(store, name):
             return []
         kind = FaultKind.CHANGED if names else FaultKind.MISSING
-        fault = Fault(kind, "this store has no intact copy of the present state, with the CA keys")
+        fault = Fault(kind, "the newest copy of the state, with the CA keys, cannot be restored")
         return [CheckedCopy(name, Verdict((fault,)), store, "state", (name,))]
 
     async def repair(self) -> list[CheckedCopy]:

@@ -24,7 +24,7 @@ from etcdpilot.workflows.context.backup_stores import open_with_login
 
 LARGEST = 64 * 2**20
 STORE_SECONDS = 20.0
-NUMBER_AND_DIGEST = re.compile(r"\.v(\d{4,9})-([0-9a-f]{8})\.state$")
+NUMBER_AND_DIGEST = re.compile(r"\.v(\d{4,9})-?([0-9a-f]*)\.state$")
 
 
 async def keep_state_copy(

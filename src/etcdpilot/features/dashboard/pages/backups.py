@@ -68,7 +68,7 @@ async def backups_page(visit: Visit) -> Page:
                 [error_view(error, cluster), old] if error else None,
                 [notice("warn", each) for each in cluster.backup_warnings],
                 notice("warn", FOREIGN) if stored.foreign else None,
-                [notice("warn", each) for each in troubles_of(stored)],
+                [notice("warn", each) for each in (*cluster.store_warnings, *troubles_of(stored))],
                 list_view(visit, tuple(reversed(stored.backups))),
             ]
         )
