@@ -162,7 +162,8 @@ def test_a_restore_into_a_successor_says_how_to_get_the_cas_back(begin):
     ca = protect(user)
     lose_site(user)
     user.site.must("apply")
-    for command in advised(user.type("restore latest --of-another-cluster"))[:2]:
+    lineage = re.search(r"Lineages: (\w+)", user.type("restore latest").text)[1]
+    for command in advised(user.type(f"restore latest --lineage {lineage}"))[:2]:
         result = user.type(command.replace("FILE", str(user.site.home / "recovery.key")))
     assert result.code == 0 and "keeps its own CAs" not in result.text
     assert StateFolder(user.site.state).read(CLIENT_CA) == ca

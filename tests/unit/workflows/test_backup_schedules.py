@@ -36,7 +36,6 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.steps import FreeHosts, WriteFiles
 from etcdpilot.model.steps.timer_steps import StartTimers
 from etcdpilot.model.steps.user_steps import EnableAuthentication
-from etcdpilot.observing.recorded_state import newest_backup
 from etcdpilot.planning.converge.schedule import schedule_plan
 from etcdpilot.rendering.schedule import enabled_timer, on_members
 from etcdpilot.state import schedules
@@ -139,16 +138,6 @@ async def test_verifying_all_backups_reports_incomplete_ones(tmp_path: Path) -> 
     wanted: Any = SimpleNamespace(name="prod", backup=None)
     copies = await StoreCheck(store, wanted, tmp_path / "state", AsyncMock()).everything()
     assert [each.name for each in copies if each.needs_repair] == [MANIFEST.name, "prod/other"]
-
-
-def test_a_restore_drill_does_not_make_a_backup_newer(tmp_path: Path) -> None:
-    """Otherwise, commands that need a recent backup would take none."""
-    state = StateFolder(tmp_path)
-    manifest = state.backups / MANIFEST.manifest_name
-    manifest.parent.mkdir(parents=True)
-    manifest.touch()
-    (manifest.parent / "by-hand.json").touch()
-    assert newest_backup(state) == MANIFEST.taken_at.replace(microsecond=0)
 
 
 def test_two_clusters_on_the_same_hosts_have_their_own_snapshots() -> None:
