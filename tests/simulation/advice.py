@@ -66,7 +66,7 @@ def parse(words):
         name, command, rest = command.resolve_command(context, following or [""])
         names.append(name)
     if not any(map(PLACEHOLDER.fullmatch, rest)):
-        command.make_context(names[-1], rest, parent=context.parent)
+        command.make_context(names[-1], rest, parent=context.parent).close()
     return " ".join(names), options, set(own)
 
 

@@ -14,7 +14,6 @@ from unittest.mock import AsyncMock
 import pytest
 from click.testing import CliRunner, Result
 
-from etcdpilot.backups import host_snapshots
 from etcdpilot.backups.catalogue import manifest_bytes
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.host_snapshots import HostSnapshot, NotKept, find, not_collected, why_overdue
@@ -168,12 +167,12 @@ async def test_collected_backups_contain_the_state_directory_and_may_be_older_th
         clock=SimpleNamespace(now=lambda: datetime(2026, 3, 2, 1, tzinfo=UTC)),
     )
     collect_one = AsyncMock(return_value=Saved(MANIFEST, ""))
-    monkeypatch.setattr(host_snapshots, "collect_one", collect_one)
+    monkeypatch.setattr("etcdpilot.workflows.backup.backup_schedule.collect_one", collect_one)
     monkeypatch.setattr(
         "etcdpilot.workflows.backup.backups.keep_state_copy", AsyncMock(return_value="no copy")
     )
     monkeypatch.setattr(
-        "etcdpilot.etcd.v2_api.v2_store_of", AsyncMock(return_value=V2Store.HAS_KEYS)
+        "etcdpilot.workflows.backup.backups.v2_store_of", AsyncMock(return_value=V2Store.HAS_KEYS)
     )
     found = [each async for each in collect(context, DirectoryStore(tmp_path / "store"))]
     assert all("v2 keys" in each.warnings[0] for each in found if isinstance(each, Saved))
