@@ -145,3 +145,16 @@ def test_a_leaving_member_is_started_for_the_quorum_if_no_node_takes_another(beg
     broken(user, "lose").type("member remove etcd-1")
     user.type("repair --yes")
     assert user.world.leader
+
+
+def test_without_records_an_import_is_suggested_before_a_new_cluster(begin):
+    user = begin()
+    lose_state(user)
+    assert user.type("member remove etcd-0").error["commands"][0]["argv"][1] == "state"
+
+
+def test_the_question_about_lost_hosts_says_what_the_recovery_lacks(begin):
+    user = begin(tls="requested")
+    edit(user, "members", 0)
+    error = repair(broken(user, "lose lose")).error
+    assert error["facts"]["topic"] == "lost-host" and "pki import" in error["remedy"]

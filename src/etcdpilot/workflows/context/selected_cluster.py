@@ -49,10 +49,10 @@ def require_records(chosen: SelectedCluster, impossible: str) -> None:
             impossible,
             why=f"There are no records of {chosen.wanted.name} in {chosen.places.whole}.",
             remedy=Remedy(
-                "To build the cluster:",
-                Command("apply"),
-                "If it exists, and was built from another directory or machine:",
+                "If the cluster exists, import its state:",
                 Command("state import FILE"),
+                "If it does not exist yet, build it:",
+                Command("apply"),
             ),
         )
 

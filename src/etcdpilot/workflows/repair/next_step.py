@@ -83,7 +83,7 @@ async def next_step(
     step = await choice.best_of(situation.first_choices())
     if step is None or (isinstance(step, Question) and situation.gone and diagnosis.quorum.holds):
         step = await choice.best_of(situation.last_resorts(), asks_at_once=True) or step
-    chosen = in_words_of_cause(step) if step else choice.task()
+    chosen = in_words_of_cause(step) if step else choice.blocked_recovery() or choice.task()
     chosen = situation.mount_before(chosen) or chosen
     stops = situation.stops_of_returned()
     if not stops or isinstance(chosen, Repair):
@@ -185,6 +185,20 @@ class Choice:
         if command.verb == "apply":
             command = command.option("--allow-removal", *leaving)
         return self.situation.step_for(command, edits)
+
+    def blocked_recovery(self) -> Question | None:
+        """If missing hosts block all else, ask about them, and say what a recovery needs first."""
+        recoveries = [each for each in self.refused if each.verb in RESTORES]
+        codes = {error.code for each, error in self.refused.items() if each not in recoveries}
+        if codes != {"I18"} or not self.situation.gone:
+            return None
+        for command in recoveries:
+            error = self.refused[command]
+            if self.is_open(error.advice):
+                remedy = Remedy(error.what, error.advice, "Then:", command)
+                task = ManualTask(self.situation.cause_of(command), remedy)
+                return self.situation.question_about_hosts(self.situation.gone, task)
+        return None
 
     def task(self) -> ManualTask:
         """Return the first advice that does not begin with a refused command."""
