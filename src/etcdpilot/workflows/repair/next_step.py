@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.edits import SpecEdit, spec_edits
-from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.next_step import (
     REPAIR,
     RESTORES,
@@ -55,8 +55,11 @@ async def next_step(
     cause = diagnosis.findings[0]
     inputs = diagnosis.inputs
     desired = diagnosis.evidence.desired
-    if inputs is None or desired is None or desired.outdated or desired.being_destroyed:
+    if inputs is None or desired is None or desired.outdated:
         return ManualTask(cause, Remedy(cause.remedy))
+    if desired.being_destroyed:
+        refusal = desired.plan.refusals[0]
+        return ManualTask(cause, Remedy(refusal.what, refusal.remedy))
     if desired.state_problem:
         what, _, advice = desired.state_problem
         return ManualTask(cause, Remedy(what, advice))
@@ -189,16 +192,15 @@ class Choice:
     def blocked_recovery(self) -> Question | None:
         """If missing hosts block all else, ask about them, and say what a recovery needs first."""
         recoveries = [each for each in self.refused if each.verb in RESTORES]
-        codes = {error.code for each, error in self.refused.items() if each not in recoveries}
-        if codes != {"I18"} or not self.situation.gone:
+        others = (error for each, error in self.refused.items() if each not in recoveries)
+        codes = {each.code for each in others if isinstance(each, Refused)}
+        recovery = next((x for x in recoveries if self.is_open(self.refused[x].advice)), None)
+        if recovery is None or codes != {"I18"} or not self.situation.gone:
             return None
-        for command in recoveries:
-            error = self.refused[command]
-            if self.is_open(error.advice):
-                remedy = Remedy(error.what, error.advice, "Then:", command)
-                task = ManualTask(self.situation.cause_of(command), remedy)
-                return self.situation.question_about_hosts(self.situation.gone, task)
-        return None
+        error = self.refused[recovery]
+        advice = error.advice.replacing(lambda x: recovery if x.verb == "apply" else x)
+        task = ManualTask(self.situation.cause_of(recovery), Remedy(error.what, advice))
+        return self.situation.question_about_hosts(self.situation.gone, task)
 
     def task(self) -> ManualTask:
         """Return the first advice that does not begin with a refused command."""
