@@ -3,7 +3,7 @@
 import pytest
 
 from tests.store_life import events, losses
-from tests.store_life.life import Life
+from tests.store_life.life import KILLED, Life
 from tests.store_life.model import STORES
 from tests.store_life.sequence import LONGEST_WAIT, Sequence
 from tests.store_life.simulated import simulated_hosts
@@ -55,3 +55,14 @@ def test_a_base_that_a_gap_has_cancelled_does_not_write_into_the_next_one(life):
     events.record(life)
     for backup in life.stores.backups(life.site.cluster, *STORES):
         assert life.run(f"backup verify {backup.name}").code == 0
+
+
+@pytest.mark.parametrize("by_name", [False, True])
+def test_a_killed_restore_without_the_state_is_finished_by_the_same_command(life, by_name):
+    saved, (backup,) = life.keys(), life.stores.backups(life.site.cluster, *STORES)
+    life.hosts.wipe(life.site)
+    losses.forget_state(life)
+    line = f"restore {backup.name if by_name else 'latest'} --without-state --yes-i-mean prod"
+    assert life.run(line, killed_at="configure").code == KILLED
+    life.must(line)
+    assert life.keys() == saved

@@ -117,7 +117,7 @@ def restore(
     )
     from etcdpilot.workflows.backup.restore_plans import RestoreOptions
     from etcdpilot.workflows.change.execute import execute
-    from etcdpilot.workflows.state.lost_site import warn_of_other_cas
+    from etcdpilot.workflows.state.lost_site import continues_without_state, warn_of_other_cas
 
     select_target = partial(select_cluster, into, None) if into else call.select_cluster
 
@@ -156,6 +156,7 @@ def restore(
         prepare_state(
             chosen, url, word, moment, is_trusted=trust_state_copy, is_wanted=not without_state
         )
+        of_another = continues_without_state(chosen)
     source = None if word else interrupted_at(chosen.state, moment)
     if source is not None:
         click.echo(f"Continuing the interrupted restore of {clean(source.name)}.", err=True)

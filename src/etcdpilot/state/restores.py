@@ -89,6 +89,12 @@ def has_switched(state: StateFolder, restore: Restore) -> bool:
     return restore.started or (identity is not None and identity.token == restore.token)
 
 
+def is_founding(state: StateFolder) -> bool:
+    """Tell whether an unfinished restore has given this state its first cluster."""
+    restore = unfinished(state)
+    return restore is not None and has_switched(state, restore) and not state.read(FORMER)
+
+
 def token_hash(token: str) -> str:
     return hashlib.sha256(token.encode()).hexdigest()
 

@@ -15,7 +15,7 @@ from etcdpilot.observing.certificates.member_hosts import look_at_hosts
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.places import LAST_COPY_FILE
 from etcdpilot.state.records import IMPORTING
-from etcdpilot.state.restores import unfinished
+from etcdpilot.state.restores import is_founding, unfinished
 from etcdpilot.workflows.change.returned_members import HOST_SECONDS
 from etcdpilot.workflows.change.state_in_backups import STORE_SECONDS
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
@@ -34,6 +34,11 @@ def knows_cluster(state: StateFolder) -> bool:
         return False
     identity = state.identity()
     return bool(unfinished(state) or (identity and identity.formed))
+
+
+def continues_without_state(cluster: SelectedCluster) -> bool:
+    """An interrupted restore may have begun a new lineage, to which its own backup is foreign."""
+    return is_founding(StateFolder(cluster.state))
 
 
 async def is_site_lost(cluster: SelectedCluster) -> bool:
