@@ -43,6 +43,8 @@ def command() -> int:
                 with noting(failures, machine):
                     writes[chapter] = run_whole(machine, chapter)
                     cut_after(machine, chapter)
+                if chapter not in writes:
+                    return 1  # the later commands build on this one
         with booted_copy(lab, clean) as machine:
             for chapter, count in writes.items():
                 with noting(failures, machine):
