@@ -52,6 +52,13 @@ def has_data_left(user):
     return any(any(each.data.values()) for each in user.world.machines.values() if each.is_on)
 
 
+def asks_for_key(user, problem):
+    """Tell whether a lost site is to be restored, for which the advice needs the recovery key."""
+    words = next((each["argv"] for each in problem["commands"] if each["argv"]), ())
+    is_site_lost = bool(lost_hosts(user)) and not has_data_left(user)
+    return is_site_lost and {"restore", "--decrypt-with", "FILE"} <= set(words)
+
+
 # Only a person can answer these, and the output asks them.
 QUESTIONS = (
     Ending(
@@ -88,6 +95,11 @@ QUESTIONS = (
         "nothing-left",
         "No host has data, and the backups were lost with the state directory. Is there a copy?",
         lambda user, _: "state lost" in user.notes and not has_data_left(user),
+    ),
+    Ending(
+        "key-of-lost-site",
+        "The state and all hosts with data are lost. Where is the key of the backups?",
+        lambda user, end: any(asks_for_key(user, each) for each in end.problems),
     ),
     Ending(
         "certificate-of-replaced-member",

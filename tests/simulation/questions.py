@@ -5,7 +5,7 @@ A code is never enough: the simulated world must confirm that the thing is reall
 
 from tests.simulation import sharing
 from tests.simulation.documents import code_of, facts_of
-from tests.simulation.endings import has_outside_ca, lost_hosts
+from tests.simulation.endings import asks_for_key, has_outside_ca, lost_hosts
 from tests.simulation.health import faults
 
 
@@ -40,6 +40,8 @@ def is_task_for_person(user, result):
     if (user.site.home / "team-away").exists():  # Mount the store.
         return True
     if lost_hosts(user) == user.members:  # Start a machine.
+        return True
+    if asks_for_key(user, result.error):  # Where is the recovery key?
         return True
     if cause == "BAK-001":  # The cluster is healthy. Is its data worth becoming `latest`?
         return not any(faults(user))

@@ -158,3 +158,39 @@ def test_the_question_about_lost_hosts_says_what_the_recovery_lacks(begin):
     edit(user, "members", 0)
     error = repair(broken(user, "lose lose")).error
     assert error["facts"]["topic"] == "lost-host" and "pki import" in error["remedy"]
+
+
+def test_a_damaged_member_is_not_replaced_during_a_destruction(begin):
+    user = begin()
+    user.type("destroy", killed_at="stop and disable")
+    error = repair(broken(user, "damage")).error
+    assert error["commands"][0]["line"] == "etcdpilot destroy"
+
+
+def test_a_member_that_runs_after_many_crashes_is_restarted_if_the_user_agrees(begin):
+    user = begin()
+    user.world.machines[HOSTS[0]].service("etcd").restarts = 4
+    user.type_literally(tuple(repair(user).error["commands"][-1]["argv"][1:]))
+    assert repair(user).code == 0
+
+
+def test_a_refused_member_add_does_not_suggest_to_remove_that_member(begin):
+    user = begin(tls="off")
+    user.site.write(user.site.read() | {"tls": {"mode": "mutual"}})
+    error = user.type(f"member add etcd-3 {HOSTS[3]}").error
+    assert [each["line"] for each in error["commands"]] == ["etcdpilot apply"]
+
+
+@only_long
+def test_repair_asks_about_a_node_whose_loss_only_the_recovery_notices(begin):
+    user = broken(begin(in_pods=True), "wipe")
+    user.type("apply")
+    assert repair(broken(user, "lose damage"), answers=True).code == 0
+
+
+def test_an_interrupted_import_is_finished_before_a_restore(begin):
+    user = broken(begin(members=1), "wipe")
+    lose_state(user)
+    command = f"state take-over --decrypt-with {user.site.home}/recovery.key"
+    user.type(command, killed_at=12)
+    assert repair(user).error["commands"][0]["argv"][1:3] == ["state", "take-over"]

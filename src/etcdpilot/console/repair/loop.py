@@ -31,7 +31,14 @@ from etcdpilot.console.restores import after_text
 from etcdpilot.console.text import indented, wrapped
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import BinaryEdit, member_edits, spec_edits
-from etcdpilot.model.errors import Busy, EtcdpilotError, LeftUnhealthy, LockLost, Refused
+from etcdpilot.model.errors import (
+    Busy,
+    EtcdpilotError,
+    HostFailed,
+    LeftUnhealthy,
+    LockLost,
+    Refused,
+)
 from etcdpilot.model.next_step import RESTORES, ManualTask, NextStep, Question, Repair, Topic
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import RECOVERIES
@@ -227,12 +234,20 @@ class RepairLoop:
             is_declined = isinstance(error, Refused) and error.code in DECLINED
             has_fallback = self.backup is not None and isinstance(error, Refused)
             has_fallback |= bool(error.facts.get("no_data"))
+            if is_restore and isinstance(error, HostFailed) and self.has_lost_host(diagnosis):
+                self.tried_for(diagnosis).pop()  # it comes before a backup if the host returns
+                has_fallback = True
             if (is_restore and not has_fallback) or is_declined or isinstance(error, LockLost):
                 raise
             say(wrapped("! ", error.summary if REPAIR in error.advice.commands else error.whole))
             if error.advice.edits:
                 cause = replace(repair.cause, remedy=error.advice)
                 self.take(question_about_guess(cause), diagnosis)
+
+    def has_lost_host(self, earlier: Diagnosis) -> bool:
+        before = earlier.inputs
+        now = asyncio.run(self.look())[0].inputs
+        return bool(before and now and before.observed.reachable.keys() & now.observed.unreachable)
 
     def answer(self, question: Question) -> Repair:
         if sys.stdin.isatty() and not self.dry_run:

@@ -10,7 +10,7 @@ from tempfile import TemporaryDirectory
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.hosts.cluster_hosts import hosts_of, open_tunnels
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.diagnosis import Diagnosis
@@ -43,7 +43,9 @@ async def diagnose_unopened(wanted: ClusterSpec, root: Path, error: EtcdpilotErr
         seen = await look_at_hosts(wanted, dict.fromkeys(wanted.names, ()), hosts, HOST_SECONDS)
     on_hosts = tuple(with_log(wanted, with_cause(name, host)) for name, host in seen)
     diagnosis = diagnosis_of(replace(evidence, managed=True, hosts=on_hosts))
-    if not any(host.value.data.has_member for _, host in seen if isinstance(host, Known)):
+    has_data = any(host.value.data.has_member for _, host in seen if isinstance(host, Known))
+    is_importing = isinstance(error, Refused) and error.code == "REF-007"
+    if not (has_data or is_importing):
         error.advice = Remedy((await survey_stores(wanted, root)).advice, error.advice)
     first = Finding.error("TOOL-007", CLUSTER, error.what, error.why, error.advice)
     later = (replace(each, remedy="First solve TOOL-007.") for each in diagnosis.findings)

@@ -38,12 +38,23 @@ def add(
 ) -> Change:
     """A new member. It joins as a learner and is promoted once it has caught up."""
 
+    listed: set[str] = set()
+
     async def edit(file: CurrentFile) -> str:
+        listed.update(file.wanted.names)
         return with_member(file, name, host, client_port, peer_port, extra_names)
 
-    return Change(
-        f"member add {name}", planner(partial(external_members.join, name=name, host=host)), edit
-    )
+    async def plan(context: ClusterContext) -> Plan:
+        planned = await planner(partial(external_members.join, name=name, host=host))(context)
+        is_new = name not in listed | planned.start.names
+        for refusal in planned.refusals[:1] if is_new else ():
+            if Command("member remove {}", name) in Remedy(refusal.remedy).commands[:1]:
+                error = refusal.error  # it leaves the file as it is, so there is none to remove
+                error.advice = Remedy("Finish the other change first:", Command("apply"))
+                raise error
+        return planned
+
+    return Change(f"member add {name}", plan, edit)
 
 
 def with_member(

@@ -45,6 +45,7 @@ LOSSES = {
 }
 PASSING = (StartFault.KILLED, StartFault.UNKNOWN)  # another start may succeed
 DISK_FAULT = "DATA-021"
+RESTARTED = "HOST-003"
 NEW_CA = "Every client needs a new certificate."
 
 
@@ -103,6 +104,8 @@ class Situation:
         if self.members.quorum.holds:
             if self.inputs.observed.etcd.alarms:
                 yield COMPACT_ALL
+            if all(each.rule == RESTARTED for each in self.faults):
+                yield Command("restart --member {}", self.faults[0].where)
             lost = {*self.gone, *self.spoiled} & self.inputs.wanted.names
             for name in sorted(lost & self.members.voters or lost):
                 if not abilities.needs_host:
@@ -193,6 +196,11 @@ class Situation:
             text = "Is the password of root lost? A new one locks out whoever uses the old one."
             wording = ways if command in ways.commands else ""
             return Question(cause, Topic.STATE, text, (ManualTask(cause, ways), repair), wording)
+        if command.verb == "restart" and cause.rule == RESTARTED:
+            text = f"{cause.where} runs now. Is the cause of its crashes gone?"
+            reset = replace(repair, remedy=Remedy("If so, a restart resets the count:", command))
+            search = ManualTask(cause, Remedy(cause.remedy))
+            return Question(cause, Topic.CONSENT, text, (search, reset))
         if loses == NEW_CA:
             copy = ManualTask(cause, Remedy("If so, import it:", Command("state import FILE")))
             text = "Is there a copy of the state, with the key of a valid CA?"

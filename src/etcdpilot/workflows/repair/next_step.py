@@ -27,6 +27,7 @@ from etcdpilot.model.next_step import (
 )
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.evidence import DesiredState
 from etcdpilot.model.reports.histories import histories_of, names_in
 from etcdpilot.planning.commands.apply import voters_given_up
 from etcdpilot.planning.commands.space import Worth, is_worth_it
@@ -57,15 +58,8 @@ async def next_step(
     desired = diagnosis.evidence.desired
     if inputs is None or desired is None or desired.outdated:
         return ManualTask(cause, Remedy(cause.remedy))
-    if desired.being_destroyed:
-        refusal = desired.plan.refusals[0]
-        return ManualTask(cause, Remedy(refusal.what, refusal.remedy))
-    if desired.state_problem:
-        what, _, advice = desired.state_problem
-        return ManualTask(cause, Remedy(what, advice))
-    if (shared := context.wanted.state) and not shared.signed_by:
-        problem = not_shared_yet(shared.place.store)
-        return ManualTask(cause, Remedy(problem.what, problem.advice))
+    if obstacle := obstacle_in_state(context, desired):
+        return ManualTask(cause, obstacle)
     if not desired.restoring and (question := question_about_histories(diagnosis)):
         return question
     operations = tuple(binding_operations(context.state, inputs.observed.membership))
@@ -94,6 +88,19 @@ async def next_step(
     if isinstance(chosen, Question):  # they must not run on while a person decides
         return replace(chosen, answers=(ManualTask(cause, stops), *chosen.answers), wording="")
     return ManualTask(cause, Remedy(stops, chosen.remedy))
+
+
+def obstacle_in_state(context: ClusterContext, desired: DesiredState) -> Remedy | None:
+    if desired.being_destroyed:
+        refusal = desired.plan.refusals[0]
+        return Remedy(refusal.what, refusal.remedy)
+    if desired.state_problem:
+        what, _, advice = desired.state_problem
+        return Remedy(what, advice)
+    if (shared := context.wanted.state) and not shared.signed_by:
+        problem = not_shared_yet(shared.place.store)
+        return Remedy(problem.what, problem.advice)
+    return None
 
 
 def failed_for_good(context: ClusterContext, inputs: PlanningInput) -> list[Command]:
