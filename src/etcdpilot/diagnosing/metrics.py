@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from etcdpilot.diagnosing.cluster_state import CLUSTER, metrics_of
 from etcdpilot.diagnosing.thresholds import MANY_DENIALS, MANY_REFUSALS, REFUSED_SHARE
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.etcd.metrics import METRICS
+from etcdpilot.model.etcd.metrics import METRICS, is_failure
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
@@ -28,7 +28,7 @@ def refused_requests(evidence: ClusterEvidence) -> Iterator[Finding]:
         received.update(dict(metrics.requests))
         minutes = max(minutes, (evidence.now.timestamp() - metrics.started) / 60)
     for (code, method), count in refused.most_common():
-        if method not in table["methods"] or {code, f"{method} {code}"} & set(table["left_out"]):
+        if not is_failure(code, method):
             continue
         # Each of our looks sends a read beside its Status, also to learners and without a login.
         of_clients = count - received["Status"] if method == "Range" else count

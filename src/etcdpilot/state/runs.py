@@ -14,6 +14,7 @@ import secrets
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 from typing import Any
@@ -50,7 +51,7 @@ class RunRecord:
         if self._file is None:
             with suppress(OSError):
                 self._open()
-        self._write("plan", plan=encode(outline(plan)))
+        self._write("plan", plan=encode(outline(plan)), leaderless=plan.start.quorum.leaderless)
 
     def _open(self) -> None:
         folder = self.state.root / FOLDER
@@ -177,6 +178,7 @@ def plans_of(lines: list[dict[str, Any]]) -> Iterator[RecordedPlan]:
             if plan is not None:
                 yield RecordedPlan(plan, tuple(progress))
             plan, progress = decode(PlanOutline, line["plan"]), []
+            plan = replace(plan, start=replace(plan.start, leaderless=line.get("leaderless", 0)))
         elif event == "waiting":
             progress[-1] = StepProgress("started", progress[-1].at, line["on"])
         elif event in ("started", "done", "failed", "stale"):

@@ -223,8 +223,14 @@ def test_keys_are_found_by_name_and_have_sizes(server: Server):
 
     until(lambda: sizes("") == {"a/": 3, "b/": 3000, "stone": 4})
     until(lambda: sizes("&find=one") == {"a/One": 1, "stone": 4})
-    largest = until(lambda: server.document("/c/dev/space.json?measure=yes")["prefixes"])[0]
-    assert largest["prefix"] == "/sized/b/"
+
+
+def test_the_largest_prefix_is_that_with_the_most_history(server: Server):
+    server.cluster.run("kv", "put", "/idle/a", "x" * 20_000)
+    for _ in range(4):
+        server.cluster.run("kv", "put", "/busy/a", "x" * 10_000)
+    prefixes = until(lambda: server.document("/c/dev/space.json?measure=yes")["prefixes"], PATIENCE)
+    assert [each["prefix"] for each in prefixes[:2]] == ["/busy/", "/idle/"]
 
 
 def test_only_the_keys_that_were_shown_are_undone_and_later_writes_are_kept(server: Server):
@@ -367,6 +373,7 @@ def test_a_newcomer_replaces_a_dead_member_and_brings_back_a_value(server: Serve
     server.cluster.kill("etcd-1")
     expect(page.get_by_role("status").first).to_contain_text("etcd-1 is down")
     page.get_by_role("link", name="Members", exact=True).click()
+    page.get_by_label("Plan a change of etcd-1").click()
     page.get_by_role("link", name="Replace etcd-1: show the plan").click()
     page.get_by_role("button", name="Approve and carry out").click()
     expect(page.get_by_role("status").first).to_contain_text("done")
@@ -407,16 +414,18 @@ def test_deleted_keys_come_back_from_a_backup_of_the_command_line(server: Server
 
 def test_the_keyboard_alone_reaches_everything_in_the_order_of_the_page(server: Server, page: Any):
     page.goto(f"http://127.0.0.1:{server.port}/c/dev/members")
+    expect(page.locator("table.members details")).to_have_count(3)
+    page.locator("details").evaluate_all("all => all.forEach(each => each.open = true)")
     expect(page.get_by_role("link", name="Replace etcd-0")).to_be_visible()
     wanted = page.evaluate(
-        "[...document.querySelectorAll('a, button, input:not([type=hidden]), main [tabindex=\"0\"]')].length"
+        "[...document.querySelectorAll('a, summary, button, input:not([type=hidden]), main [tabindex=\"0\"]')].length"
     )
     places = []
     for _ in range(wanted):
         page.keyboard.press("Tab")
         places.append(
             page.evaluate(
-                "[...document.querySelectorAll('a, button, input:not([type=hidden]), main [tabindex=\"0\"]')]"
+                "[...document.querySelectorAll('a, summary, button, input:not([type=hidden]), main [tabindex=\"0\"]')]"
                 ".indexOf(document.activeElement)"
             )
         )

@@ -54,9 +54,7 @@ def expect_overview(page: Any, verdict: str, word: str, roles: dict[str, str]) -
 def expect_first_screen(page: Any) -> None:
     expect(page.locator("table.members tbody tr")).to_have_count(5)
     expect(page.locator(".chart")).to_have_count(6)
-    for each in page.locator(
-        ".verdict, table.members tbody tr, .chart, .events li >> visible=true"
-    ).all()[:13]:
+    for each in page.locator(".verdict, table.members tbody tr, #findings").all():
         expect(each).to_be_in_viewport(ratio=1)
     assert page.evaluate("scrollY") == 0
 
@@ -70,9 +68,13 @@ def test_the_charts_of_all_members_show_their_values_to_the_pointer_and_the_keyb
     expect_health(page)
     memory = page.get_by_role("img", name="Memory: max")
     expect(memory.locator(".curve")).to_have_count(5)
-    box = memory.bounding_box()
-    memory.hover(position={"x": box["width"] / 2, "y": 20})
-    expect(page.locator("#tip .row")).to_have_count(5)
+
+    def shows_all_members() -> bool:
+        """A new finding moves the chart away from the pointer."""
+        memory.hover()
+        return page.locator("#tip .row").count() == 5
+
+    until(shows_all_members, PATIENCE)
     page.mouse.move(0, 0)
     expect(page.locator("#tip")).to_be_hidden()
 

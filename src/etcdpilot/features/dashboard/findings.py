@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.features.dashboard.actions import WITHOUT_HOSTS, suggested_action
+from etcdpilot.features.dashboard.health import title_of
 from etcdpilot.features.dashboard.html import Content, Html, tag
 from etcdpilot.features.dashboard.layout import member_address, plan_address
 from etcdpilot.features.dashboard.pieces import button, label, paragraphs, with_code
@@ -32,7 +33,7 @@ def finding_cards(findings: Iterable[Finding], cluster: WatchedCluster, *, chang
 def finding_card(findings: Sequence[Finding], cluster: WatchedCluster, *, changes: bool) -> Html:
     rule = findings[0].rule
     severity = min((each.severity for each in findings), key=lambda each: each.rank).value
-    title = EXPLANATIONS[rule].title if rule in EXPLANATIONS else findings[0].what
+    title = title_of(findings[0])
     remedies = dict.fromkeys(each.remedy for each in findings if each.remedy)
     return tag(
         "li",

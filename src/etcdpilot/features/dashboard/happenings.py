@@ -14,6 +14,7 @@ from etcdpilot.features.dashboard.history import MOST_EVENTS
 from etcdpilot.features.dashboard.html import Html, joined, tag
 from etcdpilot.features.dashboard.layout import address, link_to
 from etcdpilot.features.dashboard.pieces import local, sign
+from etcdpilot.model.plans.runs import RecordedRun
 from etcdpilot.model.units import plural, size, time_text
 
 if TYPE_CHECKING:
@@ -36,11 +37,7 @@ async def happenings(
 
 
 def not_in_history(cluster: WatchedCluster) -> Iterator[Happening]:
-    for run in cluster.runs():
-        end = " (interrupted)" if run.interrupted else " (failed)" if run.error else ""
-        names = {x for plan in run.plans for step in plan.outline.steps for x in step.hosts}
-        what, page = f"Plan: {run.command}{end}", address(cluster, f"plans/{run.id}")
-        yield Happening(run.began.timestamp(), "plan", what, bool(end), page, tuple(sorted(names)))
+    yield from (run_happening(run, cluster) for run in cluster.runs())
     for backup in cluster.backups.backups if cluster.backups else ():
         page = link_to(cluster, "backup", name=backup.name.partition("/")[2])
         what = f"Backup of revision {backup.revision:,}"
@@ -50,6 +47,27 @@ def not_in_history(cluster: WatchedCluster) -> Iterator[Happening]:
             proved = backup.proved_at.timestamp()
             yield Happening(proved, "backup", f"{what} was restored in a test", page=page)
     yield from issued_certificates(cluster)
+
+
+def run_state(run: RecordedRun) -> tuple[str, str]:
+    """Return the kind of its label, and the word that all pages use."""
+    if run.running:
+        return "work", "stopping after this step" if run.stop_requested else "running"
+    if run.interrupted:
+        return "bad", "interrupted"
+    return ("good", "done") if run.succeeded else ("bad", "failed")
+
+
+def run_happening(run: RecordedRun, cluster: WatchedCluster) -> Happening:
+    kind, state = run_state(run)
+    steps = [step for plan in run.plans for step in plan.outline.steps]
+    names = tuple(sorted({name for step in steps for name in step.hosts}))
+    what = f"Plan: {run.command}" + ("" if run.succeeded else f" ({state})")
+    if main := next((step for step in steps if step.reason), steps[0] if steps else None):
+        what += f" – {main.title}" + (f", because {main.reason}" if main.reason else "")
+        what += f" ({plural(len(steps), 'step')})"
+    page = address(cluster, f"plans/{run.id}")
+    return Happening(run.began.timestamp(), "plan", what, kind == "bad", page, names)
 
 
 def issued_certificates(cluster: WatchedCluster) -> Iterator[Happening]:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from etcdpilot.diagnosing.forecast import TOO_LITTLE_DATA, Forecast, forecast_from
 from etcdpilot.diagnosing.thresholds import QUOTA_ERROR, QUOTA_WARNING
 from etcdpilot.features.dashboard.changes import BECOMING, UNSEEN, quorum_word
+from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import listed
@@ -41,6 +42,7 @@ class KeyFigure(NamedTuple):
     kind: str
     place: str
     worry: str = ""
+    lead: str = ""  # shown before the value
 
 
 def findings_of(cluster: WatchedCluster) -> tuple[Finding, ...]:
@@ -48,6 +50,10 @@ def findings_of(cluster: WatchedCluster) -> tuple[Finding, ...]:
     if (diagnosis := cluster.present_diagnosis) is not None:
         return diagnosis.findings
     return cluster.status.findings if cluster.status else ()
+
+
+def title_of(finding: Finding) -> str:
+    return EXPLANATIONS[finding.rule].title if finding.rule in EXPLANATIONS else finding.what
 
 
 def judged(cluster: WatchedCluster) -> Status | None:
@@ -114,9 +120,9 @@ def good_health(cluster: WatchedCluster, status: Status) -> HealthVerdict:
     if cluster.present_diagnosis is None:
         sentence = f"The members of {name} are healthy. The other checks are running…"
         return HealthVerdict("work", sentence, "Checking")
-    if warnings := len({each.rule for each in findings if each.severity is Severity.WARNING}):
-        counted = plural(warnings, "warning")
-        return HealthVerdict("warn", f"{name} is healthy, with {counted}.", counted)
+    if warnings := [each for each in findings if each.severity is Severity.WARNING]:
+        counted, first = plural(len(warnings), "warning"), title_of(warnings[0])
+        return HealthVerdict("warn", f"{name} is healthy, with {counted}. {first}.", counted)
     for figure in key_figures(cluster):
         if figure.worry and figure.kind in ("bad", "warn"):
             return HealthVerdict("warn", f"{name} is healthy, but {figure.worry}.", "1 warning")
@@ -175,7 +181,7 @@ def certificate_days(cluster: WatchedCluster) -> KeyFigure:
     days = (first[0] - datetime.now(UTC)).days
     kind = "good" if days >= SOON_DAYS else "bad"
     worry = f"a certificate expires in {plural(days, 'day')}"
-    return KeyFigure(title, f"{days} d", first[1], kind, "certificates", worry)
+    return KeyFigure(title, f"{days} d", first[1], kind, "certificates", worry, "in " * (days >= 0))
 
 
 def where_used(row: CertificateRow) -> str:
@@ -222,8 +228,8 @@ def quota_days(cluster: WatchedCluster) -> KeyFigure:
     if forecast.days < SOON_DAYS and kind == "good":
         kind, worry = "warn", f"its database is full in {forecast.time_left} at this rate"
     growth = f"; {size(forecast.growth * 3600)} more an hour" if forecast.growth > 0 else ""
-    left = forecast.time_left or "not soon"
-    return KeyFigure(title, left, note + growth, kind, "space", worry)
+    left, lead = (forecast.time_left, "in ") if forecast.time_left else ("not soon", "")
+    return KeyFigure(title, left, note + growth, kind, "space", worry, lead)
 
 
 def quota_forecast(cluster: WatchedCluster) -> Forecast | None:

@@ -29,7 +29,7 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.units import briefly
 from etcdpilot.state.directory import state_home
 
-FORMAT = 1
+FORMAT = 2  # 1 had no column for failed requests
 DAY = 86400
 KEPT_SECONDS = 30 * DAY
 STEP = 5  # seconds between two readings
@@ -41,7 +41,7 @@ PAUSE_SECONDS = 60  # without a look, after which the pause is an event
 BUSY_SECONDS = 2.0
 
 VALUES = MeasuredValues._fields[2:]
-# Rates are averaged. Of everything else the highest value is kept, so that no spike is lost.
+# The load is averaged. Of everything else the highest value is kept, so that no spike is lost.
 THINNED = ", ".join(
     f"{'avg' if name in ('requests', 'writes', 'cpu') else 'max'}({name})" for name in VALUES
 )
@@ -158,6 +158,11 @@ class StoredHistory:
             self.path.touch(0o600)
         address = f"{self.path.absolute().as_uri()}?mode=rw"
         with closing(sqlite3.connect(address, BUSY_SECONDS, isolation_level=None, uri=True)) as db:
+            if format_of(db) == 1:
+                with transaction(db):
+                    if format_of(db) == 1:  # another dashboard may have been faster
+                        db.execute("ALTER TABLE readings ADD COLUMN failed REAL")
+                        db.execute(f"PRAGMA user_version = {FORMAT}")
             if (found := format_of(db)) not in (0, FORMAT):
                 raise OtherFormat(f"it has format {found}, and this release knows format {FORMAT}")
             yield db

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Sequence
-from dataclasses import dataclass
 from itertools import groupby
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -23,8 +22,7 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
 
 AT_ONCE, IN_ONE = 4, 20  # requests, and values in each
-RECORD_BYTES = 40  # that etcd adds to a key and its value, about
-MOST_SPLITS, MOST_FOLDERS, MOST_INNER = 8, 200, 60
+MOST_INNER = 60
 
 
 class KeyFacts(NamedTuple):
@@ -34,7 +32,7 @@ class KeyFacts(NamedTuple):
     revision: int = 0
     lease: int = 0
     is_estimate: bool = False
-    stored: int = 0  # with names, as in the database
+    stored: int = 0  # with names, as `kv ls` and the page of a backup count
 
 
 async def facts_of(
@@ -57,7 +55,7 @@ async def facts_of(
                 keys[0].path, range_end=end, limit=IN_ONE, serializable=True, timeout=SECONDS
             )
         for kv in answer.kvs:
-            stored = len(kv.key) + len(kv.value) + RECORD_BYTES
+            stored = len(kv.key) + len(kv.value)
             found[kv.key] = KeyFacts(len(kv.value), kv.mod_revision, kv.lease, stored=stored)
 
     async def of_folder(folder: Entry) -> None:
@@ -67,7 +65,7 @@ async def facts_of(
             )
         times = folder.keys / max(1, len(answer.kvs))
         values = sum(len(kv.value) for kv in answer.kvs) * times
-        names = sum(len(kv.key) + RECORD_BYTES for kv in answer.kvs) * times
+        names = sum(len(kv.key) for kv in answer.kvs) * times
         if folder in largest:
             inner = await list_level(client.kv, folder.path, most=MOST_INNER, seconds=1)
             facts = await facts_of(client, inner.entries, deeper=False)
@@ -101,57 +99,3 @@ async def search(client: CoreClient, prefix: bytes, text: bytes, start: bytes) -
         if wanted in kv.key.lower():
             found.append(Entry(kv.key))
     return Level(tuple(found))
-
-
-@dataclass(frozen=True, slots=True)
-class Share:
-    """The estimated bytes of the present keys below a prefix. `is_rest`: without the longer
-    prefixes that are listed too."""
-
-    prefix: bytes
-    keys: int
-    size: int
-    is_rest: bool = False
-
-
-async def largest_prefixes(client: CoreClient) -> list[Share]:
-    """The largest first. A folder with a third of all bytes says too little, and is divided."""
-    shares = await shares_below(client, b"")
-    tried: set[bytes] = set()
-    for _ in range(MOST_SPLITS):
-        whole = sum(each.size for each in shares)
-        large = (
-            x for x in shares if not x.is_rest and x.prefix not in tried and 3 * x.size > whole
-        )
-        folder = max(large, key=lambda each: each.size, default=None)
-        if folder is None:
-            break
-        tried.add(folder.prefix)
-        parts = await shares_below(client, folder.prefix)
-        total = sum(each.size for each in parts)
-        # Many equal parts say less than their folder, unless that is nearly everything.
-        least = total * (0.02 if folder.size > 0.8 * whole else 0.25)
-        if any(not each.is_rest and each.size >= least for each in parts):
-            shares = [each for each in shares if each is not folder] + parts
-    return sorted(shares, key=lambda share: -share.size)
-
-
-async def shares_below(client: CoreClient, prefix: bytes) -> list[Share]:
-    """Its first folders, and all its other keys as one."""
-    level = await list_level(client.kv, prefix, most=MOST_FOLDERS)
-    facts = await facts_of(client, level.entries)
-    sizes = {x: facts[x.path].stored for x in level.entries if x.path in facts}
-    shares = [Share(x.path, x.keys, size) for x, size in sizes.items() if x.is_folder]
-    keys = sum(not each.is_folder for each in sizes)
-    size = sum(size for each, size in sizes.items() if not each.is_folder)
-    if level.more:
-        rest = await client.kv.range(
-            level.more,
-            range_end=end_of(prefix) or b"\0",
-            limit=IN_ONE,
-            serializable=True,
-            timeout=SECONDS,
-        )
-        sampled = sum(len(kv.key) + len(kv.value) + RECORD_BYTES for kv in rest.kvs)
-        keys, size = keys + rest.count, size + sampled * rest.count // max(1, len(rest.kvs))
-    return [*shares, Share(prefix, keys, size, is_rest=True)] if keys else shares

@@ -10,7 +10,14 @@ from urllib.parse import quote, unquote_to_bytes, urlencode
 
 from etcdpilot.features.dashboard.health import verdict
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
-from etcdpilot.features.dashboard.pieces import NOTHING, SIGNS, command_box, label, sign
+from etcdpilot.features.dashboard.pieces import (
+    NOTHING,
+    SIGNS,
+    command_box,
+    label,
+    post_form,
+    sign,
+)
 from etcdpilot.features.dashboard.questions import KEPT_SECONDS
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 
@@ -27,7 +34,6 @@ MENU = (
     ("", "Overview"),
     ("members", "Members"),
     ("timeline", "Timeline"),
-    ("plans", "Plans"),
     ("space", "Space"),
     ("keys", "Keys"),
     ("backups", "Backups"),
@@ -37,7 +43,8 @@ MENU = (
 TABS = {
     "overview": "",
     "member": "members",
-    "plan": "plans",
+    "plan": "timeline",
+    "plans": "timeline",
     "key": "keys",
     "undo": "keys",
     "backup": "backups",
@@ -188,12 +195,10 @@ def header(frame: Frame) -> Html:
         tag("a", logo, tag("span", "etcdpilot"), href="/", class_="home"),
         part("health", health_view(frame)),
         menu,
-        tag(
-            "form",
+        post_form(
+            "/logout",
             tag("span", mode, class_="mode open" if frame.allow_changes else "mode"),
             tag("button", "Log out"),
-            method="post",
-            action="/logout",
         ),
     )
 

@@ -24,7 +24,8 @@ if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.features.dashboard.readings import MeasuredValues
 
-COLOURS = 7  # in style.css
+COLOURS = 7  # of members, in style.css; the next one is that of IN_USE
+IN_USE = "database in use"
 MOST_TOLD = 4  # events at one point of a chart
 SPANS = ((15, "15 min"), (60, "1 h"), (360, "6 h"), (1440, "1 d"), (10080, "7 d"), (43200, "30 d"))
 # For each field of a reading, the title of its chart and its unit.
@@ -33,9 +34,9 @@ MEASURES = {
     "backend_commit": ("Backend commit p99", "seconds"),
     "read": ("Linearizable read", "seconds"),
     "requests": ("Requests per second", "rate"),
+    "failed": ("Failed requests per second", "rate"),
     "writes": ("Revisions per second", "rate"),
     "size": ("Database size", "bytes"),
-    "used": ("Database in use", "bytes"),
     "cpu": ("CPU, of one core", "cores"),
     "memory": ("Memory", "bytes"),
 }
@@ -104,6 +105,10 @@ def charts_view(
             Curve(name, colour, [each and getattr(each, field) for each in rows[name]])
             for name, colour in colours.items()
         ]
+        if field == "size":
+            moments = zip(*rows.values(), strict=True)
+            used = [max((x.used for x in each if x and x.used), default=None) for each in moments]
+            curves.append(Curve(IN_USE, COLOURS, used))
         is_idle = field in ("fsync", "backend_commit") and any(
             x.writes == 0 for x in found.readings
         )
@@ -112,6 +117,7 @@ def charts_view(
             chart(*MEASURES[field], curves, period, marks, limit=limits.get(field, 0), empty=empty)
         )
     legend = [tag("li", swatch(colour), name) for name, colour in colours.items()]
+    legend.append(tag("li", swatch(COLOURS), IN_USE))
     legend += [tag("li", tag("span", class_="swatch mark"), "event")] if found.events else []
     legend += [tag("li", tag("span", class_="swatch outage"), "no quorum")] if outages else []
     if any(

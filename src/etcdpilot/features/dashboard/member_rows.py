@@ -34,13 +34,33 @@ HEAD = ("Member", "Role", "Lag", "Fsync p99", "Read", "Requests", "Database", "V
 NUMBERS = ("Lag", "Fsync p99", "Read", "Requests")
 
 
-def members_table(cluster: WatchedCluster) -> Html:
+def members_table(
+    cluster: WatchedCluster, *, with_hosts: bool = False, changes: bool = False
+) -> Html:
     rows = cluster.status.members if cluster.status else ()
     if not rows:
         return empty("No member is known yet.")
     cells = [member_cells(row, cluster) for row in rows]
-    found = table("Members", HEAD, cells, numbers=NUMBERS, kind="members")
+    for row, own in zip(rows, cells, strict=True):
+        if with_hosts:
+            troubles = [tag("p", each, class_="why") for each in (*row.errors, row.note) if each]
+            own.append([place_of(row, cluster), troubles])
+        if changes:
+            offers = member_actions(row, cluster)
+            menu = tag("summary", "Plan…", aria_label=f"Plan a change of {row.name}")
+            own.append(tag("details", menu, offers) if offers else "–")
+    head = (*HEAD, *["Host"] * with_hosts, *["Changes"] * changes)
+    found = table("Members", head, cells, numbers=NUMBERS, kind="members")
     return joined([staleness(cluster), found])
+
+
+def place_of(row: MemberRow, cluster: WatchedCluster) -> str:
+    url = next(iter(row.client_urls), "").partition("://")[2]
+    if cluster.context is None or row.name not in cluster.context.wanted.names:
+        return url
+    member = cluster.context.wanted.member(row.name)
+    host = member.host or url or "this machine"
+    return f"{host}, {member.zone}" if member.zone else host
 
 
 def staleness(cluster: WatchedCluster) -> Html | None:

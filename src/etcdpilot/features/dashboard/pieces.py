@@ -55,6 +55,18 @@ def empty(text: str, *more: Content) -> Html:
     return tag("div", tag("p", text), more, class_="empty")
 
 
+def post_form(action: str, *content: Content, class_: str | None = None) -> Html:
+    """A form that changes something."""
+    return tag("form", content, method="post", action=action, class_=class_)
+
+
+def query_form(
+    action: str, *content: Content, class_: str = "inline", role: str | None = None
+) -> Html:
+    """A form that only opens a page."""
+    return tag("form", content, method="get", action=action, class_=class_, role=role)
+
+
 def hidden_fields(**fields: object) -> list[Html]:
     given = ((name, value) for name, value in fields.items() if value not in ("", None))
     return [tag("input", type="hidden", name=name, value=value) for name, value in given]

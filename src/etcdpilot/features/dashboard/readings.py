@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from etcdpilot.model.etcd.metrics import is_failure
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import Histogram
 from etcdpilot.workflows.live.rates import member_view, metrics_before
@@ -27,6 +29,7 @@ class MeasuredValues(NamedTuple):
     size: float | None = None
     used: float | None = None
     revision: float | None = None
+    failed: float | None = None  # requests
 
 
 def readings_between(earlier: TopSample, now: TopSample) -> Iterator[MeasuredValues]:
@@ -57,7 +60,9 @@ def reading_of(
     then, seconds = earlier.member(member.name), (now.at - earlier.at).total_seconds()
     if before is None or then is None or not isinstance(then.status, Known) or seconds <= 0:
         return reading
+    refused = Counter(dict(metrics.refused)) - Counter(dict(before.refused))
     return reading._replace(
+        failed=sum(count for kind, count in refused.items() if is_failure(*kind)) / seconds,
         fsync=p99(metrics.wal_fsync.since(before.wal_fsync)),
         backend_commit=p99(metrics.backend_commit.since(before.backend_commit)),
         writes=max(0, revision - then.status.value.revision) / seconds,

@@ -11,6 +11,7 @@ from urllib.parse import parse_qsl
 import uvicorn
 from starlette.applications import Starlette
 from starlette.middleware import Middleware
+from starlette.requests import Request
 from starlette.responses import (
     FileResponse,
     HTMLResponse,
@@ -50,9 +51,9 @@ from etcdpilot.features.dashboard.pages.keys import keys_page
 from etcdpilot.features.dashboard.pages.member import member_page
 from etcdpilot.features.dashboard.pages.members import members_page
 from etcdpilot.features.dashboard.pages.overview import clusters_page, overview_page
-from etcdpilot.features.dashboard.pages.plans import plans_page, proposal_page, run_page
+from etcdpilot.features.dashboard.pages.plans import proposal_page, run_page
 from etcdpilot.features.dashboard.pages.space import space_page
-from etcdpilot.features.dashboard.pages.timeline import history_document, timeline_page
+from etcdpilot.features.dashboard.pages.timeline import history_document, plans_page, timeline_page
 from etcdpilot.features.dashboard.pages.undo import carry_out, undo_page
 from etcdpilot.features.dashboard.pieces import error_view
 from etcdpilot.features.dashboard.proposals import PlanForAction, Planner
@@ -61,7 +62,6 @@ from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
 from etcdpilot.state.runs import request_stop
 
 if TYPE_CHECKING:
-    from starlette.requests import Request
     from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
     from etcdpilot.features.dashboard.clusters import WatchedCluster
@@ -100,6 +100,11 @@ PAGES: dict[str, Callable[[Visit], Page | Awaitable[Page]]] = {
 NEW_LINK = "To get a login link, run on the machine of the dashboard:"
 
 
+def login_help(title: str, text: str, command: str, status: int) -> Response:
+    body = tag("main", tag("h1", title), tag("p", text), tag("p", tag("code", command)))
+    return HTMLResponse(document("Log in", body), status)
+
+
 class Guard:
     """Refuses every request that is not from a browser that has logged in, before anything else
     looks at it. Only the login link needs no login."""
@@ -110,8 +115,6 @@ class Guard:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
             return
-        from starlette.requests import Request
-
         request = Request(scope)
 
         async def send_with_headers(message: Message) -> None:
@@ -136,12 +139,7 @@ class Guard:
         command = Command("dashboard --port {} --new-link", self.logins.port).line()
         if "text/html" not in request.headers.get("accept", ""):
             return PlainTextResponse(f"{NEW_LINK}\n    {command}\n", 401)
-        body = [
-            tag("h1", "Log in"),
-            tag("p", NEW_LINK),
-            tag("p", tag("code", command)),
-        ]
-        return HTMLResponse(document("Log in", tag("main", body)), 401)
+        return login_help("Log in", NEW_LINK, command, 401)
 
 
 class LocalProtocol(H11Protocol):
@@ -196,12 +194,8 @@ class Dashboard:
         session = self.logins.log_in(word, user)
         if session is None:
             command = Command("dashboard --port {} --new-link", self.logins.port).line()
-            body = [
-                tag("h1", "This link does not work any more"),
-                tag("p", "A login link works once, for a quarter of an hour. To get another one:"),
-                tag("p", tag("code", command)),
-            ]
-            return HTMLResponse(document("Log in", tag("main", body)), 403)
+            why = "A login link works once, for a quarter of an hour. To get another one:"
+            return login_help("This link does not work any more", why, command, 403)
         # Not a redirect: browsers leave out strict cookies if a link of another site led here.
         link = tag("p", tag("a", "Open the dashboard", href="/"))
         text = document("Logged in", tag("main", tag("h1", "You are logged in"), link))
@@ -251,10 +245,8 @@ class Dashboard:
             try:
                 only_health = request.headers.get("x-parts") == "health"
                 page = Page("", [], None) if only_health else await make(request)
-            except EtcdpilotError as error:
-                page = self.error_page(request, error)
             except Exception as error:
-                page = self.error_page(request, unforeseen(error))
+                page = self.error_page(request, error)
             if request.scope["path"].endswith(".json"):
                 return Response(
                     dump(page.document) + "\n", page.status, media_type="application/json"
@@ -278,7 +270,8 @@ class Dashboard:
         found = next((each for each in self.clusters if each.slug == slug), None)
         return Frame(self.clusters, self.changes, found, TABS.get(place, place))
 
-    def error_page(self, request: Request, error: EtcdpilotError) -> Page:
+    def error_page(self, request: Request, raised: Exception) -> Page:
+        error = raised if isinstance(raised, EtcdpilotError) else unforeseen(raised)
         cluster = self.frame(request).cluster or self.clusters[0]
         status = error.status if isinstance(error, NoSuchPage) else 400
         content = error_view(error, cluster)
@@ -288,8 +281,7 @@ class Dashboard:
         return Page(title, [("error", content)], found, status=status, is_answer=is_answer)
 
     def cluster(self, request: Request) -> WatchedCluster:
-        slug = request.path_params["cluster"]
-        found = next((each for each in self.clusters if each.slug == slug), None)
+        found = self.frame(request).cluster
         if found is None:
             raise NoSuchPage("This dashboard does not show such a cluster.")
         return found
@@ -357,12 +349,10 @@ class Dashboard:
         async def answer(request: Request) -> Response:
             try:
                 page = await change(request, await self.form(request))
-            except EtcdpilotError as error:
+            except Exception as error:
                 page = self.error_page(request, error)
                 if isinstance(error, Refused) and not self.changes:
                     page.status = 403
-            except Exception as error:
-                page = self.error_page(request, unforeseen(error))
             if isinstance(page, str):
                 return RedirectResponse(page, 303)
             return HTMLResponse(whole_page(page, self.frame(request)), page.status)

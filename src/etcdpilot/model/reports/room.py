@@ -41,14 +41,16 @@ def usage_text(contents: Contents, in_use: int) -> str:
     return f"{text}. The largest: {'; '.join(largest)}." if largest else f"{text}."
 
 
-def prefix_text(found: PrefixSize) -> str:
+def prefix_name(found: PrefixSize) -> str:
     name = printable(found.prefix)
-    if found.is_rest or not name:
-        name = f"other keys below {name}" if name else "other keys"
+    return f"other keys below {name}" if found.is_rest and name else name or "other keys"
+
+
+def prefix_text(found: PrefixSize) -> str:
     keys = "this key" if found.is_key else plural(found.keys, "key")
     old = found.records - found.keys
     history = f" and {plural(old, 'old revision')}" if old else ""
-    return f"{name} {size(found.record_bytes)} in {keys}{history}"
+    return f"{prefix_name(found)} {size(found.record_bytes)} in {keys}{history}"
 
 
 def has_much_history(contents: Contents, in_use: int) -> bool:

@@ -221,13 +221,22 @@ def test_a_damaged_file_is_renamed_and_the_history_begins_anew(
     assert "etcd-2 is down" in events and any(str(aside) in each for each in events)
 
 
+def test_a_file_of_the_first_format_keeps_its_readings_and_takes_failed_requests(path: Path):
+    StoredHistory(path).record(NOW, WELL, [MeasuredValues(NOW, "a", size=7)])
+    with closing(sqlite3.connect(path)) as db:
+        db.executescript("ALTER TABLE readings DROP COLUMN failed; PRAGMA user_version = 1")
+    StoredHistory(path).record(NOW + 10, WELL, [MeasuredValues(NOW + 10, "a", failed=2)])
+    readings = StoredHistory(path).readings(NOW - 10, NOW + 20, 5, NOW + 20)
+    assert [(each.size, each.failed) for each in readings] == [(7, None), (None, 2)]
+
+
 def test_a_file_of_a_later_format_is_left_alone(path: Path) -> None:
     StoredHistory(path).record(NOW, WELL)
     with closing(sqlite3.connect(path)) as db:
-        db.execute("PRAGMA user_version = 2")
+        db.execute("PRAGMA user_version = 3")
     before, history = path.read_bytes(), StoredHistory(path)
     history.record(NOW + 1, ONE_DOWN)
-    assert "format 2" in history.trouble and "etcd-2 is down" in story(history)
+    assert "format 3" in history.trouble and "etcd-2 is down" in story(history)
     assert path.read_bytes() == before and len(list(path.parent.iterdir())) == 1
 
 

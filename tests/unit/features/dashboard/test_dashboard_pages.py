@@ -7,6 +7,7 @@ import re
 import time
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
 from urllib.parse import quote
 
 import pytest
@@ -15,6 +16,7 @@ from etcdpilot.features.dashboard.clusters import WatchedCluster
 from etcdpilot.features.dashboard.findings import finding_cards
 from etcdpilot.features.dashboard.health import verdict
 from etcdpilot.features.dashboard.key_tree import Level
+from etcdpilot.features.dashboard.pages.member import log_line
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.errors import Problem, SpecError
@@ -22,6 +24,7 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence
+from etcdpilot.model.reports.logs import LogLine
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.observing.members.status import with_lag
 from etcdpilot.state.directory import StateFolder
@@ -166,3 +169,18 @@ async def test_keys_that_are_listed_without_quorum_are_said_to_be_a_members_copy
     assert "may be outdated" not in (await browser.get("/c/prod/keys")).text
     cluster.status = status(("etcd-1", "etcd-2"), None)
     assert "may be outdated" in (await browser.get("/c/prod/keys")).text
+
+
+def test_the_banner_counts_warnings_as_doctor_does_and_names_the_first(cluster: WatchedCluster):
+    slow = tuple(Finding("DISK-002", Severity.WARNING, x, "Slow.", "Why.", "Do.") for x in NAMES)
+    cluster.diagnosis = SimpleNamespace(findings=slow)
+    assert f"3 warnings. {EXPLANATIONS['DISK-002'].title}" in verdict(cluster).sentence
+
+
+@pytest.mark.parametrize(
+    ("error", "is_dimmed"),
+    [("tls: client didn't provide a certificate", True), ("certificate has expired", False)],
+)
+def test_only_log_lines_that_a_check_causes_are_dimmed(error: str, is_dimmed: bool):
+    text = f"rejected connection on peer endpoint: {error}"
+    assert ('class="why"' in log_line(LogLine(text, "", "warn", text))) is is_dimmed

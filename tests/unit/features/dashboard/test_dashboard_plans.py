@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 import time
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, cast
@@ -15,6 +16,7 @@ from etcdpilot.console.endpoints import ExternalCluster
 from etcdpilot.features.dashboard import proposals
 from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.clusters import WatchedCluster
+from etcdpilot.features.dashboard.happenings import run_happening
 from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.pages.plans import approval, run_page
 from etcdpilot.features.dashboard.proposals import Approving, PlanForAction, Planner, digest
@@ -23,6 +25,7 @@ from etcdpilot.model.plans.events import Done, Started
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.plans.runs import outline
 from etcdpilot.model.selection import Selection
+from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
 from etcdpilot.model.steps.steps import RestartMember
@@ -166,3 +169,13 @@ def test_the_plans_of_one_change_are_one_list_in_the_order_of_their_steps(
     shown = dict(run_page(cluster, Planner(cluster), recorded.id, changes=False).parts)["steps"]
     assert re.findall(r"<strong>restart (etcd-\d)", shown) == ["etcd-2", "etcd-0", "etcd-1"]
     assert shown.count("<ol") == shown.count("Before: ") == shown.count("planned again") == 1
+
+
+def test_a_recorded_plan_counts_a_survivor_and_its_event_says_what_it_changes(cluster):
+    lost = Membership.from_states(dict.fromkeys(WELL.names, MemberState.DOWN))
+    lost = replace(lost, standings=(("etcd-0", Standing.NO_LEADER),))
+    record = RunRecord(StateFolder(cluster.root), "apply", lambda: NOW)
+    record.begin(replace(PLAN, start=lost))
+    (run,) = cluster.runs()
+    assert run.plans[0].outline.start.counted == "1 of 3 voters runs without a leader"
+    assert STEP.title in run_happening(run, cluster).what

@@ -30,6 +30,7 @@ from etcdpilot.features.dashboard.pieces import (
 from etcdpilot.libs.prefixes import PrefixSize, PrefixTree
 from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.answers import RangeResult
+from etcdpilot.model.reports.room import prefix_name
 from etcdpilot.model.units import size
 
 if TYPE_CHECKING:
@@ -149,9 +150,7 @@ def contents_view(found: BackupChanges) -> Html:
     total = sum(each.live_bytes for each in found.folders)
     rows = [
         [
-            f"other keys below {printable(x.prefix)}".removesuffix(" below ")
-            if x.is_rest
-            else printable(x.prefix) or "keys without a folder",
+            prefix_name(x),
             whole(x.keys),
             tag(
                 "span",
@@ -162,11 +161,8 @@ def contents_view(found: BackupChanges) -> Html:
         ]
         for x in found.folders[:SHOWN_PREFIXES]
     ]
-    return (
-        table("In the backup", ("Prefix", "Keys", "Size"), rows, numbers=("Keys",))
-        if rows
-        else NOTHING
-    )
+    head = ("Prefix", "Keys", "Size with names")
+    return table("In the backup", head, rows, numbers=("Keys",)) if rows else NOTHING
 
 
 def listed_changes(visit: Visit, found: BackupChanges) -> tuple[Sequence[KeyChange], int]:

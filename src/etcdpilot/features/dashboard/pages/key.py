@@ -27,6 +27,7 @@ from etcdpilot.features.dashboard.pieces import (
     hidden_fields,
     not_yet,
     notice,
+    post_form,
     text_field,
 )
 from etcdpilot.libs.key_value import KeyValue
@@ -126,28 +127,24 @@ def key_view(
             notice("note", tag("p", "Secret values are hidden."), more) if is_hidden else None,
             tag("pre", shown_text(now, secrets=show == "secrets"), tabindex="0"),
         ]
-    delete = tag(
-        "form",
+    delete = post_form(
+        key_address(cluster, key, show),
         hidden_fields(revision=now.mod_revision, delete="yes", preview="yes"),
         tag("button", "Delete…", class_="danger"),
-        method="post",
-        action=key_address(cluster, key, show),
     )
     return card("Value", tag("p", about, class_="why"), body, beside=delete if changes else None)
 
 
 def edit_form(action: str, revision: int, text: str, *fields: Content) -> Html:
     rows = min(20, max(4, text.count("\n") + 2, len(text) // 120))
-    return tag(
-        "form",
+    return post_form(
+        action,
         hidden_fields(revision=revision, preview="yes"),
         fields,
         tag("label", "New value", for_="value"),
         # A browser drops a line break right after the tag.
         tag("textarea", "\n", text, id="value", name="value", rows=rows, spellcheck="false"),
         tag("button", "Show the difference"),
-        method="post",
-        action=action,
     )
 
 
@@ -188,12 +185,10 @@ def version_items(
         words = "deleted" if deleted else size(len(event.kv.value))
         title = f"Revision {event.revision:,}: {words}{', the present value' if is_present else ''}"
         spoken = f"Put the value of revision {event.revision} back"
-        back = tag(
-            "form",
+        back = post_form(
+            key_address(cluster, key, show),
             hidden_fields(revision=seen, preview="yes", **{"back-to": event.revision}),
             tag("button", "Put this value back…", aria_label=spoken),
-            method="post",
-            action=key_address(cluster, key, show),
         )
         offered = back if changes and not is_present and not deleted else None
         yield tag(
@@ -270,15 +265,13 @@ def preview_page(
     same = {name: form.get(name, "") for name in ("value", "back-to", "delete")}
     verb = "Delete" if value is None else "Write"
     warnings = list(warnings_about(now, value, int(form["revision"])))
-    approval = tag(
-        "form",
+    approval = post_form(
+        target,
         hidden_fields(revision=revision, **same),
         actions(
             tag("button", verb, class_="main danger" if warnings or not after else "main"),
             button("Cancel", target if now else address(cluster, "keys")),
         ),
-        method="post",
-        action=target,
     )
     sizes = " → ".join(size(len(kv.value)) if kv else "no key" for kv in (now, after))
     body = [

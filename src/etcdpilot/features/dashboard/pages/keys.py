@@ -16,6 +16,7 @@ from etcdpilot.features.dashboard.pieces import (
     hidden_fields,
     not_yet,
     notice,
+    query_form,
     table,
     text_field,
     whole,
@@ -28,7 +29,7 @@ if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
 
 READING = "The keys are being read…"
-HEAD = ("Name", "Keys", "Size", "Revision", "Lease")
+HEAD = ("Name", "Keys", "Size with names", "Revision", "Lease")
 Sizes = dict[bytes, KeyFacts]
 
 
@@ -112,13 +113,11 @@ def path_view(cluster: WatchedCluster, prefix: bytes, key: bytes = b"") -> Html:
 
 
 def search_form(visit: Visit) -> Html:
-    return tag(
-        "form",
+    return query_form(
+        address(visit.cluster, "keys"),
         hidden_fields(prefix=visit.raw("prefix").decode(errors="replace")),
         text_field("find", "Name contains", value=visit.text("find"), type="search"),
         tag("button", "Search"),
-        method="get",
-        action=address(visit.cluster, "keys"),
         class_="inline flat",
         role="search",
     )
@@ -143,7 +142,7 @@ def entry_cells(
     cluster: WatchedCluster, prefix: bytes, entry: Entry, facts: KeyFacts | None
 ) -> list[Content]:
     name = printable(entry.path[len(prefix) :]) or "(the key with this name)"
-    amount = f"{'≈ ' * facts.is_estimate}{size(facts.size)}" if facts else ""
+    amount = f"{'≈ ' * facts.is_estimate}{size(facts.stored)}" if facts else ""
     if entry.is_folder:
         link = tag("a", name, href=link_to(cluster, "keys", prefix=entry.path), class_="folder")
         return [link, whole(entry.keys), amount, "", ""]

@@ -22,11 +22,11 @@ from etcdpilot.features.dashboard.member_rows import (
     database_view,
     member_actions,
     member_documents,
+    place_of,
     reading_of,
     role,
     staleness,
 )
-from etcdpilot.features.dashboard.pages.members import place_of
 from etcdpilot.features.dashboard.periods import HOUR, asked_period
 from etcdpilot.features.dashboard.pieces import (
     NOTHING,
@@ -55,6 +55,11 @@ if TYPE_CHECKING:
 
 LINES, MOST_LINES, LOG_SECONDS = 100, 1000, 5.0
 SECRET = re.compile("password|secret|^discovery")  # a discovery URL admits members
+# What etcd logs about checks of ports and certificates. The line does not say whose check it was.
+PROBED = re.compile(
+    "rejected connection.*(EOF|reset by peer|closed network|didn't provide a certificate)"
+    "|ignoring common name in gRPC-gateway"
+)
 LEVELS = {"warn": "warn", "error": "bad", "panic": "bad", "fatal": "bad"}
 
 
@@ -108,7 +113,6 @@ def state_view(row: MemberRow, cluster: WatchedCluster, *, changes: bool) -> Htm
 
 
 def facts_view(row: MemberRow, cluster: WatchedCluster) -> Html:
-    host, zone = place_of(row, cluster)
     sample = cluster.writer.samples[-1].member(row.name) if cluster.writer.samples else None
     metrics = sample.metrics.value if sample and isinstance(sample.metrics, Known) else None
     metrics = metrics if row.db_size is not None else None
@@ -116,7 +120,7 @@ def facts_view(row: MemberRow, cluster: WatchedCluster) -> Html:
     rows: list[tuple[str, Content]] = [
         ("ID", tag("code", row.id) if row.id else "–"),
         ("Version", row.version or "–"),
-        ("Host", f"{host}, {zone}" if zone else host),
+        ("Host", place_of(row, cluster)),
         ("Client URLs", [tag("div", each) for each in row.client_urls] or "–"),
         ("Peer URLs", [tag("div", each) for each in row.peer_urls] or "–"),
         ("Raft term", whole(row.raft_term)),
@@ -205,11 +209,13 @@ def log_view(visit: Visit, name: str, log: MemberLog | EtcdpilotError | None) ->
 
 
 def log_line(line: LogLine) -> Html:
+    is_probe = PROBED.search(line.text)
     return tag(
         "li",
         [tag("span", line.time, class_="at"), " ", tag("b", line.level), " "]
         if line.level
         else None,
+        tag("i", "(etcdpilot's checks cause such lines) ") if is_probe else None,
         line.message,
-        class_=LEVELS.get(line.level),
+        class_="why" if is_probe else LEVELS.get(line.level),
     )

@@ -5,12 +5,11 @@ from __future__ import annotations
 from itertools import count
 from typing import TYPE_CHECKING
 
+from etcdpilot.features.dashboard.charts import shown_value
 from etcdpilot.features.dashboard.html import Content, Html, tag
 from etcdpilot.features.dashboard.layout import Page, Visit, address
 from etcdpilot.features.dashboard.member_rows import (
-    member_actions,
     member_documents,
-    member_link,
     members_table,
 )
 from etcdpilot.features.dashboard.pieces import (
@@ -19,6 +18,7 @@ from etcdpilot.features.dashboard.pieces import (
     error_view,
     hidden_fields,
     label,
+    query_form,
     table,
     text_field,
 )
@@ -43,33 +43,12 @@ def members_page(visit: Visit) -> Page:
         forms = tag("div", both, class_="beside")
     parts = [
         ("problem", error_view(cluster.problem, cluster) if cluster.problem else NOTHING),
-        ("members", members_table(cluster)),
-        ("places", places_table(cluster, changes=visit.changes)),
+        ("members", members_table(cluster, with_hosts=True, changes=visit.changes)),
         ("reach", reach_table(cluster)),
         ("forms", forms),
     ]
     document = member_documents(cluster) if cluster.status else None
     return Page("Members", parts, document, Command("status"))
-
-
-def places_table(cluster: WatchedCluster, *, changes: bool) -> Html:
-    rows: list[list[Content]] = []
-    for row in cluster.status.members if cluster.status else ():
-        host, zone = place_of(row, cluster)
-        troubles = [tag("p", each, class_="why") for each in (*row.errors, row.note) if each]
-        rows.append([member_link(row.name, cluster), [host, troubles], zone or "–"])
-        rows[-1] += [member_actions(row, cluster)] if changes else []
-    head = ("Member", "Host", "Zone", *["Plans"] * changes)
-    return table("Hosts and plans" if changes else "Hosts", head, rows) if rows else NOTHING
-
-
-def place_of(row: MemberRow, cluster: WatchedCluster) -> tuple[str, str]:
-    context = cluster.context
-    url = next(iter(row.client_urls), "").partition("://")[2]
-    if context is not None and row.name in context.wanted.names:
-        member = context.wanted.member(row.name)
-        return member.host or url or "this machine", member.zone or ""
-    return url, ""
 
 
 def reach_table(cluster: WatchedCluster) -> Html:
@@ -79,7 +58,9 @@ def reach_table(cluster: WatchedCluster) -> Html:
         return NOTHING
     sample = cluster.writer.samples[-1]
     rows = [[each.name, *(reach(sample, each, other) for other in known)] for each in known]
-    return table("Peer connections", ("From", *(f"to {each.name}" for each in known)), rows)
+    return table(
+        "Median round trips between peers", ("From", *(f"to {each.name}" for each in known)), rows
+    )
 
 
 def reach(sample: TopSample, one: MemberRow, other: MemberRow) -> Html | str:
@@ -91,19 +72,14 @@ def reach(sample: TopSample, one: MemberRow, other: MemberRow) -> Html | str:
     answer = dict(own.metrics.value.connected).get(other.id or "")
     if answer is None:
         return "?"
-    return label("good", "yes") if answer else label("bad", "no")
+    trips = dict(own.metrics.value.round_trips).get(other.id or "")
+    if answer and trips and trips.count:
+        return label("good", f"≤ {shown_value(trips.at_most(0.5), 'seconds')}")
+    return label("good", "connected") if answer else label("bad", "no connection")
 
 
 def plan_form(cluster: WatchedCluster, do: str, text: str, *fields: Content) -> Html:
-    return tag(
-        "form",
-        hidden_fields(do=do),
-        fields,
-        tag("button", text),
-        method="get",
-        action=address(cluster, "plan"),
-        class_="inline",
-    )
+    return query_form(address(cluster, "plan"), hidden_fields(do=do), fields, tag("button", text))
 
 
 def add_form(cluster: WatchedCluster, wanted: ClusterSpec) -> Html:

@@ -32,6 +32,7 @@ from etcdpilot.features.dashboard.pieces import (
     with_code,
 )
 from etcdpilot.model.advice import Command, Remedy, rendered
+from etcdpilot.model.findings import Severity
 from etcdpilot.model.next_step import Question
 
 if TYPE_CHECKING:
@@ -47,7 +48,7 @@ def clusters_page(clusters: Sequence[WatchedCluster]) -> Page:
     for each in sorted(clusters, key=lambda each: (-badness(each), each.name)):
         kind, sentence, _ = verdict(each)
         link = tag("a", each.name, href=address(each))
-        rows.append([link, label(kind, sentence), *(x.value for x in key_figures(each))])
+        rows.append([link, label(kind, sentence), *(x.lead + x.value for x in key_figures(each))])
     head = ("Cluster", "State", *(each.title for each in key_figures(clusters[0])))
     documents = [{"name": x.name, "page": address(x), **health_document(x)} for x in clusters]
     return Page("Clusters", [("clusters", table("All clusters", head, rows))], documents)
@@ -71,9 +72,9 @@ async def overview_page(visit: Visit) -> Page:
         ("verdict", joined([verdict_view(cluster, changes=visit.changes), file_view(cluster)])),
         ("members", members_table(cluster)),
         ("numbers", numbers_view(cluster)),
+        ("findings", findings_view(cluster, changes=visit.changes)),
         ("charts", joined([spans_view(visit, "Charts", ""), charts_view(cluster, found, CHARTS)])),
         ("events", last_events_view(cluster, events)),
-        ("findings", findings_view(cluster, changes=visit.changes)),
     ]
     return Page("Overview", parts, document, Command("doctor"), layout="overview")
 
@@ -154,7 +155,11 @@ def numbers_view(cluster: WatchedCluster) -> Html:
         tag(
             "a",
             tag("span", each.title),
-            tag("strong", sign(each.kind) if each.kind in ("bad", "warn") else None, each.value),
+            tag(
+                "strong",
+                sign(each.kind) if each.kind in ("bad", "warn") else None,
+                each.lead + each.value,
+            ),
             tag("small", each.note),
             href=address(cluster, each.place),
             class_=each.kind,
@@ -175,6 +180,7 @@ def findings_view(cluster: WatchedCluster, *, changes: bool) -> Html:
         return joined([heading, waiting("The cluster is being examined…")])
     cards = finding_cards(findings, cluster, changes=changes)
     unchecked = [tag("li", with_code(rendered(x, cluster.selection))) for x in diagnosis.unchecked]
+    only_notes = all(each.severity is Severity.INFO for each in findings)
     worries = [
         notice(
             "warn",
@@ -182,13 +188,16 @@ def findings_view(cluster: WatchedCluster, *, changes: bool) -> Html:
             tag("a", "Details", href=address(cluster, x.place)),
         )
         for x in key_figures(cluster)
-        if x.worry and x.kind in ("bad", "warn")
+        # Beside warnings of `doctor`, only the forecast is news.
+        if x.worry and x.kind in ("bad", "warn") and (x.place == "space" or only_notes)
     ]
     summary = tag("summary", f"Not checked: {len(unchecked)}")
     return joined(
         [
             heading,
-            cards if findings else worries or tag("p", label("good", "Nothing is wrong.")),
+            [worries, cards]
+            if findings
+            else worries or tag("p", label("good", "Nothing is wrong.")),
             tag("details", summary, tag("ul", unchecked), id="unchecked") if unchecked else None,
         ]
     )

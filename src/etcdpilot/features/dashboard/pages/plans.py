@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from etcdpilot.console.certificates import question_about_clients
 from etcdpilot.features.dashboard.actions import DashboardAction, continuation
+from etcdpilot.features.dashboard.happenings import run_state
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import Page, Visit, address, link_to, plan_address
 from etcdpilot.features.dashboard.pieces import (
@@ -16,14 +17,14 @@ from etcdpilot.features.dashboard.pieces import (
     button,
     card,
     counted,
-    empty,
     error_view,
     hidden_fields,
     label,
     notice,
     paragraphs,
+    post_form,
+    query_form,
     quorum_view,
-    table,
     text_field,
     waiting,
     when,
@@ -47,7 +48,6 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.dashboard.clusters import WatchedCluster
 
-SHOWN = 50
 NOT_BEGUN = StepProgress("", datetime(1970, 1, 1, tzinfo=UTC))
 
 
@@ -57,48 +57,8 @@ class ShownStep(NamedTuple):
     note: str = ""
 
 
-# The list
-
-
-def plans_page(visit: Visit) -> Page:
-    cluster = visit.cluster
-    found = cluster.runs()[:SHOWN]
-    rows = [
-        [
-            tag("a", run.command, href=run_address(cluster, run)),
-            run_label(run),
-            when(run.began),
-            briefly(run.ended - run.began) if run.ended else "–",
-            run.by,
-        ]
-        for run in found
-    ]
-    head = ("Change", "State", "Began", "Took", "By")
-    body = (
-        table("Changes, the newest first", head, rows, numbers=("Took",))
-        if rows
-        else empty(
-            "Nothing was changed from this machine yet. Changes of the command line appear here too."
-        )
-    )
-    apply = DashboardAction("apply")
-    documents = [run_document(run, cluster) for run in found]
-    page = Page("Plans", [("runs", body)], documents, Command("journal"))
-    if visit.changes and cluster.is_managed:
-        page.buttons = button(apply.title, plan_address(cluster, apply))
-    return page
-
-
 def run_address(cluster: WatchedCluster, run: RecordedRun) -> str:
     return address(cluster, f"plans/{run.id}")
-
-
-def run_label(run: RecordedRun) -> Html:
-    if run.running:
-        return label("work", "stopping after this step" if run.stop_requested else "running")
-    if run.interrupted:
-        return label("bad", "interrupted")
-    return label("good", "done") if run.succeeded else label("bad", "ended early")
 
 
 def run_document(run: RecordedRun, cluster: WatchedCluster) -> dict[str, Any]:
@@ -114,8 +74,9 @@ def run_page(cluster: WatchedCluster, planner: Planner, name: str, *, changes: b
     if run is None:
         return None
     left = None if run.error else planner.afterwards.get(run.id)
-    shown = label("bad", "done, with a problem") if left else run_label(run)
-    head = [tag("p", shown, " · began ", when(run.began), f", by {run.by}", role="status")]
+    shown = label("bad", "done, with a problem") if left else label(*run_state(run))
+    took = f", took {briefly(run.ended - run.began)}" if run.ended else ""
+    head = [tag("p", shown, " · began ", when(run.began), f"{took}, by {run.by}", role="status")]
     if run.error is not None:
         what, why, remedy = run.error
         head.append(error_view(EtcdpilotError(what, why=why, remedy=remedy), cluster))
@@ -139,11 +100,9 @@ def run_buttons(cluster: WatchedCluster, run: RecordedRun) -> Html:
     if run.running:
         if run.stop_requested:
             return tag("p", "It stops when the current step is done.")
-        return tag(
-            "form",
+        return post_form(
+            f"{run_address(cluster, run)}/stop",
             tag("button", "Stop after the current step"),
-            method="post",
-            action=f"{run_address(cluster, run)}/stop",
             class_="actions",
         )
     action = None if run.succeeded else continuation(run)
@@ -277,14 +236,12 @@ def approval(cluster: WatchedCluster, proposal: PlanForAction, plan: PlanOutline
         question = question_about_clients(StateFolder(cluster.root)).replace("`", "")
         confirm = notice("warn", question) if question else None
     text = f"Approve and carry out {plural(len(plan.steps), 'step')}"
-    return tag(
-        "form",
+    return post_form(
+        address(cluster, "plan"),
         hidden_fields(approve=proposal.digest),
         fields_of(action),
         confirm,
         tag("button", text, class_="main danger" if action.is_dangerous else "main"),
-        method="post",
-        action=address(cluster, "plan"),
         class_="approval",
     )
 
@@ -299,14 +256,11 @@ def options_form(cluster: WatchedCluster, action: DashboardAction) -> Html:
         name, title, question = "directory", "Directory", f"Where is etcd {action.version}?"
     else:
         return Html("")
-    form = tag(
-        "form",
+    form = query_form(
+        address(cluster, "plan"),
         fields_of(action, without=name),
         text_field(name, title, value=getattr(action, name) or None),
         tag("button", "Show the plan again"),
-        method="get",
-        action=address(cluster, "plan"),
-        class_="inline",
     )
     return card(question, form)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.text import printable
@@ -10,14 +11,26 @@ from etcdpilot.features.dashboard.charts import bar
 from etcdpilot.features.dashboard.health import fullness, percent, quota_forecast, quota_of
 from etcdpilot.features.dashboard.history import DAY
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
-from etcdpilot.features.dashboard.key_sizes import Share, largest_prefixes
 from etcdpilot.features.dashboard.layout import Page, Visit, link_to, plan_address
 from etcdpilot.features.dashboard.member_charts import charts_view, recollect, spans_view
 from etcdpilot.features.dashboard.member_rows import member_link, staleness
 from etcdpilot.features.dashboard.periods import asked_period
-from etcdpilot.features.dashboard.pieces import NOTHING, button, card, empty, not_yet, table, whole
-from etcdpilot.model.advice import Command
+from etcdpilot.features.dashboard.pieces import (
+    NOTHING,
+    button,
+    card,
+    empty,
+    not_yet,
+    notice,
+    paragraphs,
+    table,
+    whole,
+)
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.reports.contents import Contents
+from etcdpilot.model.reports.room import has_much_history, prefix_name, usage_text
 from etcdpilot.model.units import size
+from etcdpilot.observing.keys.contents import scan
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
@@ -25,25 +38,29 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.status import MemberRow
 
 SHOWN = 30
-CHEAP_BYTES = 256 * 2**20  # of a database whose prefixes are estimated without being asked for
+CHEAP_BYTES = 32 * 2**20  # of a database whose keys are read without being asked for
+WORTH_FREEING = 2**20
 
 
 async def space_page(visit: Visit) -> Page:
     cluster = visit.cluster
     rows = [row for row in cluster.status.members if row.db_size] if cluster.status else []
-    is_cheap = bool(rows) and all((row.db_size_in_use or 0) < CHEAP_BYTES for row in rows)
-    measure = is_cheap or bool(visit.text("measure"))
-    found = await visit.ask_etcd("shares", largest_prefixes, kept=300) if measure else None
-    shares = found if isinstance(found, list) else None
+    in_use = max((row.db_size_in_use or row.db_size or 0 for row in rows), default=0)
+    is_cheap = 0 < in_use < CHEAP_BYTES
+    measure = (is_cheap or bool(visit.text("measure"))) and not cluster.is_out_of_service
+    kept = 300 if is_cheap else DAY
+    read_all = partial(scan, only_sizes=True)
+    found = await visit.ask_etcd("contents", read_all, kept=kept) if measure else None
+    prefixes = found.prefixes if isinstance(found, Contents) else None
     history = await recollect(cluster, await asked_period(visit, longest=DAY, most=180))
-    charts = charts_view(cluster, history, ("size", "used"))
+    charts = charts_view(cluster, history, ("size", "writes"))
     parts = [
         ("members", members_view(cluster, rows)),
         (
             "forecast",
             joined([spans_view(visit, "Growth", "space"), forecast_view(cluster), charts]),
         ),
-        ("prefixes", prefixes_view(cluster, found) if measure else offer_view(cluster)),
+        ("prefixes", prefixes_view(cluster, found, in_use) if measure else offer_view(cluster)),
     ]
     forecast = quota_forecast(cluster)
     document: dict[str, Any] = {
@@ -52,14 +69,21 @@ async def space_page(visit: Visit) -> Page:
         "growth": forecast and forecast.growth,
         "growth_period": forecast and forecast.period,
         "members": {row.name: {"size": row.db_size, "in_use": row.db_size_in_use} for row in rows},
-        "prefixes": shares
+        "prefixes": prefixes
         and [
-            {"prefix": printable(x.prefix), "keys": x.keys, "size": x.size, "is_rest": x.is_rest}
-            for x in shares
+            {
+                "prefix": printable(x.prefix),
+                "keys": x.keys,
+                "size": x.live_bytes,
+                "size_with_history": x.record_bytes,
+                "is_rest": x.is_rest,
+            }
+            for x in prefixes
         ],
     }
     defragment = button("Plan a defragmentation", plan_address(cluster, DashboardAction("defrag")))
-    buttons = defragment if visit.changes else NOTHING
+    is_fragmented = any((x.db_size or 0) - (x.db_size_in_use or 0) > WORTH_FREEING for x in rows)
+    buttons = defragment if visit.changes and is_fragmented else NOTHING
     return Page("Space", parts, document, Command("top"), buttons=buttons)
 
 
@@ -110,24 +134,36 @@ def forecast_view(cluster: WatchedCluster) -> Html:
 
 
 def offer_view(cluster: WatchedCluster) -> Html:
-    text = "This counts the keys, and reads a few values of each folder from one member."
+    if cluster.is_out_of_service:
+        return card("Largest prefixes", tag("p", "They need a quorum. Keys shows present sizes."))
+    text = "This reads all keys and values from one member."
     estimate = button("Estimate them", link_to(cluster, "space", measure="yes"))
     return card("Largest prefixes", tag("p", text), estimate)
 
 
-def prefixes_view(cluster: WatchedCluster, shares: list[Share] | EtcdpilotError | None) -> Html:
-    if not isinstance(shares, list):
-        return card("Largest prefixes", not_yet(shares, "Values are being read…", cluster)[0])
-    if not shares:
-        return card("Largest prefixes", tag("p", "The cluster has no keys."))
-    total = max(1, sum(each.size for each in shares))
+def prefixes_view(
+    cluster: WatchedCluster, found: Contents | EtcdpilotError | None, in_use: int
+) -> Html:
+    """Show the analysis of `doctor --deep` and `recover nospace`."""
+    if not isinstance(found, Contents):
+        return card("Largest prefixes", not_yet(found, "Values are being read…", cluster)[0])
+    total = sum(each.record_bytes for each in found.prefixes)
     rows: list[list[Content]] = []
-    for each in shares[:SHOWN]:
-        name = printable(each.prefix)
-        if each.is_rest:
-            name = f"other keys below {name}" if name else "other keys"
-        share = [bar([("used", each.size)], total), tag("small", percent(each.size / total))]
-        link = tag("a", name, href=link_to(cluster, "keys", prefix=each.prefix))
-        rows.append([link, tag("span", share, class_="gauge"), whole(each.keys), size(each.size)])
-    head = ("Prefix", "Share", "Keys", "Estimated size")
-    return table("Largest prefixes, without history", head, rows, numbers=head[2:], kind="shares")
+    for each in found.prefixes[:SHOWN]:
+        taken = each.record_bytes
+        share = [bar([("used", taken)], total), tag("small", percent(taken / total))]
+        link = tag("a", prefix_name(each), href=link_to(cluster, "keys", prefix=each.prefix))
+        counts = whole(each.keys), whole(each.records - each.keys)
+        rows.append([link, tag("span", share, class_="gauge"), *counts, f"≈ {size(taken)}"])
+    advice = None
+    revision = cluster.status and cluster.status.revision
+    if revision and has_much_history(found, in_use) and in_use - found.live_bytes > WORTH_FREEING:
+        compact = Remedy(
+            "A lower `auto-compaction-retention` keeps the history short. This deletes all of it now, "
+            "and watchers that are behind must start again:",
+            Command("ctl -- compact {}", revision),
+        )
+        advice = notice("note", usage_text(found, in_use), paragraphs(compact, cluster))
+    head = ("Prefix", "Share", "Keys", "Old revisions", "On disk, with history")
+    prefixes = table("Largest prefixes", head, rows, numbers=head[2:], kind="shares")
+    return joined([prefixes if rows else empty("The cluster has no keys."), advice])

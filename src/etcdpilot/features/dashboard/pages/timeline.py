@@ -4,24 +4,34 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.changes import Happening
 from etcdpilot.features.dashboard.happenings import (
     happening_document,
     happening_text,
     happening_time,
     happenings,
+    run_happening,
 )
 from etcdpilot.features.dashboard.history import DAY
 from etcdpilot.features.dashboard.html import Html, joined, tag
-from etcdpilot.features.dashboard.layout import Page, Visit, address, link_to
+from etcdpilot.features.dashboard.layout import Page, Visit, address, link_to, plan_address
 from etcdpilot.features.dashboard.member_charts import (
     charts_view,
     readings_document,
     recollect,
     spans_view,
 )
+from etcdpilot.features.dashboard.pages.plans import run_document
 from etcdpilot.features.dashboard.periods import asked_period
-from etcdpilot.features.dashboard.pieces import actions, button, empty, table, text_field
+from etcdpilot.features.dashboard.pieces import (
+    actions,
+    button,
+    empty,
+    query_form,
+    table,
+    text_field,
+)
 from etcdpilot.model.advice import Command
 
 SHOWN = 100
@@ -43,7 +53,19 @@ async def timeline_page(visit: Visit) -> Page:
     ]
     document = [happening_document(each) for each in events]
     page = Page("Timeline", parts, document, Command("journal"), layout="timeline")
-    page.buttons = period_form(visit)
+    page.buttons = actions(period_form(visit), button("Only plans", address(cluster, "plans")))
+    return page
+
+
+def plans_page(visit: Visit) -> Page:
+    """Show only the plans of the timeline, however old they are."""
+    cluster, apply = visit.cluster, DashboardAction("apply")
+    runs = cluster.runs()[:SHOWN]
+    events = events_table(visit, [run_happening(run, cluster) for run in runs], len(runs))
+    documents = [run_document(run, cluster) for run in runs]
+    page = Page("Plans", [("table", events)], documents, Command("journal"))
+    if visit.changes and cluster.is_managed:
+        page.buttons = button(apply.title, plan_address(cluster, apply))
     return page
 
 
@@ -54,15 +76,13 @@ async def history_document(visit: Visit) -> object:
 
 
 def period_form(visit: Visit) -> Html:
-    return tag(
-        "form",
+    return query_form(
+        address(visit.cluster, "timeline"),
         text_field(
             "from", "From", value=visit.text("from"), placeholder="14:05, or 2h", required=True
         ),
         text_field("until", "Until", value=visit.text("until"), placeholder="now"),
         tag("button", "Show"),
-        method="get",
-        action=address(visit.cluster, "timeline"),
         class_="inline flat",
     )
 

@@ -24,6 +24,8 @@ from etcdpilot.features.dashboard.pieces import (
     label,
     not_yet,
     notice,
+    post_form,
+    query_form,
     table,
     text_field,
     zone,
@@ -97,8 +99,8 @@ def wish_form(visit: Visit, wish: UndoWish) -> Html:
         tag("option", "Bring back deleted keys", value=""),
         tag("option", "Undo all changes", value="yes", selected=not wish.only_missing),
     ]
-    form = tag(
-        "form",
+    form = query_form(
+        address(visit.cluster, "undo"),
         text_field("prefix", "Keys that begin with", value=wish.prefix.decode(errors="replace")),
         tag("div", tag("label", "From the backup", for_="backup"), backups, class_="field"),
         text_field("at", f"or the time ({zone()})", value=wish.at, placeholder="10m, or 14:05"),
@@ -110,9 +112,6 @@ def wish_form(visit: Visit, wish: UndoWish) -> Html:
             class_="field",
         ),
         tag("button", "Show the keys", class_=None if wish.has_source else "main"),
-        method="get",
-        action=address(visit.cluster, "undo"),
-        class_="inline",
     )
     return tag("div", form, class_="card")
 
@@ -173,15 +172,13 @@ def approval(visit: Visit, offer: UndoOffer, counts: Counter[str]) -> Html:
     if not visit.changes:
         return joined([tag("p", "This dashboard is read-only. On the command line:"), command])
     keys, only_adds = counted(counts.total(), "key"), counts.total() == counts["added"]
-    form = tag(
-        "form",
+    form = post_form(
+        same_page(visit),
         hidden_fields(approve=offer.token),
         tag("p", "A key that somebody changes meanwhile stays as it is."),
         tag("button", f"Bring back {keys}", class_="main")
         if only_adds
         else tag("button", f"Change {keys}", class_="main danger"),
-        method="post",
-        action=same_page(visit),
     )
     return joined([form, tag("p", "The same on the command line:", class_="why after"), command])
 
