@@ -126,7 +126,6 @@ def usages(fragment: Fragment, node: Node) -> Iterator[LintFinding]:
         for usage in ("server auth", "client auth"):
             if usage not in words and elements(listed):
                 last = place_of(fragment, elements(listed)[-1])
-                end = Place(last.document, last.end, last.end)
                 why = "Members use their peer certificate in both directions."
                 if not is_peer:
                     why = "The HTTP API below /v3/ fails without it, because a member calls itself with this certificate."
@@ -137,7 +136,7 @@ def usages(fragment: Fragment, node: Node) -> Iterator[LintFinding]:
                     f"lacks the usage {usage!r}",
                     why,
                     f'Add "{usage}".',
-                    edits=(Edit(end, f', "{usage}"'),),
+                    edits=(Edit(last.behind, f', "{usage}"'),),
                 )
 
 
@@ -222,7 +221,6 @@ def missing_hosts(requests: list[Request], starts: list[EtcdStart]) -> Iterator[
             missing = sorted((cluster | local) - hosts)
             if missing:
                 last = place_of(request.fragment, elements(node)[-1])
-                end = Place(last.document, last.end, last.end)
                 yield LintFinding(
                     "TLS-003",
                     place_of(request.fragment, node),
@@ -230,6 +228,6 @@ def missing_hosts(requests: list[Request], starts: list[EtcdStart]) -> Iterator[
                     f"lacks {', '.join(missing)}",
                     "Members and clients refuse a certificate without the address that they connect to.",
                     "Add it.",
-                    edits=(Edit(end, "".join(f', "{each}"' for each in missing)),),
+                    edits=(Edit(last.behind, "".join(f', "{each}"' for each in missing)),),
                 )
                 break

@@ -34,10 +34,8 @@ def advertised_clients(start: EtcdStart, releases: Releases) -> Iterator[LintFin
         if set(urls) <= {"http://localhost:2379", "http://127.0.0.1:2379"}:
             return
         severity, why = Severity.WARNING, "etcd then tells its clients to use localhost:2379."
-    yield LintFinding(
+    yield listen.finding(
         "LINT-004",
-        listen.place,
-        listen.written,
         "is set, but advertise-client-urls is not",
         why,
         f"Add advertise-client-urls with the URL that clients use{f': {value}' if value else ''}.",
@@ -54,13 +52,12 @@ def unusable_addresses(start: EtcdStart, releases: Releases) -> Iterator[LintFin
         if setting and any(host(url) in EVERYWHERE for url in urls):
             better = ",".join(reachable(url, start) for url in urls)
             works = not any(host(url) in EVERYWHERE for url in better.split(","))
-            yield LintFinding(
+            yield setting.finding(
                 "LINT-004",
-                setting.value_place,
-                setting.written,
                 f"is {setting.value}, to which others cannot connect",
                 remedy=f"Write {better}." if works else "Write the address of this host.",
                 edits=(setting.with_value(better),) if works else (),
+                at_value=True,
             )
 
 
@@ -96,10 +93,8 @@ def own_entry(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
         yield from _not_listed(start, listed, name)
     elif not advertised and start.is_complete and urls != ["http://localhost:2380"]:
         value = ",".join(urls)
-        yield LintFinding(
+        yield listed.finding(
             "LINT-004",
-            listed.place,
-            listed.written,
             "is set, but initial-advertise-peer-urls is not",
             "etcd then advertises http://localhost:2380, and a new member does not start.",
             f"Add initial-advertise-peer-urls: {value}",
@@ -118,14 +113,13 @@ def own_entry(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
                     f"That is the URL of {owner}. If this is that member, set the name to {owner}."
                 )
                 edit = own_name.with_value(owner)
-            yield LintFinding(
+            yield advertised.finding(
                 "LINT-004",
-                advertised.value_place,
-                advertised.written,
                 f"is {advertised.value}, but initial-cluster has {name}={right}",
                 "A new member does not start if the two differ.",
                 remedy,
                 edits=(edit,),
+                at_value=True,
             )
 
 
@@ -162,10 +156,8 @@ def missing_members(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
     if not advertised or advertised.value is None or ways or not start.is_complete:
         return
     value = ",".join(f"default={url}" for url in start.urls("initial-advertise-peer-urls"))
-    yield LintFinding(
+    yield advertised.finding(
         "LINT-004",
-        advertised.place,
-        advertised.written,
         "is set, but initial-cluster is not",
         "A new member does not start then.",
         f"Add initial-cluster with all members. If this is the only one: {value}",
@@ -193,13 +185,12 @@ def doubled_members(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
     listed, urls = start.find("initial-cluster"), [_plain(url) for _, url in start.peers]
     double = next((url for url, times in Counter(urls).items() if times > 1), "")
     if listed and double:
-        yield LintFinding(
+        yield listed.finding(
             "LINT-004",
-            listed.value_place,
-            listed.written,
             f"contains {double} twice",
             stops_with("duplicate-member"),
             "Give each member its own URL.",
+            at_value=True,
         )
 
 
@@ -217,10 +208,8 @@ def timers(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
                 if is_election
                 else start.adding("election-timeout", str(2 * least))
             )
-            yield LintFinding(
+            yield setting.finding(
                 "LINT-004",
-                setting.place,
-                setting.written,
                 f"leaves {values[0]} ms for an election, with a heartbeat every {values[1]} ms",
                 "etcd does not start if the election timeout is shorter than 5 heartbeats.",
                 f"Set election-timeout to {2 * least} on all members.",
@@ -235,10 +224,8 @@ def surplus_members(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
     if start.is_managed and len(releases) > 1:
         return
     if setting and setting.value != "" and bad and not start.find("discovery-fallback"):
-        yield LintFinding(
+        yield setting.finding(
             "LINT-004",
-            setting.place,
-            setting.written,
             "is set without discovery-fallback",
             "If the cluster is complete already, etcd then starts as a proxy without data, and stays one.",
             "Add discovery-fallback=exit.",
@@ -260,10 +247,8 @@ def plain_srv_records(start: EtcdStart, releases: Releases) -> Iterator[LintFind
         and peers
         and all(url.startswith("http:") for url in peers)
     ):
-        yield LintFinding(
+        yield setting.finding(
             "LINT-004",
-            setting.place,
-            setting.written,
             "does not work without TLS",
             "This release drops the records of _etcd-server._tcp, and stops with: error querying DNS SRV records.",
             "List the members with initial-cluster instead, use https, or use a newer release.",

@@ -131,5 +131,4 @@ def _appended(document: Document, line: str) -> Edit:
 
 
 def _line_after(place: Place, line: str) -> Edit:
-    end = place.whole_lines.end
-    return Edit(replace(place, start=end, end=end), f"{line}\n")
+    return Edit(place.whole_lines.behind, f"{line}\n")

@@ -53,10 +53,8 @@ def unknown_options(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
             edits, remedy = (), f"Remove it. As {meant}, it would {DESTRUCTIVE[close]}."
         if setting.source is SettingSource.FLAG:
             is_certain = close and _letters(close) == _letters(setting.option)
-            yield LintFinding(
+            yield setting.finding(
                 "LINT-001",
-                setting.place,
-                setting.written,
                 "is not an option of etcd",
                 "etcd does not start with an option that it does not have.",
                 remedy,
@@ -65,19 +63,15 @@ def unknown_options(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
             )
         elif close in ("data-dir", "wal-dir"):
             # etcd has used its default, so a correction alone would give it an empty directory.
-            yield LintFinding(
+            yield setting.finding(
                 "LINT-001",
-                setting.place,
-                setting.written,
                 "is not an option of etcd, which keeps its data somewhere else",
                 "Without the option, it is in a directory below the one in which etcd was started.",
                 f"Stop the member, move its data to {setting.value}, and write {meant}.",
             )
         elif meant or setting.source is SettingSource.CONFIG:
-            yield LintFinding(
+            yield setting.finding(
                 "LINT-001",
-                setting.place,
-                setting.written,
                 "is not an option of etcd, which ignores it without an error",
                 remedy=remedy,
                 edits=edits,
@@ -105,10 +99,8 @@ def former_name(setting: Setting, start: EtcdStart, releases: Releases) -> Itera
         effect = ", with which etcd demands certificates of this CA" if is_ca else ""
         remedy = f"Remove it, or use {spelled(setting, new_name)}{effect}."
     is_copy = successor and (successor.source, successor.value) == (setting.source, setting.value)
-    yield LintFinding(
+    yield setting.finding(
         "LINT-001",
-        setting.place,
-        setting.written,
         "was removed in etcd 3.4" if is_ca else "is an option from before etcd 3",
         "etcd does not start with it." if stops else "etcd ignores it.",
         remedy,
@@ -151,10 +143,8 @@ def missing_in_some_releases(start: EtcdStart, releases: Releases) -> Iterator[L
             continue
         ignored = setting.source is not SettingSource.FLAG
         outcome = "ignores" if ignored else "does not start with"
-        yield LintFinding(
+        yield setting.finding(
             "LINT-001",
-            setting.place,
-            setting.written,
             describe_absence(setting.option, bad[-1]),
             f"etcd {named(bad, releases) or bad[-1]} {outcome} it.",
             _advice(setting, bad[-1]),
@@ -232,10 +222,8 @@ def left_on(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
     for name, effect in DESTRUCTIVE.items():
         setting = start.find(name)
         if setting and setting.value in GO_BOOLEANS[:6]:
-            yield LintFinding(
+            yield setting.finding(
                 "LINT-006",
-                setting.place,
-                setting.written,
                 f"is on, so etcd will {effect}",
                 remedy="Remove it as soon as the member has started with it once."
                 if name == "force-new-cluster"

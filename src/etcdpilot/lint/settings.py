@@ -10,10 +10,12 @@ from functools import cached_property
 
 from etcdpilot.lint.fragments import Fragment, FragmentKind
 from etcdpilot.lint.shell import Word
-from etcdpilot.lint.texts import Edit, Place, Statement
+from etcdpilot.lint.texts import Correction, Edit, LintFinding, Place, Statement
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.etcd.etcd_option_table import OptionKind
 from etcdpilot.model.etcd.etcd_options import option
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.findings import Severity
 
 # $VARIABLE, $(command), {{ template }}, %H of systemd, <your address>, ##ADDRESS##, {address}
 PLACEHOLDER = re.compile(r"[$`#{}<>…]|%[A-Za-z]|\.\.\.")
@@ -54,6 +56,24 @@ class Setting:
     section: str = ""  # of a configuration file, such as client-transport-security
     is_text: bool = True  # in a configuration file: in quotes, or not a number and not a boolean
     statement: Statement | None = None  # of which a variable is a part
+
+    def finding(
+        self,
+        rule: str,
+        what: str,
+        why: str = "",
+        remedy: Advice = "",
+        releases: str = "",
+        edits: tuple[Edit, ...] = (),
+        correction: Correction | None = None,
+        *,
+        severity: Severity = Severity.ERROR,
+        at_value: bool = False,
+    ) -> LintFinding:
+        place = self.value_place if at_value else self.place
+        return LintFinding(
+            rule, place, self.written, what, why, remedy, releases, edits, correction, severity
+        )
 
     def with_value(self, value: str) -> Edit:
         return Edit(self.value_place, value)
@@ -122,27 +142,25 @@ class EtcdStart:
         if not self.settings:
             return ()
         lines = self.settings[-1].place.whole_lines
-        end = Place(lines.document, lines.end, lines.end)
         if self.settings[-1].source is SettingSource.CONFIG:
-            return (Edit(end, f"{name}: {value}\n"),)
+            return (Edit(lines.behind, f"{name}: {value}\n"),)
         if self.settings[-1].source is SettingSource.FLAG:  # in the manifest of a pod
             item = re.match(r"[ \t]*- (?=[\"']?-)", lines.text)
-            return (Edit(end, f"{item[0]}--{name}={value}\n"),) if item else ()
+            return (Edit(lines.behind, f"{item[0]}--{name}={value}\n"),) if item else ()
         if self.fragment.kind is not FragmentKind.ENVIRONMENT:
             return ()
         variable = "ETCD_" + name.upper().replace("-", "_")
-        return (Edit(end, f'{variable}="{value}"\n'),)
+        return (Edit(lines.behind, f'{variable}="{value}"\n'),)
 
 
 def _added_flag(last: Place, flag: str) -> Edit:
     """After the last flag: in a line of its own if the others have one each."""
     text = last.document.text
     line_start = text.rfind("\n", 0, last.start) + 1
-    end = Place(last.document, last.end, last.end)
     if not text.endswith("\\\n", 0, line_start):
-        return Edit(end, f" {flag}")
+        return Edit(last.behind, f" {flag}")
     indent = text[line_start : last.start]
-    return Edit(end, f" \\\n{indent[: len(indent) - len(indent.lstrip())]}{flag}")
+    return Edit(last.behind, f" \\\n{indent[: len(indent) - len(indent.lstrip())]}{flag}")
 
 
 def flags_in(

@@ -184,18 +184,18 @@ def downloads(document: Document) -> Iterator[LintFinding]:
         places = [each.span() for each in re.finditer(rf"(?<=v){re.escape(name)}\b", text)]
         yield LintFinding(
             "LINT-010",
-            _place(document, match.start(), match.end()),
+            Place(document, match.start(), match.end()),
             f"etcd {name}",
             "should not be used for a new cluster",
             " ".join(warnings),
             f"Use {better}.",
-            edits=tuple(Edit(_place(document, *span), str(better)) for span in places),
+            edits=tuple(Edit(Place(document, *span), str(better)) for span in places),
             severity=Severity.WARNING,
         )
     for each in ARCHIVE.finditer(text):
         if found and each[1] not in found:
             downloaded = next(iter(found))
-            place = _place(document, each.start(1), each.end(1))
+            place = Place(document, each.start(1), each.end(1))
             yield LintFinding(
                 "LINT-010",
                 place,
@@ -205,7 +205,3 @@ def downloads(document: Document) -> Iterator[LintFinding]:
                 f"Use one release in all commands: {downloaded}.",
                 edits=(Edit(place, downloaded),),
             )
-
-
-def _place(document: Document, start: int, end: int) -> Place:
-    return Place(document, start, end)

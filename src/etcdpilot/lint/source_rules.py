@@ -28,10 +28,8 @@ def set_twice(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
                 gets_variable = start.is_service and not DROPS_VARIABLES.search(before)
                 is_whole_value = other.value_place.text.strip("\\\"'${}()") == setting.name
                 is_certain = gets_variable and (is_certain or is_whole_value)
-            yield LintFinding(
+            yield setting.finding(
                 "LINT-003",
-                setting.place,
-                setting.written,
                 f"is also set by the flag {other.written}{_where(setting, other)}",
                 "etcd does not start if an option is set in both places, even with the same value.",
                 f"Keep the {keep}, and remove {going.written}.",
@@ -40,10 +38,8 @@ def set_twice(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
             )
         elif setting.source is SettingSource.FLAG and other is not setting and other:
             is_certain = setting.value is not None and setting.value == other.value
-            yield LintFinding(
+            yield setting.finding(
                 "LINT-003",
-                setting.place,
-                setting.written,
                 "is set twice; only the last one counts",
                 edits=(setting.removal,),
                 correction=Correction.REPEATED_FLAG if is_certain else None,
@@ -54,12 +50,8 @@ def set_twice(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
 def _where(setting: Setting, other: Setting) -> str:
     place = other.place
     if place.document == setting.place.document:
-        return f" in line {_line(other)}"
-    return f" in {place.document.name}:{_line(other)}"
-
-
-def _line(setting: Setting) -> int:
-    return setting.value_place.line
+        return f" in line {other.value_place.line}"
+    return f" in {place.document.name}:{other.value_place.line}"
 
 
 def beside_a_configuration_file(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
@@ -69,10 +61,8 @@ def beside_a_configuration_file(start: EtcdStart, releases: Releases) -> Iterato
         return
     for setting in start.settings:
         if setting.option != "config-file" and setting.source is not SettingSource.CONFIG:
-            yield LintFinding(
+            yield setting.finding(
                 "LINT-003",
-                setting.place,
-                setting.written,
                 f"has no effect beside {config.written}",
                 "With a configuration file, etcd reads all options from there.",
                 f"Set {setting.option} in {config.value}, and remove it here.",
@@ -86,10 +76,8 @@ def outside_their_section(start: EtcdStart, releases: Releases) -> Iterator[Lint
         name = setting.option.removeprefix("peer-")
         if setting.source is SettingSource.CONFIG and not setting.section and name in SECURITY:
             part = "peer" if setting.option.startswith("peer-") else "client"
-            yield LintFinding(
+            yield setting.finding(
                 "LINT-003",
-                setting.place,
-                setting.written,
                 "has no effect at the top level of a configuration file",
                 "etcd ignores it without an error, and may serve without TLS.",
                 f"Write it as {name} below {part}-transport-security.",
@@ -108,8 +96,7 @@ def _moved(start: EtcdStart, setting: Setting, section: str, name: str) -> tuple
         indent = text[: len(text) - len(text.lstrip())]
         if not indent:
             return ()  # the section is written in one line, in braces
-        end = Place(last.document, last.end, last.end)
-        return (setting.removal, Edit(end, f"{indent}{name}: {value}\n"))
+        return (setting.removal, Edit(last.behind, f"{indent}{name}: {value}\n"))
     first = next(each for each in start.settings if _is_misplaced(each, section))
     if first is not setting:
         return ()  # moved as soon as the section exists
@@ -129,10 +116,8 @@ def version_variable(start: EtcdStart, releases: Releases) -> Iterator[LintFindi
         return  # most often a variable of a script
     for setting in start.settings:
         if setting.written.split()[-1] == "ETCD_VERSION" and bad:
-            yield LintFinding(
+            yield setting.finding(
                 "LINT-003",
-                setting.place,
-                setting.written,
                 "is read by etcd as its option --version, which is true or false",
                 "etcd stops with: invalid value for ETCD_VERSION.",
                 "Give the variable another name, such as RELEASE.",

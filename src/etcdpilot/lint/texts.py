@@ -66,6 +66,11 @@ class Place:
     def text(self) -> str:
         return self.document.text[self.start : self.end]
 
+    @property
+    def behind(self) -> Place:
+        """Where text is inserted after it."""
+        return Place(self.document, self.end, self.end)
+
     def until(self, other: Place) -> Place:
         return Place(self.document, self.start, other.end)
 

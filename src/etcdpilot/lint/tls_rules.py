@@ -26,10 +26,8 @@ def missing_certificates(start: EtcdStart, releases: Releases) -> Iterator[LintF
         automatic = (start.value(f"{part}auto-tls") or "false").lower() in ("true", "1", "t")
         secure = any(url.startswith("https:") for url in start.urls(option))
         if listen and secure and missing and not automatic and start.is_complete:
-            yield LintFinding(
+            yield listen.finding(
                 "LINT-004",
-                listen.place,
-                listen.written,
                 f"has https, but {' and '.join(missing)} {'are' if len(missing) > 1 else 'is'} not set",
                 "etcd stops with: KeyFile and CertFile are not presented.",
                 f"Set {' and '.join(missing)}.",
@@ -44,14 +42,13 @@ def plain_addresses(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
         plain = [url for url in urls if url.startswith("http:") and host(url) not in LOOPBACK]
         if listen and certificate and certificate.value != "" and plain:
             right = ",".join(f"https:{url[5:]}" if url in plain else url for url in urls)
-            yield LintFinding(
+            yield listen.finding(
                 "LINT-004",
-                listen.value_place,
-                listen.written,
                 f"has {plain[0]}, although {certificate.written} is set",
                 "etcd does not use the certificate there: every client can read and write.",
                 f"Write {right}.",
                 edits=(listen.with_value(right),),
+                at_value=True,
             )
 
 
@@ -60,10 +57,8 @@ def unused_automatic_tls(start: EtcdStart, releases: Releases) -> Iterator[LintF
     for part in ("", "peer-"):
         automatic, certificate = start.find(f"{part}auto-tls"), start.find(f"{part}cert-file")
         if automatic and certificate and certificate.value != "" and automatic.value == "true":
-            yield LintFinding(
+            yield automatic.finding(
                 "LINT-004",
-                automatic.place,
-                automatic.written,
                 f"has no effect, because {certificate.option} is set",
                 remedy="Remove it.",
                 edits=(automatic.removal,),
@@ -85,12 +80,11 @@ def schemes(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
             continue  # see plain_addresses
         if scheme in ("http", "https") and any(url.partition(":")[0] != scheme for url in urls):
             right = ",".join(f"{scheme}:{url.partition(':')[2]}" for url in urls)
-            yield LintFinding(
+            yield setting.finding(
                 "LINT-004",
-                setting.value_place,
-                setting.written,
                 f"is {setting.value}, but {listen_name} has {scheme} only",
                 "Clients cannot connect to the advertised URL.",
                 f"Write {right}.",
                 edits=(setting.with_value(right),),
+                at_value=True,
             )

@@ -62,7 +62,7 @@ def understood_lines(texts: Texts) -> defaultdict[Document, set[int]]:
     """Those that the rules for etcd have looked at."""
     lines: defaultdict[Document, set[int]] = defaultdict(set)
     for place in _understood(texts):
-        last = Place(place.document, place.end, place.end).line
+        last = place.behind.line
         lines[place.document].update(range(place.line, last + 1))
     return lines
 

@@ -58,10 +58,8 @@ def values(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
             wrong, right = native_problem(setting, bad[-1])
             starts = all(is_tolerated(setting, one) for one in bad)
             is_certain = found.kind is not OptionKind.URLS and _can_be_replaced(setting, start)
-            yield LintFinding(
+            yield setting.finding(
                 "LINT-002",
-                setting.value_place,
-                setting.written,
                 wrong,
                 "etcd starts, but has no documented meaning for this value." if starts else "",
                 remedy=f"Write {right}." if right else "",
@@ -71,11 +69,10 @@ def values(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
                 edits=(setting.with_value(right),) if right else (),
                 correction=Correction.VALUE_NOTATION if is_certain else None,
                 severity=Severity.WARNING if starts else Severity.ERROR,
+                at_value=True,
             )
         elif why := why_not_meant(setting.option, setting.value):
-            yield LintFinding(
-                "LINT-002", setting.value_place, setting.written, why, severity=Severity.WARNING
-            )
+            yield setting.finding("LINT-002", why, severity=Severity.WARNING, at_value=True)
 
 
 def _can_be_replaced(setting: Setting, start: EtcdStart) -> bool:
@@ -204,10 +201,8 @@ def compaction_mode(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
         return
     if retention and retention.value and retention.value != "0" and start.is_complete:
         is_number = retention.value.isdigit()
-        yield LintFinding(
+        yield retention.finding(
             "LINT-004",
-            retention.place,
-            retention.written,
             "is set, but auto-compaction-mode is not",
             "etcd then never compacts."
             if is_number
@@ -241,4 +236,4 @@ def values_together(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
     given = {each.option: each.value for each in start.settings if each.value is not None}
     for name, what in check_together(given).items():
         if setting := start.find(name):
-            yield LintFinding("LINT-002", setting.value_place, setting.written, what)
+            yield setting.finding("LINT-002", what, at_value=True)
