@@ -94,14 +94,5 @@ def events_table(visit: Visit, events: Sequence[Happening], number: int) -> Html
     rows = [[happening_time(cluster, each), happening_text(each)] for each in events]
     same = {name: visit.text(name) for name in PERIOD}
     older = button("Older events", link_to(cluster, "timeline", **same, skip=following))
-    return joined(
-        [
-            table(
-                f"Events ({number:,}), the newest first",
-                ("Time", "Event"),
-                rows,
-                kind="list",
-            ),
-            actions(older) if number > following else None,
-        ]
-    )
+    listed = table(f"Events ({number:,}), the newest first", ("Time", "Event"), rows, kind="list")
+    return joined([listed, actions(older) if number > following else None])
