@@ -160,7 +160,7 @@ async def test_a_data_directory_is_no_backup_if_its_salvage_drops_a_key(
     assert "'/old'" in refusal.value.why
 
 
-@pytest.mark.parametrize("seed", [0, 1, 2, 7])  # 7 needs its base
+@pytest.mark.parametrize("seed", [0, 1, 2, 29])  # 29 needs its base
 def test_random_damage_to_a_tiny_database_loses_no_key_without_a_report(
     seed: int, tmp_path: Path
 ) -> None:
