@@ -194,3 +194,18 @@ def test_an_interrupted_import_is_finished_before_a_restore(begin):
     command = f"state take-over --decrypt-with {user.site.home}/recovery.key"
     user.type(command, killed_at=12)
     assert repair(user).error["commands"][0]["argv"][1:3] == ["state", "take-over"]
+
+
+@only_long
+def test_no_new_host_is_suggested_while_nothing_can_sign_for_it(begin):
+    user = broken(begin(tls="signer"), "lose")
+    with user.site.editing() as document:
+        document["tls"]["signer"] = user.site.new_signer("other")
+    assert "member replace" not in document_of(user, "doctor")["next_step"]["remedy"]
+
+
+def test_the_confirmation_of_a_removal_keeps_the_options_that_were_given(begin):
+    user = begin(members=5)
+    user.site.write(user.site.read() | {"members": user.members[:3]})
+    [again] = user.type("apply --allow-revert --allow-removal etcd-3").error["commands"]
+    assert {"--allow-revert", "etcd-3", "etcd-4"} <= set(again["argv"])

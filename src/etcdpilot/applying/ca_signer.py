@@ -138,10 +138,13 @@ def unlock(agreed: Plan, wanted: ClusterSpec, state: StateFolder) -> None:
         try_outside_signers(wanted)
 
 
-def require_signers(plan: Plan, wanted: ClusterSpec, state: StateFolder) -> None:
+def require_signers(
+    plan: Plan, wanted: ClusterSpec, state: StateFolder, *, has_new_host: bool = False
+) -> None:
     """Raise SignerChanged if the plan needs an outside CA that the cluster file no longer has."""
     rotates = any(isinstance(each.step, AdvanceCaRotation) for each in plan.steps)
-    if rotates or not any(each.step.signs for each in plan.steps) or state.rotation():
+    signs = has_new_host or any(each.step.signs for each in plan.steps)
+    if rotates or not signs or state.rotation():
         return
     for name in state.authorities():
         pair = state.authority(name)

@@ -70,7 +70,7 @@ class Trials:
             self.require_lock(context.wanted, change.lost, moving)
             context.waived = change.waived
             plan = await plan_if_allowed(context, change)
-            require_signers(plan, context.wanted, state)
+            require_signers(plan, context.wanted, state, has_new_host=bool(moving))
         refusals = (x for x in plan.refusals if not (moving and x.code in WITHOUT_NEW_HOST))
         return replace(plan, refusals=tuple(refusals))
 
