@@ -8,7 +8,7 @@ from etcdpilot.drivers.host_facts import certificates
 from etcdpilot.drivers.systemd import SystemdDriver
 from etcdpilot.hosts import static_pods
 from etcdpilot.hosts.interface import HostQuery
-from etcdpilot.hosts.static_pods import PodFacts
+from etcdpilot.hosts.script_output import Answers, answers
 from etcdpilot.model.advice import Command
 from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.spec import kubeadm
@@ -26,46 +26,44 @@ class KubeadmDriver(SystemdDriver):
         serving, key = f"{directory}/{kubeadm.SERVING}", f"{directory}/{kubeadm.AUTHORITY_KEY}"
         files, texts = (*question.files, serving, key), (*question.texts, serving)
         host = await super()._look(replace(question, files=files, texts=texts))
-        pods = await self._pods(question.log)
+        arguments = (f"{timer_unit(self.member)}.service", "log" if question.log else "")
+        pods = answers(await self.run_script("reading its manifests", static_pods.LOOK, *arguments))
+        manifest = static_pods.manifest_text(pods)
         shown = dict(certificates(host.files)).get(serving)
         node = NodeObservation(
-            options=options_in(pods.text),
-            active=pods.active,
-            parked=pods.parked,
-            api_runs=pods.api_runs,
+            options=options_in(manifest),
+            active=tuple(pods["active"]),
+            parked=tuple(pods["parked"]),
+            api_runs=any(pods["api"]),
             api_expires=shown.not_after if shown else None,
             has_ca_key=host.file(key) is not None,
-            release=image_release(pods.text),
+            release=image_release(manifest),
         )
         return replace(
             host,
             files=tuple(each for each in host.files if each.path in question.files),
             certificates=tuple(each for each in host.certificates if each[0] != serving),
             service=self._service(host, pods),
-            failed_backup=pods.failed_backup,
+            failed_backup=pods.first("backup"),
             node=node,
         )
 
-    async def _pods(self, log: bool) -> PodFacts:
-        arguments = (f"{timer_unit(self.member)}.service", "log" if log else "")
-        printed = await self.run_script("reading its manifests", static_pods.LOOK, *arguments)
-        return static_pods.pod_facts(printed)
-
-    def _service(self, host: HostObservation, pods: PodFacts) -> ServiceObservation:
+    def _service(self, host: HostObservation, pods: Answers) -> ServiceObservation:
         """As if the pod were a unit. While the kubelet sees its manifest, it starts it again."""
-        is_seen = pods.manifest == self.member.service.unit
-        is_coming = is_seen and pods.kubelet in ("active", "activating")
+        path, kubelet = pods.first("manifest"), pods.first("kubelet")
+        is_seen = path == self.member.service.unit
+        is_coming = is_seen and kubelet in ("active", "activating")
         if not is_seen:
-            why = f"etcd.yaml is in {pods.manifest}" if pods.manifest else "etcd.yaml is missing"
+            why = f"etcd.yaml is in {path}" if path else "etcd.yaml is missing"
         else:
-            why = f"the kubelet is {pods.kubelet}"
+            why = f"the kubelet is {kubelet}"
         return ServiceObservation(
-            fragment=pods.manifest,
+            fragment=path,
             enabled=is_seen,
             active="active" if host.runs else "activating" if is_coming else "inactive",
             result="" if host.runs else why,
             restarts=0,  # the kubelet also counts every boot
-            log_tail=pods.log,
+            log_tail=tuple(pods.first("log").splitlines()),
         )
 
     async def way_to_stop(self) -> Command | None:

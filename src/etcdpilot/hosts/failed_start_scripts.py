@@ -4,7 +4,6 @@ nothing, and run on this machine or over SSH."""
 from __future__ import annotations
 
 import re
-from collections import defaultdict
 from collections.abc import Awaitable, Callable
 
 from etcdpilot.model.reports.starts import BadFile, FileState, ListedFile, StartQuestion
@@ -145,15 +144,6 @@ def arguments(asked: StartQuestion) -> tuple[str, ...]:
     files = (f"{name}={asked.options[name]}" for name in names)
     logs = (log.unit, log.file, log.pods, *(log.container or ("", "")))
     return (asked.data, asked.wal, asked.user, *logs, *files)
-
-
-def answers(printed: bytes) -> dict[str, list[str]]:
-    """All values by their word."""
-    tokens = printed.decode(errors="replace").split("\0")
-    found = defaultdict(list)
-    for word, value in zip(tokens[::2], tokens[1::2], strict=False):
-        found[word].append(value)
-    return found
 
 
 def listed_file(line: str) -> ListedFile:

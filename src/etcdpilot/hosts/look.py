@@ -10,7 +10,7 @@ from __future__ import annotations
 import base64
 import re
 import stat
-from collections import defaultdict
+from collections.abc import Iterator
 
 from etcdpilot.hosts.data import data_seen
 from etcdpilot.hosts.interface import STACK, HostFacts, HostQuery
@@ -18,6 +18,7 @@ from etcdpilot.hosts.inventory import CONFIGURATION, DESCRIBE, FIND, POD_PROCESS
 from etcdpilot.hosts.needs import NEEDS
 from etcdpilot.hosts.processes import started
 from etcdpilot.hosts.programs import VERSION_OF
+from etcdpilot.hosts.script_output import Answers, pairs_in
 from etcdpilot.model.addresses import is_address
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.state.locks import printable
@@ -169,13 +170,10 @@ def arguments(question: HostQuery) -> tuple[str, ...]:
 def answer(question: HostQuery, printed: bytes) -> HostFacts:
     """ValueError if this is not the output of the script."""
     facts, sums = pairs(printed)
-    version = (
-        facts["version"][0].splitlines()[0] if facts["version"] and facts["version"][0] else ""
-    )
     return HostFacts(
         machine=machine(facts),
-        files=files(question, facts, sums),
-        version=version,
+        files=tuple(files(question, facts, sums)),
+        version=next(iter(facts.first("version").splitlines()), ""),
         service=service(facts),
         process=process(facts),
         data=data(facts),
@@ -183,29 +181,18 @@ def answer(question: HostQuery, printed: bytes) -> HostFacts:
         interface_addresses=interface_addresses(facts),
         sources=sources(facts),
         etcds=tuple(facts["etcd"]),
-        failed_backup=printable(facts["backup"][0]) if facts["backup"] else "",
+        failed_backup=printable(facts.first("backup")),
         installed=bool(facts["installed"]),
     )
 
 
-FactLists = dict[str, list[str]]
-
-
-def no_facts() -> FactLists:
-    return defaultdict(list)
-
-
-def pairs(printed: bytes) -> tuple[FactLists, dict[str, str]]:
+def pairs(printed: bytes) -> tuple[Answers, dict[str, str]]:
     """All values by their word, and the checksums by path."""
-    tokens = printed.decode(errors="surrogateescape").split("\0")
-    facts = no_facts()
-    at = 0
-    while at + 1 < len(tokens) and tokens[at] != "sums":
-        facts[tokens[at]].append(tokens[at + 1])
-        at += 2
+    facts = Answers(pairs_in(printed))
     if not facts["service"] or not facts["machine"]:
         raise ValueError("its answer is not complete")
-    lines = (line for token in tokens[at + 2 :] for line in token.split("\n") if line)
+    sums = printed.rpartition(b"\0")[2] if facts["sums"] else b""
+    lines = filter(None, sums.decode(errors="surrogateescape").split("\n"))
     return facts, dict(map(path_and_digest, lines))
 
 
@@ -217,7 +204,7 @@ def path_and_digest(line: str) -> tuple[str, str]:
     return path, digest.removeprefix("\\")
 
 
-def machine(facts: FactLists) -> Machine:
+def machine(facts: Answers) -> Machine:
     free, size = (int(number) for number in facts["free"][0].split())
     first = facts["systemd"][0].split()
     return Machine(
@@ -230,14 +217,14 @@ def machine(facts: FactLists) -> Machine:
         rotating_disk=facts["rotating"] == ["1"],
         shares_disk_with=tuple(facts["shares"]),
         free_bytes=free * size,
-        filesystem=facts["filesystem"][0] if facts["filesystem"] else "",
-        boot=facts["boot"][0] if facts["boot"] else "",
+        filesystem=facts.first("filesystem"),
+        boot=facts.first("boot"),
         lacks=tuple(map(printable, facts["lacks"])),
-        read_only=printable(facts["read-only"][0]) if facts["read-only"] else "",
+        read_only=printable(facts.first("read-only")),
     )
 
 
-def clock(facts: FactLists) -> float:
+def clock(facts: Answers) -> float:
     """Seconds since 1970, before the year 5000."""
     shown = float(facts["clock"][0])
     if not 0 <= shown < 95_000_000_000:
@@ -245,33 +232,19 @@ def clock(facts: FactLists) -> float:
     return shown
 
 
-def files(
-    question: HostQuery, facts: FactLists, sums: dict[str, str]
-) -> tuple[FileObservation, ...]:
+def files(question: HostQuery, facts: Answers, sums: dict[str, str]) -> Iterator[FileObservation]:
     texts = {
         question.files[int(number) - 1]: body
         for number, _, body in (each.partition(" ") for each in facts["text"])
     }
-    seen = []
     for line in facts["file"]:
-        mode, size, modified, owner, path = line.split(" ", 4)
-        if stat.S_ISREG(int(mode, 16)) and path in sums:
-            text = base64.b64decode(texts.get(path, "")).decode(errors="replace")
-            seen.append(
-                FileObservation(
-                    path,
-                    int(mode, 16) & 0o7777,
-                    owner,
-                    int(size),
-                    sums[path],
-                    text,
-                    float(modified),
-                )
-            )
-    return tuple(seen)
+        in_hex, size, modified, owner, path = line.split(" ", 4)
+        if stat.S_ISREG(int(in_hex, 16)) and path in sums:
+            mode, text = int(in_hex, 16) & 0o7777, text_of(texts.get(path, ""))
+            yield FileObservation(path, mode, owner, int(size), sums[path], text, float(modified))
 
 
-def service(facts: FactLists) -> ServiceObservation:
+def service(facts: Answers) -> ServiceObservation:
     shown = dict(line.partition("=")[::2] for line in facts["service"][0].splitlines())
     return ServiceObservation(
         fragment=shown.get("FragmentPath", ""),
@@ -279,12 +252,12 @@ def service(facts: FactLists) -> ServiceObservation:
         active=shown.get("ActiveState", ""),
         result=shown.get("Result", ""),
         restarts=int(shown.get("NRestarts") or 0),
-        log_tail=tuple(facts["log"][0].splitlines()) if facts["log"] else (),
+        log_tail=tuple(facts.first("log").splitlines()),
         drop_ins=tuple(shown.get("DropInPaths", "").split()),
     )
 
 
-def process(facts: FactLists) -> Process | None:
+def process(facts: Answers) -> Process | None:
     if not facts["pid"]:
         return None
     words = zero_ended(facts["arguments"][0])
@@ -297,8 +270,8 @@ def process(facts: FactLists) -> Process | None:
         started=started(float(facts["clock"][0]), float(facts["uptime"][0]), facts["life"][0])
         if facts["life"]
         else 0.0,
-        directory=printable(facts["directory"][0]) if facts["directory"] else "",
-        config=text_of(facts["config"][0]) if facts["config"] else "",
+        directory=printable(facts.first("directory")),
+        config=text_of(facts.first("config")),
     )
 
 
@@ -308,30 +281,30 @@ def text_of(encoded: str) -> str:
 
 def zero_ended(encoded: str) -> tuple[str, ...]:
     """Words of a process, whose user chooses them: messages contain some."""
-    text = base64.b64decode(encoded).decode(errors="replace")
+    text = text_of(encoded)
     return tuple(map(printable, text.removesuffix("\0").split("\0"))) if text else ()
 
 
-def data(facts: FactLists) -> DataObservation:
+def data(facts: Answers) -> DataObservation:
     """Like `look_at_data` for a directory of this machine."""
-    prepared = facts["prepared"][0] if facts["prepared"] else ""
+    prepared = facts.first("prepared")
     if not facts["folder"]:
         return DataObservation(
             bool(facts["there"]), False, bool(facts["there"]), 0, prepared=prepared
         )
     has_log = any(name.endswith(".wal") for name in facts["indexed"])
-    head = base64.b64decode(facts["head"][0]) if facts["head"] else b""
+    head = base64.b64decode(facts.first("head"))
     return data_seen(True, facts["indexed"], has_log, facts["entry"], head, prepared)
 
 
-def sources(facts: FactLists) -> tuple[str, ...]:
+def sources(facts: Answers) -> tuple[str, ...]:
     """The address after `src` in the output of `ip -o route get`."""
     words = (route.split() for route in facts["route"])
     found = (line[line.index("src") + 1] for line in words if "src" in line[:-1])
     return tuple(dict.fromkeys(filter(is_address, found)))
 
 
-def interface_addresses(facts: FactLists) -> tuple[tuple[str, str], ...]:
+def interface_addresses(facts: Answers) -> tuple[tuple[str, str], ...]:
     """Interface and address, from lines of `ip -o addr` such as `2: eth0 inet 10.0.0.1/24 …`."""
     words = (line.split() for text in facts["ip"] for line in text.splitlines())
     return tuple(

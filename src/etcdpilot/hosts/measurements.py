@@ -12,6 +12,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
+from etcdpilot.hosts.script_output import answers
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.reports.host_checks import Firewall, FirewallKind
 from etcdpilot.model.state.locks import printable
@@ -96,19 +97,11 @@ def arguments(
 
 def measured(printed: bytes) -> Measured:
     """What the script has printed."""
-    tokens = printed.decode(errors="replace").split("\0")
-    pairs = list(zip(tokens[::2], tokens[1::2], strict=False))
-    writes = [
-        float(found[1]) for word, text in pairs if word == "write" and (found := TOOK.search(text))
-    ]
-    said = dict(pairs)
-    kind = next((each for each in FirewallKind if each.value == said.get("firewall")), None)
-    return Measured(
-        tuple(writes),
-        tuple(text for word, text in pairs if word == "unresolved"),
-        tuple(way(text) for word, text in pairs if word == "ping"),
-        Firewall(kind, printable(said.get("zone", ""))) if kind else None,
-    )
+    said = answers(printed)
+    writes = tuple(float(found[1]) for found in map(TOOK.search, said["write"]) if found)
+    kind = next((each for each in FirewallKind if each.value in said["firewall"]), None)
+    firewall = Firewall(kind, printable(said.first("zone"))) if kind else None
+    return Measured(writes, tuple(said["unresolved"]), tuple(map(way, said["ping"])), firewall)
 
 
 def way(text: str) -> tuple[str, float | None, float | None]:

@@ -13,7 +13,8 @@ from typing import BinaryIO
 
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts.data_download import KEPT, created
-from etcdpilot.hosts.failed_start_scripts import BLOCK, READ_BLOCKS, RunScript, answers
+from etcdpilot.hosts.failed_start_scripts import BLOCK, READ_BLOCKS, RunScript
+from etcdpilot.hosts.script_output import answers
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.reports.starts import StartQuestion
 

@@ -13,7 +13,7 @@ import base64
 
 from etcdpilot.hosts.interface import STACK
 from etcdpilot.hosts.inventory import POD_PROCESS
-from etcdpilot.libs.values import dataclass
+from etcdpilot.hosts.script_output import Answers
 from etcdpilot.model.spec.managers import MANIFESTS
 from etcdpilot.model.state.nodes import CONTROL_PLANE
 
@@ -173,34 +173,8 @@ exit 0
 )
 
 
-@dataclass(frozen=True, slots=True)
-class PodFacts:
-    """`manifest`: where that of etcd is, or empty. `kubelet`: the state of its service."""
-
-    manifest: str
-    text: str
-    active: tuple[str, ...]
-    parked: tuple[str, ...]
-    api_runs: bool
-    kubelet: str
-    log: tuple[str, ...]
-    failed_backup: str
-
-
-def pod_facts(printed: bytes) -> PodFacts:
-    """ValueError if this is not the output of LOOK."""
-    words = printed.decode(errors="replace").split("\0")
-    pairs = list(zip(words[::2], words[1::2], strict=False))
-    said = dict(pairs)
-    if "kubelet" not in said:
+def manifest_text(pods: Answers) -> str:
+    """Return the manifest of etcd from the output of LOOK. ValueError if that is not complete."""
+    if not pods["kubelet"]:
         raise ValueError("its answer is not complete")
-    return PodFacts(
-        manifest=said.get("manifest", ""),
-        text=base64.b64decode(said.get("text", "")).decode("utf-8-sig", errors="replace"),
-        active=tuple(value for word, value in pairs if word == "active"),
-        parked=tuple(value for word, value in pairs if word == "parked"),
-        api_runs=bool(said["api"]),
-        kubelet=said["kubelet"],
-        log=tuple(said.get("log", "").splitlines()),
-        failed_backup=said.get("backup", ""),
-    )
+    return base64.b64decode(pods.first("text")).decode("utf-8-sig", errors="replace")

@@ -7,6 +7,7 @@ import posixpath
 
 from etcdpilot.hosts import look
 from etcdpilot.hosts.inventory import CONFIGURATION, PROCESSES
+from etcdpilot.hosts.script_output import Answers, pairs_in
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.state.locks import printable
 from etcdpilot.model.state.observation import Process
@@ -55,20 +56,19 @@ exit 0
 
 def found_etcds(printed: bytes) -> tuple[FoundEtcd, ...]:
     """ValueError if this is not the output of the script."""
-    tokens = printed.decode(errors="surrogateescape").split("\0")
-    pairs = list(zip(tokens[::2], tokens[1::2], strict=False))
-    manifests = [value for word, value in pairs if word == "manifest"]
-    etcds, facts = [], look.no_facts()
+    pairs = pairs_in(printed)
+    manifests = Answers(pairs)["manifest"]
+    etcds, facts = [], Answers()
     for word, value in pairs:
         if word == "end":
             etcds.append(etcd(facts, manifests))
-            facts = look.no_facts()
+            facts = Answers()
         else:
             facts[word].append(value)
     return tuple(etcds)
 
 
-def etcd(facts: look.FactLists, manifests: list[str]) -> FoundEtcd:
+def etcd(facts: Answers, manifests: list[str]) -> FoundEtcd:
     process = look.process(facts)
     if process is None:
         raise ValueError("its answer is not complete")

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from etcdpilot.diagnosing.rules import diagnose
-from etcdpilot.hosts.failed_start_scripts import answers
+from etcdpilot.hosts.script_output import answers
 from etcdpilot.libs.systemd_failures import failure_in
 from etcdpilot.model.edits import member_edits
 from etcdpilot.model.knowledge import Known

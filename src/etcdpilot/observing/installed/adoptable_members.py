@@ -13,6 +13,7 @@ from etcdpilot.hosts import static_pods
 from etcdpilot.hosts.failed_start_scripts import RunScript
 from etcdpilot.hosts.programs import OF_ROOT, VERSION_OF
 from etcdpilot.hosts.remote_machine import read_from
+from etcdpilot.hosts.script_output import answers
 from etcdpilot.hosts.ssh import LOOK_SECONDS, SshHost
 from etcdpilot.hosts.survey import FoundEtcd
 from etcdpilot.model.errors import HostFailed
@@ -151,7 +152,7 @@ async def release_of(host: SshHost, member: FoundMember, start: StartEvidence) -
         said = await program_release(runner(host), member.program)
     elif member.is_static_pod:
         printed = await runner(host)("reading its manifest", static_pods.LOOK, "", "")
-        said = str(image_release(static_pods.pod_facts(printed).text) or "")
+        said = str(image_release(static_pods.manifest_text(answers(printed))) or "")
     logged = start.log.value.version if isinstance(start.log, Known) else ""
     return next((each for each in (said, logged) if RELEASE.fullmatch(each)), "")
 

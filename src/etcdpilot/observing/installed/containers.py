@@ -17,7 +17,7 @@ from dataclasses import replace
 from string import Template
 from typing import Any
 
-from etcdpilot.hosts.failed_start_scripts import answers
+from etcdpilot.hosts.script_output import answers
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.etcd_options import BY_NAME
 from etcdpilot.model.spec.containers import OWN_ENGINE, Engine

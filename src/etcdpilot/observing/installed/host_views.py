@@ -8,7 +8,8 @@ from contextlib import suppress
 from dataclasses import replace
 from itertools import product
 
-from etcdpilot.hosts.failed_start_scripts import TLS_FILES, answers
+from etcdpilot.hosts.failed_start_scripts import TLS_FILES
+from etcdpilot.hosts.script_output import answers
 from etcdpilot.model.addresses import is_address
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.peer_urls import urls_in

@@ -10,6 +10,7 @@ from dataclasses import replace
 
 from etcdpilot.hosts import failed_start_scripts
 from etcdpilot.hosts.failed_start_scripts import BLOCK, EXAMINE, READ_BLOCKS, RunScript
+from etcdpilot.hosts.script_output import answers
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import DataReport, LogReport, StartEvidence, StartQuestion
@@ -36,9 +37,7 @@ async def examine(
     """Files that have not changed since the `earlier` look are not read again."""
     try:
         async with asyncio.timeout(LOG_SECONDS):
-            said = failed_start_scripts.answers(
-                await run(DOING, EXAMINE, *failed_start_scripts.arguments(asked))
-            )
+            said = answers(await run(DOING, EXAMINE, *failed_start_scripts.arguments(asked)))
         found = evidence_in(said, asked)
     except (HostFailed, TimeoutError, ValueError) as error:
         return StartEvidence(asked, why_not(error), why_not(error))

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 
 from etcdpilot.diagnosing.machines import opening
 from etcdpilot.etcd.probe_deadlines import scaled
-from etcdpilot.hosts.failed_start_scripts import answers
 from etcdpilot.hosts.measurements import FIREWALL, measured
+from etcdpilot.hosts.script_output import answers
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.peer_urls import urls_in

@@ -1,0 +1,27 @@
+"""Parses what scripts print with `say`: pairs of a word and a value, each ended by a NUL."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+
+
+class Answers(defaultdict[str, list[str]]):
+    """Holds all values by their word."""
+
+    def __init__(self, pairs: Iterable[tuple[str, str]] = ()) -> None:
+        super().__init__(list)
+        for word, value in pairs:
+            self[word].append(value)
+
+    def first(self, word: str) -> str:
+        return self[word][0] if self[word] else ""
+
+
+def pairs_in(printed: bytes, errors: str = "surrogateescape") -> list[tuple[str, str]]:
+    tokens = printed.decode(errors=errors).split("\0")
+    return list(zip(tokens[::2], tokens[1::2], strict=False))
+
+
+def answers(printed: bytes) -> Answers:
+    return Answers(pairs_in(printed, "replace"))
