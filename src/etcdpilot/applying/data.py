@@ -41,7 +41,7 @@ async def move(step: MoveData, context: StepContext) -> None:
     """Stop the member first, if its data fits on the new disk. A later step starts it again, with
     the new path in its files."""
     service = context.wanted.machine(step.member).service
-    host = await context.hosts.host(step.member)
+    host = await context.hosts.ssh(step.member)
     await host.require_space(step.before, step.path)
     await host.stop(service.unit)
     try:

@@ -177,7 +177,7 @@ async def restart(step: RestartMember, context: StepContext) -> None:
 async def move_into_service(step: MoveIntoService, context: StepContext) -> None:
     await hand_over_first(step.member, context)
     await context.driver(step.member).enable()
-    await (await context.hosts.host(step.member)).end_process(step.pid)
+    await (await context.hosts.ssh(step.member)).end_process(step.pid)
     await start_and_wait((step.member,), context)
     await record_running((step.member,), context)
 
@@ -225,7 +225,7 @@ async def start_timers(step: StartTimers, context: StepContext) -> None:
 
 async def start_timer_on(name: str, timer: str, context: StepContext) -> None:
     """Start a timer now and at every boot."""
-    host, member = await context.hosts.host(name), context.wanted.machine(name)
+    host, member = await context.hosts.ssh(name), context.wanted.machine(name)
     await host.require_of_root(script_path(member), f"{member.paths.bin}/etcdctl")
     await host.enable(timer)
     await host.start(timer)

@@ -100,10 +100,6 @@ class Host(Protocol):
     async def point_to(self, programs: str, links: str) -> None:
         """Switch the symlinks in `links` to programs that are already installed."""
 
-    async def require_of_root(self, *files: str) -> None:
-        """HostFailed if a user other than root can change one of these programs, which root
-        runs."""
-
     async def enable(self, unit: str) -> None: ...
 
     async def start(self, unit: str, links: str = "") -> None:
@@ -119,22 +115,12 @@ class Host(Protocol):
 
     async def disable(self, unit: str) -> None: ...
 
-    async def end_process(self, pid: int) -> None:
-        """End an etcd that is not a service, and wait until it has ended."""
-
     async def free(self, installed: Installation) -> None:
         """Remove what etcdpilot has installed for one member. Can be repeated."""
 
     async def move_aside(self, path: str, stamp: str) -> str:
         """Rename `path` to `path.<stamp>`. Returns the new path, or an empty text if `path` is
         missing."""
-
-    async def require_space(self, before: str, path: str) -> None:
-        """HostFailed if the data in `before` cannot be moved to `path`, because that is on another
-        disk that is too small."""
-
-    async def move_data(self, before: str, path: str, stamp: str, *, user: str) -> None:
-        """Move the data of a stopped member to another directory, for `user`. Can be repeated."""
 
     async def snapshots(self, directory: str) -> tuple[Listed, ...]:
         """The complete snapshots that the member's timer has written there."""

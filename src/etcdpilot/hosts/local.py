@@ -11,12 +11,13 @@ import os
 import platform
 import pwd
 import re
+import shutil
 import signal
 import socket
 import subprocess
 import time
-from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -58,28 +59,18 @@ class LocalHost:
 
     def __init__(self, name: str, home: str, data: str) -> None:
         self.name, self.home, self.data = name, Path(home), data
+        self.script, self.log = self.home / "run", self.home / "etcd.log"
         self._lock: int | None = None  # descriptor of the locked file
-
-    @property
-    def script(self) -> Path:
-        return self.home / "run"
-
-    @property
-    def log(self) -> Path:
-        return self.home / "etcd.log"
 
     async def look(self, question: HostQuery) -> HostFacts:
         process = self._process()
         if process is not None:
             paths = (question.data, *question.files)
             process = replace(process, arguments=respelled(process.arguments, paths))
+        files = (look_at_file(path, path in question.texts) for path in question.files)
         return HostFacts(
             machine=this_machine(question.data),
-            files=tuple(
-                seen
-                for path in question.files
-                if (seen := look_at_file(path, path in question.texts))
-            ),
+            files=tuple(filter(None, files)),
             version="",
             service=self._service(process),
             process=process,
@@ -91,7 +82,8 @@ class LocalHost:
     async def write(self, files: Sequence[FileToWrite], *, user: str, data: str = "") -> None:
         try:
             for file in files:
-                write_beside(file)
+                make_directory(Path(file.path).parent)
+                write_private(Path(file.path), file.data, file.mode)
             if data:
                 make_directory(Path(data))
         except OSError as error:
@@ -120,7 +112,7 @@ class LocalHost:
         # The shell starts the member in the background and ends, so that the member is not our
         # child.
         command = 'exec /bin/sh "$0" >>"$1" 2>&1 </dev/null &'
-        try:
+        with self._blamed("etcd could not be started"):
             self.log.touch(mode=0o600)
             subprocess.run(
                 ["/bin/sh", "-c", command, str(self.script), str(self.log)],
@@ -132,8 +124,6 @@ class LocalHost:
                 start_new_session=True,
                 check=True,
             )
-        except (OSError, subprocess.CalledProcessError) as error:
-            raise self._failed("etcd could not be started", error) from error
 
     async def restart(self, unit: str, links: str = "") -> None:
         refuse_sudo(self.home)  # before the member is stopped
@@ -151,14 +141,8 @@ class LocalHost:
             remedy=f"Read its log: {self.log}",
         )
 
-    async def require_of_root(self, *files: str) -> None:
-        """Nothing to do: no programs are run as root."""
-
     async def disable(self, unit: str) -> None:
         await self.stop(unit)
-
-    async def end_process(self, pid: int) -> None:
-        raise AssertionError("local members are only started by etcdpilot")
 
     async def free(self, installed: Installation) -> None:
         """Also removes its log. Directories with other files stay."""
@@ -176,12 +160,6 @@ class LocalHost:
         rename_durably(Path(path), Path(aside))
         return aside
 
-    async def require_space(self, before: str, path: str) -> None:
-        raise AssertionError("the data directory of a local member never changes")
-
-    async def move_data(self, before: str, path: str, stamp: str, *, user: str) -> None:
-        raise AssertionError("the data directory of a local member never changes")
-
     async def snapshots(self, directory: str) -> tuple[Listed, ...]:
         """None: local members have no timers."""
         return ()
@@ -197,39 +175,30 @@ class LocalHost:
     async def copy_data(self, path: str, into: Path) -> None:
         from etcdpilot.hosts.data_download import copy_here
 
-        try:
-            with writing(into):
-                await asyncio.to_thread(copy_here, Path(path), into)
-        except OSError as error:
-            raise self._failed(f"The data of {self.name} could not be copied", error) from error
+        with self._blamed(f"The data of {self.name} could not be copied"), writing(into):
+            await asyncio.to_thread(copy_here, Path(path), into)
 
     async def prepare_data(self, restoration: Restoration) -> None:
         from etcdpilot.hosts.data_restore import prepare_here
 
-        try:
+        with self._blamed(f"The data of {self.name} could not be restored"):
             await prepare_here(restoration)
-        except (OSError, RuntimeError) as error:
-            raise self._failed(f"The data of {self.name} could not be restored", error) from error
 
     async def place_data(self, path: str, mark: str, *, user: str) -> None:
         from etcdpilot.hosts.data_restore import place_here
 
-        try:
+        with self._blamed(
+            f"The restored data of {self.name} could not be moved to its data directory"
+        ):
             place_here(Path(path), mark)
-        except (OSError, RuntimeError) as error:
-            raise self._failed(
-                f"The restored data of {self.name} could not be moved to its data directory", error
-            ) from error
 
     async def acquire(self, lock: HostLock, *, take_over: bool = True) -> LockState:
         """The lock is on a file, so the kernel releases it when this process ends."""
         MADE_FOR_LOCKS.update(each for each in (self.home, *self.home.parents) if not each.exists())
-        try:
+        with self._blamed(f"{self.home} could not be locked"):
             if by := superseded_by(self.home / "controller", lock.controller):
                 return Superseded(by)
             self._lock, found = lock_file(self.home / "lock", lock.owner)
-        except OSError as error:
-            raise self._failed(f"{self.home} could not be locked", error) from error
         return found
 
     async def renew(self, lock: HostLock) -> LockState:
@@ -270,13 +239,9 @@ class LocalHost:
         return True
 
     def _process(self) -> Process | None:
-        found = processes_of(str(self.script), self.data)
-        if not found:
-            return None
-        one = found[0]
-        return Process(
-            one.pid, one.executable, one.arguments, environment_of(one.pid), started_at(one.pid)
-        )
+        for each in processes_of(str(self.script), self.data):
+            return replace(each, environment=environment_of(each.pid), started=started_at(each.pid))
+        return None
 
     def _service(self, process: Process | None) -> ServiceObservation:
         fragment = str(self.script) if self.script.exists() else ""
@@ -284,6 +249,13 @@ class LocalHost:
             active = "deactivating" if is_shutting_down(process) else "active"
             return ServiceObservation(fragment, True, active, "success", 0, ())
         return ServiceObservation(fragment, True, "inactive", "", 0, last_lines(self.log))
+
+    @contextmanager
+    def _blamed(self, what: str) -> Iterator[None]:
+        try:
+            yield
+        except (OSError, RuntimeError, subprocess.CalledProcessError) as error:
+            raise self._failed(what, error) from error
 
     def _failed(self, what: str, error: Exception) -> HostFailed:
         if isinstance(error, OSError) and error.errno in NO_ROOM:
@@ -389,12 +361,6 @@ def owner_name(uid: int) -> str:
         return str(uid)
 
 
-def write_beside(file: FileToWrite) -> None:
-    path = Path(file.path)
-    make_directory(path.parent)
-    write_private(path, file.data, file.mode)
-
-
 def is_taken(port: int) -> bool:
     """Whether a process listens on this port of a loopback address."""
     for family, address in ((socket.AF_INET, "127.0.0.1"), (socket.AF_INET6, "::1")):
@@ -439,8 +405,7 @@ def this_machine(data: str) -> Machine:
 def free_bytes(path: Path) -> int:
     while not path.exists() and path != path.parent:
         path = path.parent
-    status = os.statvfs(path)
-    return status.f_bavail * status.f_frsize
+    return shutil.disk_usage(path).free
 
 
 def last_lines(log: Path) -> tuple[str, ...]:

@@ -214,6 +214,8 @@ class SshHost:
         )
 
     async def require_of_root(self, *files: str) -> None:
+        """HostFailed if a user other than root can change one of these programs, which root
+        runs."""
         await self.shell.run(
             "checking who can change the binaries that root runs", REQUIRE, *files, changes=False
         )
@@ -262,6 +264,7 @@ class SshHost:
         )
 
     async def end_process(self, pid: int) -> None:
+        """End an etcd that is not a service, and wait until it has ended."""
         await self.shell.run(f"ending process {pid}", END, str(pid), patience=STOP_SECONDS)
 
     async def free(self, installed: uninstall.Installation) -> None:
@@ -276,10 +279,13 @@ class SshHost:
         return next((aside for aside in possible if aside.encode() == output), "")
 
     async def require_space(self, before: str, path: str) -> None:
+        """HostFailed if the data in `before` cannot be moved to `path`, because that is on another
+        disk that is too small."""
         doing = f"checking whether the data in {before} can be moved to {path}"
         await self.shell.run(doing, data_move.REQUIRE_SPACE, before, path, changes=False)
 
     async def move_data(self, before: str, path: str, stamp: str, *, user: str) -> None:
+        """Move the data of a stopped member to another directory, for `user`. Can be repeated."""
         doing = f"moving the data in {before} to {path}"
         await self.shell.run(
             doing, data_move.MOVE_DATA, before, path, stamp, user, patience=MOVE_SECONDS
