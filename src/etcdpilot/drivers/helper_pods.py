@@ -8,12 +8,13 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 
+from etcdpilot.drivers.pod_namespace import InNamespace
 from etcdpilot.kube.errors import KubeFailed, KubeForbidden, KubeUnreachable
-from etcdpilot.kube.interface import POD, ExecOutcome, KubeApi, KubeObject
+from etcdpilot.kube.interface import POD, ExecOutcome, KubeObject
 from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.member_refs import plain_name
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.pods import CONTAINER, object_name, peer_service
 from etcdpilot.rendering.helper_pods import helper_pod, helper_selector, secret_of_pod
 from etcdpilot.rendering.pods import Document, member_resources, pods_of
@@ -28,14 +29,8 @@ AGAIN = "Correct that, then run the same command again. It continues where it st
 
 
 @dataclass(frozen=True)
-class HelperPods:
-    api: KubeApi
-    wanted: ClusterSpec
+class HelperPods(InNamespace):
     member: MemberSpec
-
-    @property
-    def namespace(self) -> str:
-        return pods_of(self.wanted).namespace
 
     def new_name(self, job: str) -> str:
         """So none has to wait until an earlier one is gone."""

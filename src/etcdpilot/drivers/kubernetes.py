@@ -11,20 +11,17 @@ import re
 import time
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
-from dataclasses import dataclass, replace
-from pathlib import Path
+from dataclasses import replace
 
 from etcdpilot.drivers import pod_facts
 from etcdpilot.drivers.host_facts import is_read_again
-from etcdpilot.drivers.interface import Driver
 from etcdpilot.drivers.log_readers import ContainerLog, LogReader
-from etcdpilot.drivers.pod_claims import Claim, Claims, claims_in
+from etcdpilot.drivers.pod_claims import Claim, claims_in
 from etcdpilot.drivers.pod_data import PodData
 from etcdpilot.drivers.pod_delays import delay_of
 from etcdpilot.drivers.pod_images import require_image
 from etcdpilot.drivers.pod_objects import SETTINGS_ANNOTATION, MemberObjects, data_of, has_labels
 from etcdpilot.drivers.pod_services import SharedObjects
-from etcdpilot.hosts.cluster_hosts import ClusterHosts, kube_of
 from etcdpilot.hosts.interface import STACK
 from etcdpilot.hosts.stand_in import StandIn
 from etcdpilot.kube.errors import KubeConflict, KubeFailed, KubeNotFound
@@ -33,18 +30,16 @@ from etcdpilot.kube.interface import (
     POD,
     SECRET,
     STATEFUL_SET,
-    KubeApi,
     KubeKind,
     KubeObject,
 )
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.starts import StartQuestion
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import FileSpec, FileToWrite
 from etcdpilot.model.spec.pods import (
     CONTAINER,
@@ -52,13 +47,12 @@ from etcdpilot.model.spec.pods import (
     VOTER_LABEL,
     ClaimState,
     object_name,
-    pod_name,
     secret_name,
 )
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.model.state.restore_record import DEFAULT_QUOTA, RestoreSource
+from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.rendering import pods
 
 PAUSE_SECONDS = 0.2
@@ -69,40 +63,14 @@ REFRESH_ANNOTATION = f"{GROUP}/certificates-written"
 SAVED_SNAPSHOT = re.compile(r'"msg":"saved snapshot[^"]*".*?"snapshot-index":(\d+)')
 
 
-@dataclass(frozen=True)
-class KubernetesDriver(Driver):
-    wanted: ClusterSpec
-    member: MemberSpec
-    name: str  # with its role
-    hosts: ClusterHosts
-
-    @property
-    def api(self) -> KubeApi:
-        return kube_of(pods.pods_of(self.wanted))
-
-    @property
-    def namespace(self) -> str:
-        return pods.pods_of(self.wanted).namespace
-
-    @property
-    def claims(self) -> Claims:
-        return Claims(self.api, self.wanted, self.member)
-
-    @property
-    def data(self) -> PodData:
-        return PodData(self.api, self.wanted, self.member, self._require_lock)
-
+class KubernetesDriver(PodData):
     @property
     def shared(self) -> SharedObjects:
-        return SharedObjects(self.api, self.wanted)
+        return SharedObjects(self.wanted)
 
     @property
     def own_name(self) -> str:
         return object_name(self.wanted.name, plain_name(self.member.name))
-
-    @property
-    def pod_name(self) -> str:
-        return pod_name(self.wanted.name, plain_name(self.member.name))
 
     @property
     def is_leaving(self) -> bool:
@@ -118,10 +86,6 @@ class KubernetesDriver(Driver):
         if found.stranger:
             raise HostFailed(self.name, f"{found.stranger} does not belong to {self.wanted.name}.")
         return found
-
-    async def _require_lock(self) -> None:
-        if self.hosts.before_change is not None:
-            await self.hosts.before_change()
 
     # Observing.
 
@@ -294,7 +258,7 @@ class KubernetesDriver(Driver):
         is_up = pod and found.is_wanted_up and pod_facts.runs(pod) and not pod_facts.is_ending(pod)
         if pod and is_up and (pod_facts.is_ready(pod) or not found.is_outdated):
             return
-        await self.data.helpers.remove_all()
+        await self.helpers.remove_all()
         found = await self._write_stateful_set(found)
         has_failed = pod_facts.last_ending(pod) or pod_facts.obstacle_of(pod)
         if pod is not None and (found.is_outdated or (has_failed and not pod_facts.runs(pod))):
@@ -331,7 +295,7 @@ class KubernetesDriver(Driver):
                 break
             await asyncio.sleep(PAUSE_SECONDS)
             written = await self.api.get(STATEFUL_SET, self.namespace, self.own_name)
-        return replace(found, pod=await self.api.get(POD, self.namespace, self.pod_name))
+        return replace(found, pod=await self.own_pod())
 
     async def _claim_to_start(self, found: MemberObjects) -> Claim:
         if found.claim is None and found.must_have_data:
@@ -360,7 +324,7 @@ class KubernetesDriver(Driver):
                 if await self.api.evict(self.namespace, self.pod_name, uid=pod["metadata"]["uid"]):
                     return
             except KubeConflict:
-                now = await self.api.get(POD, self.namespace, self.pod_name)
+                now = await self.own_pod()
                 if not is_same(now, pod):
                     return
             await asyncio.sleep(PAUSE_SECONDS)
@@ -377,7 +341,7 @@ class KubernetesDriver(Driver):
 
     async def _wait_for_end(self, pod: KubeObject, *, may_force: bool = False) -> None:
         for _ in range(int(END_SECONDS / PAUSE_SECONDS)):
-            now = await self.api.get(POD, self.namespace, self.pod_name)
+            now = await self.own_pod()
             if now is None or not is_same(now, pod):
                 return
             if pod_facts.is_on_silent_node(now):
@@ -414,7 +378,7 @@ class KubernetesDriver(Driver):
     async def remove(self, files: tuple[str, ...]) -> None:
         """The ConfigMap goes last, because it has the marker."""
         found = await self.objects_to_change()
-        await self.data.helpers.remove_all(wait=False)
+        await self.helpers.remove_all(wait=False)
         await self.api.delete(STATEFUL_SET, self.namespace, self.own_name)
         await self.shared.after_removal()
         if found.secret is not None:
@@ -423,11 +387,11 @@ class KubernetesDriver(Driver):
 
     @asynccontextmanager
     async def standing_in(self, stand_in: StandIn) -> AsyncIterator[str]:
-        if (pod := await self.data.own_pod()) is None:
+        if (pod := await self.own_pod()) is None:
             raise HostFailed(self.name, f"The pod of {self.name} has just ended.")
         await self.stop()
         try:
-            async with self.data.standing_in(stand_in, pod) as host:
+            async with self._stand_in_pod(stand_in, pod) as host:
                 yield host
         finally:
             await self.start()
@@ -439,21 +403,9 @@ class KubernetesDriver(Driver):
         kept = await self.claims.set_aside(suffix)
         return kept and f"pvc/{kept}"
 
-    async def restore_data(self, source: RestoreSource, flags: tuple[str, ...], mark: str) -> None:
-        await self.data.restore(source, flags, mark)
-
-    async def activate_data(self, mark: str) -> None:
-        await self.data.activate(mark)
-
-    async def copy_data(self, into: Path) -> None:
-        await self.data.copy(into)
-
     async def data_size(self) -> int:
         """Nothing can measure it in the pod, so this is the most that it can be."""
         return self.member.quota or DEFAULT_QUOTA
-
-    async def v2_data(self) -> Known[str] | Absent | Unknown:
-        return await self.data.v2_data()
 
     # Its place in the network. Without the ability `has_shell`, no plan probes it.
 

@@ -7,12 +7,13 @@ import secrets
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from etcdpilot.drivers.pod_namespace import InNamespace
 from etcdpilot.kube.errors import KubeForbidden, KubeRejected
-from etcdpilot.kube.interface import CLAIM, STATEFUL_SET, KubeApi, KubeObject
+from etcdpilot.kube.interface import CLAIM, STATEFUL_SET, KubeObject
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.member_refs import plain_name
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.pods import (
     DATA_LABEL,
     GROUP,
@@ -107,14 +108,8 @@ class Claim:
 
 
 @dataclass(frozen=True)
-class Claims:
-    api: KubeApi
-    wanted: ClusterSpec
+class Claims(InNamespace):
     member: MemberSpec
-
-    @property
-    def namespace(self) -> str:
-        return pods_of(self.wanted).namespace
 
     async def all(self) -> tuple[Claim, ...]:
         """The oldest first."""

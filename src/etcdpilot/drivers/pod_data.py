@@ -10,13 +10,14 @@ import asyncio
 import os
 import secrets
 import zlib
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
 from etcdpilot.drivers import pod_facts
 from etcdpilot.drivers.helper_pods import HelperPods
+from etcdpilot.drivers.interface import Driver
 from etcdpilot.drivers.pod_claims import (
     ASIDE_ANNOTATION,
     DIRECTORY_ANNOTATION,
@@ -24,19 +25,21 @@ from etcdpilot.drivers.pod_claims import (
     Claim,
     Claims,
 )
+from etcdpilot.drivers.pod_namespace import InNamespace
 from etcdpilot.drivers.pod_upload import restore_in_pod
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.files.permissions import make_directory
 from etcdpilot.hosts import v2_store
+from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.data_download import KEPT
 from etcdpilot.hosts.data_restore import LOG_BYTES, MARGIN
 from etcdpilot.hosts.stand_in import StandIn
-from etcdpilot.kube.interface import CLAIM, POD, KubeApi, KubeObject
+from etcdpilot.kube.interface import CLAIM, POD, KubeObject
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed, VolumeIsEmpty
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.member_refs import plain_name
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.pods import (
     BINARIES,
     CLUSTER_LABEL,
@@ -73,35 +76,37 @@ COPYING = "copying its data"
 
 
 @dataclass(frozen=True)
-class PodData:
-    """`before_change` confirms the lock."""
+class PodData(InNamespace, Driver):
+    """Is the part of `KubernetesDriver` that works on volumes."""
 
-    api: KubeApi
-    wanted: ClusterSpec
     member: MemberSpec
-    before_change: Callable[[], Awaitable[None]]
-
-    @property
-    def namespace(self) -> str:
-        return pods_of(self.wanted).namespace
+    name: str  # with its role
+    hosts: ClusterHosts
 
     @property
     def claims(self) -> Claims:
-        return Claims(self.api, self.wanted, self.member)
+        return Claims(self.wanted, self.member)
 
     @property
     def helpers(self) -> HelperPods:
-        return HelperPods(self.api, self.wanted, self.member)
+        return HelperPods(self.wanted, self.member)
+
+    @property
+    def pod_name(self) -> str:
+        return pod_name(self.wanted.name, plain_name(self.member.name))
 
     async def own_pod(self) -> KubeObject | None:
-        name = pod_name(self.wanted.name, plain_name(self.member.name))
-        return await self.api.get(POD, self.namespace, name)
+        return await self.api.get(POD, self.namespace, self.pod_name)
+
+    async def _require_lock(self) -> None:
+        if self.hosts.before_change is not None:
+            await self.hosts.before_change()
 
     # Restoring.
 
-    async def restore(self, source: RestoreSource, flags: tuple[str, ...], mark: str) -> None:
+    async def restore_data(self, source: RestoreSource, flags: tuple[str, ...], mark: str) -> None:
         self._require_room(source)
-        await self.before_change()
+        await self._require_lock()
         claim = await self._claim_for(mark)
         if claim.is_ready:
             return
@@ -111,7 +116,7 @@ class PodData:
             await self.claims.note(claim, {NODE_ANNOTATION: pod["spec"]["nodeName"]}, claim.state)
             snapshot, data = Path(source.path), self.member.paths.data
             await restore_in_pod(self.helpers, name, snapshot, (f"--data-dir={data}", *flags))
-        await self.before_change()
+        await self._require_lock()
         await self.claims.note_ready(await self.claims.note_owner(claim, *identity_in_flags(flags)))
 
     def _require_room(self, source: RestoreSource) -> None:
@@ -151,8 +156,8 @@ class PodData:
         nodes = (x.noted(NODE_ANNOTATION) for x in claims if x.mark == mark and x.is_ready)
         return sorted(filter(None, nodes))
 
-    async def activate(self, mark: str) -> None:
-        await self.before_change()
+    async def activate_data(self, mark: str) -> None:
+        await self._require_lock()
         claims, name = await self.claims.all(), self.member.name
         current = Claim.current_of(claims)
         if current is not None and current.mark == mark:
@@ -171,7 +176,7 @@ class PodData:
 
     # Reading.
 
-    async def copy(self, into: Path) -> None:
+    async def copy_data(self, into: Path) -> None:
         claim, pod = await self.claims.current(), await self.own_pod()
         if claim is None or claim.is_going:  # Kubernetes gives such a claim to no new pod
             name = self.member.name
@@ -232,7 +237,7 @@ class PodData:
     # Running another etcd with it.
 
     @asynccontextmanager
-    async def standing_in(self, other: StandIn, running: KubeObject) -> AsyncIterator[str]:
+    async def _stand_in_pod(self, other: StandIn, running: KubeObject) -> AsyncIterator[str]:
         """The member must have been stopped; `running` was its pod. Yields the host of the
         stand-in. No name leads its peers to it, but they answer on the streams that it opens."""
         claim, name = await self.claims.current(), self.helpers.new_name("auth")

@@ -55,9 +55,7 @@ class MemberObjects:
             (POD, pod_name(cluster, name)),
         )
         getting = (api.get(kind, pods_of(wanted).namespace, called) for kind, called in places)
-        found, claims = await asyncio.gather(
-            asyncio.gather(*getting), Claims(api, wanted, member).all()
-        )
+        found, claims = await asyncio.gather(asyncio.gather(*getting), Claims(wanted, member).all())
         own = {CLUSTER_LABEL: cluster, MEMBER_LABEL: name}
         strangers = [each for each in found if each and not has_labels(each, own)]
         settings, secret, stateful_set, pod = (None if x in strangers else x for x in found)

@@ -5,25 +5,16 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 
+from etcdpilot.drivers.pod_namespace import InNamespace
 from etcdpilot.drivers.pod_objects import has_labels, reference
 from etcdpilot.kube.errors import KubeNotFound
-from etcdpilot.kube.interface import BUDGET, SERVICE, STATEFUL_SET, KubeApi, KubeKind, KubeObject
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.kube.interface import BUDGET, SERVICE, STATEFUL_SET, KubeKind, KubeObject
 from etcdpilot.model.spec.pods import CLUSTER_LABEL, client_service, peer_service
-from etcdpilot.rendering.pods import budget, members_of, pods_of, services, voters_of
+from etcdpilot.rendering.pods import budget, members_of, services, voters_of
 
 
-@dataclass(frozen=True)
-class SharedObjects:
-    api: KubeApi
-    wanted: ClusterSpec
-
-    @property
-    def namespace(self) -> str:
-        return pods_of(self.wanted).namespace
-
+class SharedObjects(InNamespace):
     @property
     def places(self) -> tuple[tuple[KubeKind, str], ...]:
         name = self.wanted.name

@@ -12,7 +12,6 @@ from etcdpilot.drivers.helper_pods import HelperPods
 from etcdpilot.drivers.pod_upload import restore_in_pod
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.hosts.cluster_hosts import kube_of
 from etcdpilot.kube.interface import ExecOutcome
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.deadlines import seconds_for
@@ -25,7 +24,6 @@ from etcdpilot.observing.clock import SystemClock, until
 from etcdpilot.observing.keys.snapshot_comparison import Comparison, compared
 from etcdpilot.observing.restore_source import Terms, judged_source
 from etcdpilot.rendering.helper_pods import DRILL, SCRATCH, STAND_IN_FILES, drilling
-from etcdpilot.rendering.pods import pods_of
 from etcdpilot.rendering.stand_in import PLACE
 from etcdpilot.workflows.backup.restore_plans import Drilled
 
@@ -44,7 +42,7 @@ async def drill_in_pod(wanted: ClusterSpec, path: Path, name: str, terms: Terms)
     begun = clock.monotonic()
     source = await judged_source(path, name, terms, RevisionFloor(raises=False))
     member = replace(wanted.members[0], name=DRILL, zone="")
-    helpers = HelperPods(kube_of(pods_of(wanted)), wanted, member)
+    helpers = HelperPods(wanted, member)
     etcd, credentials = with_own_ca(process_for(source), wanted.version, clock.now())
     pod_name = helpers.new_name("of")
     async with helpers.running(pod_name, drilling(wanted, pod_name), files=etcd.files) as pod:

@@ -1,0 +1,22 @@
+"""The base of all that works on the objects of one cluster in Kubernetes."""
+
+from __future__ import annotations
+
+from etcdpilot.hosts.cluster_hosts import kube_of
+from etcdpilot.kube.interface import KubeApi
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.rendering.pods import pods_of
+
+
+@dataclass(frozen=True)
+class InNamespace:
+    wanted: ClusterSpec
+
+    @property
+    def api(self) -> KubeApi:
+        return kube_of(pods_of(self.wanted))
+
+    @property
+    def namespace(self) -> str:
+        return pods_of(self.wanted).namespace
