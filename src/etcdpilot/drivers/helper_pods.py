@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 
+from etcdpilot.drivers.pod_facts import condition, status_of
 from etcdpilot.drivers.pod_namespace import InNamespace
 from etcdpilot.kube.errors import KubeFailed, KubeForbidden, KubeUnreachable
 from etcdpilot.kube.interface import POD, ExecOutcome, KubeObject
@@ -126,7 +127,7 @@ class HelperPods(InNamespace):
             pod = await self.api.get(POD, self.namespace, name)
             if pod is None or "deletionTimestamp" in pod["metadata"]:
                 raise self.failed("starting", f"Somebody has deleted {name}.")
-            if "running" in container_state(pod):
+            if "running" in status_of(pod).get("state", {}):
                 return pod
             reason, why = obstacle_of(pod)
             has_ended = pod["status"].get("phase") in ("Failed", "Succeeded")
@@ -138,16 +139,12 @@ class HelperPods(InNamespace):
             await asyncio.sleep(LOOK_SECONDS)
 
 
-def container_state(pod: KubeObject) -> KubeObject:
-    statuses = pod["status"].get("containerStatuses") or ()
-    return next((each.get("state", {}) for each in statuses if each["name"] == CONTAINER), {})
-
-
 def obstacle_of(pod: KubeObject) -> tuple[str, str]:
     """The reason as Kubernetes names it, and a sentence."""
-    state, status = container_state(pod), pod["status"]
-    unscheduled = (x for x in status.get("conditions", ()) if x["type"] == "PodScheduled")
-    found = state.get("waiting") or state.get("terminated") or next(unscheduled, status)
+    state, status = status_of(pod).get("state", {}), pod["status"]
+    found = (
+        state.get("waiting") or state.get("terminated") or condition(pod, "PodScheduled") or status
+    )
     reason = found.get("reason") or status.get("phase", "")
     last = (found.get("message") or "").strip().splitlines()[-1:]
     return reason, ": ".join((reason, *last))

@@ -39,14 +39,7 @@ def question_for(wanted: ClusterSpec, member: MemberSpec, files: Iterable[FileSp
         data=member.paths.data,
         files=tuple(dict.fromkeys((*theirs, *(file.path for file in paths)))),
         texts=texts,
-        ports=tuple(
-            sorted(
-                {
-                    MemberUrl.parse(url).port
-                    for url in member.listen_client_urls + member.listen_peer_urls
-                }
-            )
-        ),
+        ports=member.ports,
         peers=peers_of(wanted, member),
         marker=member.paths.marker,
         wal=member.paths.wal,
@@ -110,11 +103,12 @@ def version_of(line: str) -> Known[Version] | Absent | Unknown:
 
 
 def marker(files: Iterable[FileObservation], path: str) -> Known[Marker] | Absent | Unknown:
-    there = next((file for file in files if file.path == path), None)
-    if there is None:
-        return Absent()
+    return next((parse_marker(file.text) for file in files if file.path == path), Absent())
+
+
+def parse_marker(text: str) -> Known[Marker] | Unknown:
     try:
-        return Known(read_marker(there.text))
+        return Known(read_marker(text))
     except ValueError as error:
         return Unknown(str(error))
 
@@ -146,6 +140,7 @@ def installed_etcd(text: str) -> InstalledEtcd:
     log = first.get("log", "")
     member_id, cluster_id = owner(base64.b64decode(log)) if log else ("", "")
     version = WRITTEN_VERSION.search(first.get("version", ""))
+    written = base64.b64decode(first.get("written", "")).decode(errors="replace")
     return InstalledEtcd(
         unit=first.get("Id") or first.get("FragmentPath", ""),
         file=first.get("FragmentPath", ""),
@@ -159,7 +154,7 @@ def installed_etcd(text: str) -> InstalledEtcd:
         member_id=member_id,
         cluster_id=cluster_id,
         ports=ports(text),
-        marker=installed_marker(first),
+        marker=parse_marker(written) if "written" in first else Absent(),
         pid=int(first.get("MainPID") or 0),
         in_container=first.get("container") == "yes",
     )
@@ -169,12 +164,3 @@ def ports(text: str) -> tuple[int, ...]:
     """Where it listens; without options, etcd's defaults."""
     urls = ",".join(URLS.findall(text))
     return tuple(sorted({int(port) for port in PORT.findall(urls)})) or DEFAULT_PORTS
-
-
-def installed_marker(first: dict[str, str]) -> Known[Marker] | Absent | Unknown:
-    if "written" not in first:
-        return Absent()
-    try:
-        return Known(read_marker(base64.b64decode(first["written"]).decode(errors="replace")))
-    except ValueError as error:
-        return Unknown(str(error))

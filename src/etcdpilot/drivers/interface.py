@@ -10,6 +10,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
+from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.drivers.log_readers import HostLog, LogReader
@@ -68,9 +69,12 @@ class Driver(ABC):
         """A learner has answered with these IDs, and is about to be promoted."""
         return
 
-    @abstractmethod
     async def previous(self, coming: FileToWrite) -> FileToWrite | None:
         """What undoes the writing of this file; None if it is new."""
+        try:
+            return replace(coming, data=await self.read(coming.path))
+        except FileNotFoundError:
+            return None
 
     @abstractmethod
     async def configured_run(self) -> LastRun | None:

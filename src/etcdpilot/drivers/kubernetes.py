@@ -40,7 +40,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.starts import StartQuestion
-from etcdpilot.model.spec.files import FileSpec, FileToWrite
+from etcdpilot.model.spec.files import FileObservation, FileSpec, FileToWrite
 from etcdpilot.model.spec.pods import (
     CONTAINER,
     GROUP,
@@ -114,7 +114,7 @@ class KubernetesDriver(PodData):
         if pod is not None and is_silent and not self.is_leaving:
             raise self._silent_node(pod)
         files = [
-            pod_facts.file_of(path, mode, content, with_text=path in texts)
+            FileObservation.of(path, mode, content, with_text=path in texts)
             for path, mode in modes.items()
             if (content := found.content(path)) is not None
         ]
@@ -235,10 +235,6 @@ class KubernetesDriver(PodData):
             await self.api.patch(STATEFUL_SET, self.namespace, self.own_name, change)
         if found.pod and not has_labels(found.pod, voter):
             await self._patch_pod({"labels": voter})
-
-    async def previous(self, coming: FileToWrite) -> FileToWrite | None:
-        content = (await self.objects()).content(coming.path)
-        return None if content is None else replace(coming, data=content)
 
     async def configured_run(self) -> LastRun | None:
         template = (await self.objects()).document(pods.STATEFUL_SET_FILE)["spec"]["template"]

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-import subprocess
 from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import replace
@@ -90,15 +88,9 @@ class LocalDriver(HostDriver):
         return total
 
     async def check_v2_store(self, etcdutl: str, data: str) -> str:
-        done = await asyncio.to_thread(
-            subprocess.run,
-            ["/bin/sh", "-c", v2_store.CHECK, "sh", *v2_store.arguments(etcdutl, data)],
-            capture_output=True,
-            text=True,
-            timeout=v2_store.SECONDS,
-            check=False,
-        )
-        return done.stdout.strip()
+        doing, words = "looking for data of the v2 API", v2_store.arguments(etcdutl, data)
+        output = await LocalMachine().run(doing, v2_store.CHECK, *words, seconds=v2_store.SECONDS)
+        return output.decode(errors="replace").strip()
 
     def listening(self, options: Mapping[str, str]) -> AbstractAsyncContextManager[None]:
         return listening_here(self.name, self.trial(options))

@@ -104,18 +104,11 @@ class HostLog:
         log, doing = self.log, "reading the log of etcd"
         if log.file or log.pods:
             pods = "" if log.file else log.pods
-            words: tuple[str, ...] = (
-                READ_FILES,
-                str(lines),
-                last.place,
-                last.offset,
-                log.file,
-                pods,
-            )
+            words = [READ_FILES, str(lines), last.place, last.offset, log.file, pods]
         elif log.container:
-            words = (OWN_ENGINE + READ_ENGINE, str(lines), last.place, *log.container)
+            words = [OWN_ENGINE + READ_ENGINE, str(lines), last.place, *log.container]
         elif log.unit:
-            words = (READ_JOURNAL, str(lines), last.place, log.unit)
+            words = [READ_JOURNAL, str(lines), last.place, log.unit]
         else:
             raise HostFailed(self.host, "It is not known where this etcd writes its log.")
         place, _, rest = (await self.run(doing, *words)).partition(b"\0")

@@ -15,7 +15,7 @@ from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.interface import Host, HostQuery, Restoration
 from etcdpilot.hosts.probe_listener import Trial
 from etcdpilot.hosts.uninstall import Installation
-from etcdpilot.hosts.v2_store import FOUND, MISSING, NONE
+from etcdpilot.hosts.v2_store import MISSING, NONE, verdict
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
@@ -93,12 +93,6 @@ class HostDriver(Driver):
         shell = (await self.hosts.ssh(self.name)).shell
         await shell.run(f"preparing {self.member.paths.wal}", script, *arguments)
 
-    async def previous(self, coming: FileToWrite) -> FileToWrite | None:
-        try:
-            return replace(coming, data=await self.read(coming.path))
-        except FileNotFoundError:
-            return None
-
     async def enable(self) -> None:
         await (await self.host()).enable(self.member.service.unit)
 
@@ -167,9 +161,7 @@ class HostDriver(Driver):
             return Absent()
         if said == MISSING:
             return Unknown(f"There is no etcdutl in {binaries}.")
-        return (
-            Known(said.removeprefix("Error: ")) if FOUND in said else Unknown(f"etcdutl: {said}.")
-        )
+        return verdict(said)
 
     def trial(self, options: Mapping[str, str]) -> Trial:
         paths = self.member.paths

@@ -230,9 +230,7 @@ class PodData(InNamespace, Driver):
         if not done.code:
             return Absent()
         said = "".join((done.stdout + done.stderr).decode(errors="replace").splitlines()[-1:])
-        if v2_store.FOUND in said:
-            return Known(said.removeprefix("Error: "))
-        return Unknown(f"etcdutl: {said}.")
+        return v2_store.verdict(said)
 
     # Running another etcd with it.
 

@@ -6,7 +6,6 @@ guard says if the data is gone.
 
 from __future__ import annotations
 
-import hashlib
 import time
 from collections.abc import Iterable, Sequence
 from datetime import datetime
@@ -176,11 +175,6 @@ def configured_release(found: MemberObjects) -> Known[Version] | Absent | Unknow
         return release_in(found.document(STATEFUL_SET_FILE)["spec"]["template"])
     except (HostFailed, KeyError):
         return Absent()
-
-
-def file_of(path: str, mode: int, content: bytes, *, with_text: bool) -> FileObservation:
-    text = content.decode(errors="replace") if with_text else ""
-    return FileObservation(path, mode, "", len(content), hashlib.sha256(content).hexdigest(), text)
 
 
 def observation_of(

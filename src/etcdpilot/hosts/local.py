@@ -6,7 +6,6 @@ Instead of a systemd unit, a script starts each member, and its output goes to `
 from __future__ import annotations
 
 import asyncio
-import hashlib
 import os
 import platform
 import pwd
@@ -347,11 +346,8 @@ def look_at_file(path: str, with_text: bool) -> FileObservation | None:
         data = Path(path).read_bytes()
     except (FileNotFoundError, NotADirectoryError):
         return None
-    text = data.decode(errors="replace") if with_text else ""
-    mode, owner = status.st_mode & 0o7777, owner_name(status.st_uid)
-    return FileObservation(
-        path, mode, owner, len(data), hashlib.sha256(data).hexdigest(), text, status.st_mtime
-    )
+    file = FileObservation.of(path, status.st_mode & 0o7777, data, with_text=with_text)
+    return replace(file, owner=owner_name(status.st_uid), modified=status.st_mtime)
 
 
 def owner_name(uid: int) -> str:

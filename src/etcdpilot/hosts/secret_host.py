@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import hashlib
-import posixpath
 from collections.abc import Mapping, Sequence
 
 from etcdpilot.hosts.cluster_hosts import kube_of
@@ -40,15 +39,9 @@ class SecretHost:
         contents = {self.secret.path(key): each for key, each in contents_of(found).items()}
         if annotations_of(found).get(WAITING_ANNOTATION):
             contents[self.consumer.waiting] = b""
+        modes = {self.secret.path(KEY): 0o600}
         return tuple(
-            FileObservation(
-                path,
-                0o600 if posixpath.basename(path) == KEY else 0o644,
-                "",
-                len(content),
-                hashlib.sha256(content).hexdigest(),
-                content.decode(errors="replace") if path in texts else "",
-            )
+            FileObservation.of(path, modes.get(path, 0o644), content, with_text=path in texts)
             for path, content in contents.items()
             if path in paths
         )

@@ -14,6 +14,7 @@ import re
 from contextlib import suppress
 
 from etcdpilot.hosts.programs import OF_ROOT, VERSION_OF
+from etcdpilot.model.knowledge import Known, Unknown
 
 # $1 etcdutl, then its flags. Prints `none`, `missing`, or the error of etcdutl. etcdutl overlooks
 # hidden keys, and so does etcd 3.6, which would drop them.
@@ -74,3 +75,8 @@ def hidden_keys(output: bytes) -> frozenset[str]:
         with suppress(ValueError):
             paths.add(json.loads(f'"{path}"'))
     return frozenset(path[: part.end()] for path in paths for part in HIDDEN_PART.finditer(path))
+
+
+def verdict(error: str) -> Known[str] | Unknown:
+    """Tell data that etcdutl has found from its other errors."""
+    return Known(error.removeprefix("Error: ")) if FOUND in error else Unknown(f"etcdutl: {error}.")

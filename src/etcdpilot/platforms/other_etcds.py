@@ -7,7 +7,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
@@ -48,15 +47,8 @@ def shared_things(
         yield "hosts.service.unit", f"the service {etcd.unit}"
     if is_same_data(member, host, etcd):
         yield "hosts.paths.data", f"the data directory {member.paths.data}"
-    ports = sorted(
-        {
-            MemberUrl.parse(url).port
-            for url in (*member.listen_client_urls, *member.listen_peer_urls)
-        }
-    )
-    if taken := [
-        str(port) for port in ports if port in etcd.ports and (etcd.running or etcd.enabled)
-    ]:
+    taken = [str(port) for port in member.ports if port in etcd.ports]
+    if taken and (etcd.running or etcd.enabled):
         yield (
             "client-port and peer-port of each member",
             f"{'ports' if len(taken) > 1 else 'port'} {', '.join(taken)}",

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.addresses import bracketed, host_part
+from etcdpilot.model.addresses import MemberUrl, bracketed, host_part
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.v2_api import serves_v2
 from etcdpilot.model.etcd.versions import Version
@@ -360,6 +360,11 @@ class MemberSpec:
             listen_client_urls=read(self.listen_client_urls),
             advertise_client_urls=read(self.advertise_client_urls),
         )
+
+    @property
+    def ports(self) -> tuple[int, ...]:
+        urls = self.listen_client_urls + self.listen_peer_urls
+        return tuple(sorted({MemberUrl.parse(url).port for url in urls}))
 
 
 @dataclass(frozen=True, slots=True)

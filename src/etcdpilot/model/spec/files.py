@@ -103,6 +103,11 @@ class FileObservation:
     text: str = ""
     modified: float = 0.0  # seconds since 1970 by the host's clock; 0 if unknown
 
+    @classmethod
+    def of(cls, path: str, mode: int, content: bytes, *, with_text: bool) -> FileObservation:
+        text = content.decode(errors="replace") if with_text else ""
+        return cls(path, mode, "", len(content), hashlib.sha256(content).hexdigest(), text)
+
 
 @dataclass(frozen=True, slots=True)
 class FileToWrite:
