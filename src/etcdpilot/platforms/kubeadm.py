@@ -12,29 +12,18 @@ from etcdpilot.model.spec.files import FileSpec
 from etcdpilot.model.state.installed import POD_LOG
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.platforms.systemd import SystemdServices
+from etcdpilot.platforms.systemd import SystemdHosts
 from etcdpilot.rendering.options import Options
 
 
-class StaticPods(SystemdServices):
-    """Timers and binaries are those of any host with systemd."""
-
+class StaticPods(SystemdHosts):
     def service_files(self, member: MemberSpec, options: Options) -> tuple[FileSpec, ...]:
         return ()
-
-    def is_sandboxed(self, member: MemberSpec) -> bool:
-        return False
-
-    def present_data_place(self, member: MemberSpec, host: HostObservation) -> str:
-        return ""
 
     def comparable_options(
         self, member: MemberSpec, host: HostObservation, wanted: Options
     ) -> dict[str, str]:
         return dict(wanted)
-
-    def outdated_binary(self, host: HostObservation) -> str:
-        return ""
 
     def outdated_service(
         self, member: MemberSpec, host: HostObservation, changed: Sequence[FileSpec]
@@ -56,14 +45,8 @@ class StaticPods(SystemdServices):
     ) -> bool:
         return False
 
-    def started_by_hand(self, host: HostObservation) -> int:
-        return 0
-
     def needs_freeing(self, former: MemberSpec) -> bool:
         return False
-
-    def occupation(self, inputs: PlanningInput) -> None:
-        return
 
     def start_refusals(
         self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
@@ -90,16 +73,6 @@ class StaticPods(SystemdServices):
                     "REF-012",
                     members=(member.name,),
                 )
-
-    def option_refusals(
-        self, member: MemberSpec, host: HostObservation, options: Options
-    ) -> Iterator[Refusal]:
-        return iter(())
-
-    def stop_refusals(
-        self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
-    ) -> Iterator[Refusal]:
-        return iter(())
 
     def log_command(self, member: MemberSpec) -> Command:
         return POD_LOG.command

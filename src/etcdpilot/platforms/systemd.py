@@ -38,21 +38,8 @@ def options_in_files(member: MemberSpec, host: HostObservation) -> dict[str, str
     return environment_options(environment) | flag_options(tuple(service.command(environment)))
 
 
-class SystemdServices(HostPlatform):
-    def service_files(self, member: MemberSpec, options: Options) -> tuple[FileSpec, ...]:
-        """Only root can read the env file, because it contains the cluster token."""
-        environment, flags = split(options, member.service.style)
-        text = Text(unit(self.wanted, member, environment, flags))
-        service = FileSpec(unit_path(member), 0o644, "root", text)
-        if not environment:
-            return (service,)
-        return (
-            FileSpec(member.paths.env_file, 0o600, "root", Text(env_file(environment))),
-            service,
-        )
-
-    def is_sandboxed(self, member: MemberSpec) -> bool:
-        return member.service.sandbox
+class SystemdHosts(HostPlatform):
+    """Has the timers and binaries of any host with systemd, whatever starts its member."""
 
     def backup_timer(self, member: MemberSpec) -> BackupTimer:
         return BackupTimer(
@@ -74,6 +61,44 @@ class SystemdServices(HostPlatform):
         """The unit names a symlink, which the installation switches."""
         return ""
 
+    def has_reached_etcd(self, host: HostObservation) -> bool:
+        """Before that, the process is systemd or the guard."""
+        return executable_of(host).rpartition("/")[2].startswith("etcd")
+
+    def is_same_place(self, one: MemberSpec, other: MemberSpec) -> bool:
+        same_service = (one.host, one.service.unit) == (other.host, other.service.unit)
+        return same_service or super().is_same_place(one, other)
+
+    def removal_refusals(
+        self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
+    ) -> Iterator[Refusal]:
+        # A freed host of an adopted cluster has its first unit again, without marker and data.
+        installed = (x for x in host.etcds if x.cluster_id or isinstance(x.marker, Known))
+        if any(belongs_to(self.wanted, etcd, inputs.recorded) for etcd in installed):
+            yield Refusal(
+                f"{member.name} was installed with other paths than those in the cluster file.",
+                f"{member.paths.config} on {member.host} is empty, but {self.wanted.name} has a service there.",
+                "Restore the previous paths in the cluster file, then run this again.",
+                "I24",
+            )
+
+
+class SystemdServices(SystemdHosts):
+    def service_files(self, member: MemberSpec, options: Options) -> tuple[FileSpec, ...]:
+        """Only root can read the env file, because it contains the cluster token."""
+        environment, flags = split(options, member.service.style)
+        text = Text(unit(self.wanted, member, environment, flags))
+        service = FileSpec(unit_path(member), 0o644, "root", text)
+        if not environment:
+            return (service,)
+        return (
+            FileSpec(member.paths.env_file, 0o600, "root", Text(env_file(environment))),
+            service,
+        )
+
+    def is_sandboxed(self, member: MemberSpec) -> bool:
+        return member.service.sandbox
+
     def present_data_place(self, member: MemberSpec, host: HostObservation) -> str:
         """From its running process, or else from the files that start it."""
         if host.runs:
@@ -89,10 +114,6 @@ class SystemdServices(HostPlatform):
             return running
         own = {*wanted, *flag_options(host.process.arguments)}
         return {option: value for option, value in running.items() if option in own}
-
-    def has_reached_etcd(self, host: HostObservation) -> bool:
-        """Before that, the process is systemd or the guard."""
-        return executable_of(host).rpartition("/")[2].startswith("etcd")
 
     def outdated_binary(self, host: HostObservation) -> str:
         places = tuple(f"/{each}/etcd-{self.wanted.version}/etcd" for each in LIBRARIES)
@@ -131,10 +152,6 @@ class SystemdServices(HostPlatform):
             return 0
         own = (etcd for etcd in host.etcds if etcd.member_id == host.data.member_id)
         return next((etcd.pid for etcd in own if etcd.running and not etcd.unit), 0)
-
-    def is_same_place(self, one: MemberSpec, other: MemberSpec) -> bool:
-        same_service = (one.host, one.service.unit) == (other.host, other.service.unit)
-        return same_service or super().is_same_place(one, other)
 
     def needs_freeing(self, former: MemberSpec) -> bool:
         in_use = {(member.host, member.paths.config) for member in self.wanted.members}
@@ -177,19 +194,6 @@ class SystemdServices(HostPlatform):
         self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
     ) -> Iterator[Refusal]:
         return renamed_service(self.wanted, member, host, inputs.recorded)
-
-    def removal_refusals(
-        self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
-    ) -> Iterator[Refusal]:
-        # A freed host of an adopted cluster has its first unit again, without marker and data.
-        installed = (x for x in host.etcds if x.cluster_id or isinstance(x.marker, Known))
-        if any(belongs_to(self.wanted, etcd, inputs.recorded) for etcd in installed):
-            yield Refusal(
-                f"{member.name} was installed with other paths than those in the cluster file.",
-                f"{member.paths.config} on {member.host} is empty, but {self.wanted.name} has a service there.",
-                "Restore the previous paths in the cluster file, then run this again.",
-                "I24",
-            )
 
     def log_command(self, member: MemberSpec) -> Command:
         return Command.shell("journalctl -u {}", member.service.unit)
