@@ -19,7 +19,7 @@ REACHING = (OSError, TimeoutError, asyncssh.Error, asyncssh.KeyImportError, KeyC
 
 
 def unreachable(name: str, login: SshLogin, error: BaseException) -> HostFailed:
-    why, remedy = (reason if login.has_file else reason_without_file)(login, error)
+    why, remedy = reason(login, error)
     who = f"{name} ({place(login)})" if login.has_file else place(login)
     return HostFailed(name, f"{who} could not be reached over SSH.", why=why, remedy=remedy)
 
@@ -29,33 +29,6 @@ def place(login: SshLogin) -> str:
     return (
         f"{user}{login.host}" if login.port in (0, 22) else f"{user}{login.host} port {login.port}"
     )
-
-
-def reason_without_file(login: SshLogin, error: BaseException) -> tuple[str, Advice]:
-    by_hand = "To find out more: " + ssh_line(login)
-    match error:
-        case asyncssh.HostKeyNotVerifiable():
-            return (
-                "Its host key is not in known_hosts.",
-                Remedy(
-                    "Log in once by hand, compare the key and accept it:",
-                    ssh_line(login),
-                    "Or accept the keys of new hosts without a check: pass --accept-new-host-keys.",
-                ),
-            )
-        case asyncssh.PermissionDenied():
-            return (
-                "It accepted none of the SSH keys that were offered.",
-                "Name the private key with --identity PATH, and the login as USER@HOST.\nA key with a passphrase "
-                f"is used through the agent (ssh-add), or with ${PASSPHRASE}.\n" + by_hand,
-            )
-        case socket.gaierror():
-            return (
-                f"The name {login.host} cannot be resolved.",
-                "Correct it, or use the IP address.",
-            )
-        case _:
-            return reason(login, error)
 
 
 def reason(login: SshLogin, error: BaseException) -> tuple[str, Advice]:
@@ -78,22 +51,25 @@ def reason(login: SshLogin, error: BaseException) -> tuple[str, Advice]:
                 ),
             )
         case asyncssh.HostKeyNotVerifiable():
-            return (
-                "Its host key is not in known_hosts.",
-                "Log in once by hand, compare the key and accept it:\n    "
-                + ssh_line(login)
-                + "\nOr accept the keys "
-                "of new hosts without a check: write `host-keys: accept-new` below hosts.ssh in the cluster "
-                "file, as " + mention("init --accept-new-host-keys") + " does.",
+            how = "pass --accept-new-host-keys"
+            if login.has_file:
+                init = mention("init --accept-new-host-keys")
+                how = f"write `host-keys: accept-new` below hosts.ssh in the cluster file, as {init} does"
+            return "Its host key is not in known_hosts.", Remedy(
+                "Log in once by hand, compare the key and accept it:",
+                ssh_line(login),
+                f"Or accept the keys of new hosts without a check: {how}.",
             )
         case asyncssh.PermissionDenied():
-            return (
-                "It accepted none of the SSH keys that were offered.",
-                "Name the private key: write `identity: PATH` below hosts.ssh in the cluster file, as "
-                + mention("init --identity PATH")
-                + " does. If the login name is wrong, correct hosts.ssh.user.\nA key with a passphrase is used "
-                f"through the agent (ssh-add), or with ${PASSPHRASE}.\n" + by_hand,
-            )
+            how = "Name the private key with --identity PATH, and the login as USER@HOST."
+            if login.has_file:
+                how = (
+                    "Name the private key: write `identity: PATH` below hosts.ssh in the cluster file, as "
+                    f"{mention('init --identity PATH')} does. If the login name is wrong, correct hosts.ssh.user."
+                )
+            agent = f"A key with a passphrase is used through the agent (ssh-add), or with ${PASSPHRASE}."
+            remedy = Remedy(how, agent, by_hand)
+            return "It accepted none of the SSH keys that were offered.", remedy
         case asyncssh.KeyImportError() | asyncssh.KeyEncryptionError():
             return (
                 f"A key cannot be used: {error}.",
@@ -101,16 +77,14 @@ def reason(login: SshLogin, error: BaseException) -> tuple[str, Advice]:
             )
         case UnreadableSshConfig():
             return f"The SSH configuration cannot be read: {error}.", "Correct that file."
-        case socket.gaierror(errno=socket.EAI_AGAIN):
+        case socket.gaierror(errno=socket.EAI_AGAIN) if login.has_file:
             return (
                 f"No DNS server answered for {login.host}.",
                 "Check /etc/resolv.conf, or write the IP address into the cluster file.",
             )
         case socket.gaierror():
-            return (
-                f"The name {login.host} cannot be resolved.",
-                "Correct it in the cluster file, or write the IP address.",
-            )
+            how = "it in the cluster file, or write" if login.has_file else "it, or use"
+            return f"The name {login.host} cannot be resolved.", f"Correct {how} the IP address."
         case TimeoutError():
             seconds = error if isinstance(error, NoAnswerInTime) else CONNECT_SECONDS
             return (

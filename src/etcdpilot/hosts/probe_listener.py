@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager, closing, suppress
 
 from etcdpilot.hosts.programs import OF_ROOT, VERSION_OF
 from etcdpilot.hosts.write import GO_TO
@@ -51,10 +51,6 @@ class Trial:
     beside: str
     options: dict[str, str]
 
-    @property
-    def urls(self) -> tuple[MemberUrl, ...]:
-        return tuple(MemberUrl.parse(url) for url in self.options["listen-peer-urls"].split(","))
-
 
 def arguments(trial: Trial) -> tuple[str, ...]:
     """Of a separate cluster with one member, with a random client port on the loopback address."""
@@ -72,38 +68,27 @@ def arguments(trial: Trial) -> tuple[str, ...]:
 @asynccontextmanager
 async def listening_here(name: str, trial: Trial) -> AsyncIterator[None]:
     """On this machine no etcd is needed: only the port and the certificates can be wrong."""
-    servers = []
-    try:
-        context = server_context(trial.options)
-        for url in trial.urls:
-            servers.append(
-                await asyncio.start_server(answer_request, url.host, url.port, ssl=context)
-            )
-    except OSError as error:  # an SSLError is one too
-        for server in servers:
-            server.close()
-        raise HostFailed(
-            name,
-            f"{name} cannot listen at {trial.options['listen-peer-urls']}.",
-            why=f"{error.strerror or error}.",
-            remedy="The member was not added. Correct this, and run the command again.",
-        ) from error
-    try:
+    with ExitStack() as stack:
+        try:
+            context = server_context(trial.options)
+            for url in map(MemberUrl.parse, trial.options["listen-peer-urls"].split(",")):
+                server = await asyncio.start_server(answer_request, url.host, url.port, ssl=context)
+                stack.callback(server.close)
+        except OSError as error:  # an SSLError is one too
+            raise HostFailed(
+                name,
+                f"{name} cannot listen at {trial.options['listen-peer-urls']}.",
+                why=f"{error.strerror or error}.",
+                remedy="The member was not added. Correct this, and run the command again.",
+            ) from error
         yield
-    finally:
-        for server in servers:
-            server.close()
 
 
 async def answer_request(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    try:
+    with closing(writer), suppress(OSError):
         if await reader.read(4096):
             writer.write(ANSWER)
             await writer.drain()
-    except OSError:
-        pass
-    finally:
-        writer.close()
 
 
 def server_context(options: dict[str, str]) -> ssl.SSLContext | None:

@@ -171,15 +171,8 @@ class RemoteMachine(SentFiles):
     def _require(self, paths: list[str]) -> None:
         self._thread.begin(self.fetch(paths)).result()
 
-    async def run(
-        self,
-        doing: str,
-        script: str,
-        *arguments: str,
-        stdin: bytes = b"",
-        seconds: float = LOOK_SECONDS,
-    ) -> bytes:
-        running = super().run(doing, script, *arguments, stdin=stdin, seconds=seconds)
+    async def run(self, doing: str, script: str, *arguments: str, **options: Any) -> bytes:
+        running = super().run(doing, script, *arguments, **options)
         return await asyncio.wrap_future(self._thread.begin(running))
 
     async def socket_to(self, host: str, port: int) -> socket.socket:

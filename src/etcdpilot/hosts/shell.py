@@ -6,7 +6,7 @@ import asyncio
 import re
 import time
 from collections.abc import AsyncIterator, Callable, Iterable
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, closing, suppress
 
 import asyncssh
 
@@ -89,13 +89,10 @@ class Shell:
             script, arguments = CHECK + script, (*self.lock.arguments, *arguments)
         elif changes:
             script = NO_CHECK + script
-        with traced("ssh", self.login.host, doing):
-            async with self._channels, self._blamed(doing, patience):
-                process = await self._begin(script, *arguments)
-                try:
+        async with self._traced_channel(doing):
+            async with self._blamed(doing, patience):
+                with closing(await self._begin(script, *arguments)) as process:
                     printed = await converse(process, stdin, patience)
-                finally:
-                    process.close()
             self._judge(doing, printed)
         self._done.append(doing)
         return printed.out
@@ -111,8 +108,7 @@ class Shell:
         """Pass the output of a script that changes nothing to `into`, in pieces. HostFailed as for
         `run`. Returns False if the script ended with the status `absent`."""
         async with self._traced_channel(doing), self._blamed(doing, PATIENCE):
-            process = await self._begin(script, *arguments)
-            try:
+            with closing(await self._begin(script, *arguments)) as process:
                 process.stdin.write_eof()
                 greeting, piece = await read_greeting(process.stdout)
                 while piece or (
@@ -125,8 +121,6 @@ class Shell:
                     piece = b""
                 output = await asyncio.wait_for(process.stderr.read(), PATIENCE)
                 await asyncio.wait_for(process.wait_closed(), PATIENCE)
-            finally:
-                process.close()
         printed = Printed(greeting, output, process.exit_status, "")
         if absent and printed.has_begun and printed.status == absent:
             return False
@@ -144,10 +138,8 @@ class Shell:
                 yield
             finally:
                 async with self._blamed(doing, PATIENCE):
-                    try:
+                    with closing(process):
                         printed = await converse(process, (), PATIENCE)
-                    finally:
-                        process.close()
                 self._judge(doing, printed)
 
     @asynccontextmanager
@@ -346,27 +338,11 @@ def why_not_begun(output: str, user: str) -> tuple[str, Advice]:
     """Why the login did not lead to a shell of root, from its output, and what to do."""
     who = user or "The user that logs in"
     if "must have a tty to run sudo" in output:
-        return (
-            "sudo on the host works only with a terminal (requiretty).",
-            Remedy(
-                "Log in as root. Or allow it, as root on the host:",
-                Command.shell(
-                    "echo {} > /etc/sudoers.d/etcdpilot-tty",
-                    f"Defaults:{user or 'USER'} !requiretty",
-                ),
-            ),
-        )
+        why = "sudo on the host works only with a terminal (requiretty)."
+        return why, sudo_advice(f"Defaults:{user or 'USER'} !requiretty", "etcdpilot-tty")
     if SUDO_REFUSES.search(output):
-        return (
-            f"{who} may not become root without a password.",
-            Remedy(
-                "Log in as root. Or allow it, as root on the host:",
-                Command.shell(
-                    "echo {} > /etc/sudoers.d/etcdpilot",
-                    f"{user or 'USER'} ALL=(ALL) NOPASSWD: ALL",
-                ),
-            ),
-        )
+        why = f"{who} may not become root without a password."
+        return why, sudo_advice(f"{user or 'USER'} ALL=(ALL) NOPASSWD: ALL", "etcdpilot")
     if "sudo: not found" in output or "exec: sudo:" in output:
         return (
             f"{who} is not root, and the host has no sudo.",
@@ -376,3 +352,8 @@ def why_not_begun(output: str, user: str) -> tuple[str, Advice]:
         f"The login ended before it ran a command.\n{quoted(output)}".strip(),
         "Log in as a user who has a shell and may run any command.",
     )
+
+
+def sudo_advice(rule: str, file: str) -> Remedy:
+    allow = Command.shell("echo {} > {}", rule, f"/etc/sudoers.d/{file}")
+    return Remedy("Log in as root. Or allow it, as root on the host:", allow)

@@ -148,13 +148,31 @@ class SshHost:
         self.name = name
         self.shell = Shell(name, login)
         self._architecture = ""
-        self._tunnels: list[Tunnel] = []
+        self._tunnels: list[asyncio.Server] = []
 
     async def tunnel(self, host: str, port: int) -> int:
-        """Forward a local port to `host:port`, as seen from this host, until it is closed."""
-        made = Tunnel(self.shell, host, port)
-        self._tunnels.append(made)
-        return await made.open()
+        """Forward a local port to `host:port`, as seen from this host, until it is closed.
+
+        Needed behind a jump host, from where etcd's ports can rarely be reached directly. Clients
+        still need a certificate for etcd.
+        """
+
+        async def carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            """Ignore a cancellation, for which asyncio would print a traceback at the end."""
+            try:
+                connection = await self.shell.open()
+                there, to = await connection.open_connection(host, port)
+                await asyncio.gather(pump(reader, to), pump(there, writer))
+            except (HostFailed, OSError, asyncssh.Error, asyncio.CancelledError):
+                pass  # the client sees a closed connection
+            finally:
+                writer.close()
+                with suppress(OSError, asyncio.CancelledError):
+                    await writer.wait_closed()
+
+        server = await asyncio.start_server(carry, "127.0.0.1", 0)
+        self._tunnels.append(server)
+        return int(server.sockets[0].getsockname()[1])
 
     async def why_it_does_not_reach(self, host: str, port: int, seconds: float) -> str | None:
         """Empty if this host can connect; None if its sshd does not allow forwarding."""
@@ -384,41 +402,6 @@ class SshHost:
 
 
 PIECE = 1 << 16
-
-
-class Tunnel:
-    """Forwards a local port to `host:port`, as seen from the host of `shell`.
-
-    Needed behind a jump host, from where etcd's ports can rarely be reached directly. Clients still
-    need a certificate for etcd.
-    """
-
-    def __init__(self, shell: Shell, host: str, port: int) -> None:
-        self._shell, self._host, self._port = shell, host, port
-        self._server: asyncio.Server | None = None
-
-    async def open(self) -> int:
-        """The local port."""
-        self._server = await asyncio.start_server(self._carry, "127.0.0.1", 0)
-        return int(self._server.sockets[0].getsockname()[1])
-
-    def close(self) -> None:
-        if self._server is not None:
-            self._server.close()
-
-    async def _carry(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Ignores a cancellation, for which asyncio would print a traceback at the end of the
-        program."""
-        try:
-            connection = await self._shell.open()
-            there, to = await connection.open_connection(self._host, self._port)
-            await asyncio.gather(pump(reader, to), pump(there, writer))
-        except (HostFailed, OSError, asyncssh.Error, asyncio.CancelledError):
-            pass  # the client sees a closed connection
-        finally:
-            writer.close()
-            with suppress(OSError, asyncio.CancelledError):
-                await writer.wait_closed()
 
 
 async def pump(
