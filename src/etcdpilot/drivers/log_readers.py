@@ -13,7 +13,7 @@ from etcdpilot.model.state.installed import LogSource
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.failed_start_scripts import RunScript
-    from etcdpilot.kube.interface import KubeApi
+    from etcdpilot.kube.client import KubeApi
 
 PAUSE = 1.0  # seconds between two looks for new lines
 AFTER_RESTART = 1000  # lines

@@ -7,8 +7,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from etcdpilot.drivers.pod_objects import MemberObjects
+from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeFailed
-from etcdpilot.kube.interface import EVENT, KubeApi, KubeObject
+from etcdpilot.kube.interface import EVENT, KubeObject
 from etcdpilot.kube.objects import BLOCKING_EVENTS, last_seen, part
 
 NODE_COMES = ("TriggeredScaleUp", "Nominated")  # of the Cluster Autoscaler, and of Karpenter

@@ -10,8 +10,9 @@ from contextlib import suppress
 
 from etcdpilot.drivers import pod_facts
 from etcdpilot.drivers.pod_objects import MemberObjects
+from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeFailed, KubeForbidden, KubeRejected
-from etcdpilot.kube.interface import POD, KubeApi, KubeObject
+from etcdpilot.kube.interface import POD, KubeObject
 from etcdpilot.kube.objects import annotations_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed

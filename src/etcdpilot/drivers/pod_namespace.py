@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from etcdpilot.hosts.cluster_hosts import kube_of
-from etcdpilot.kube.interface import KubeApi
+from etcdpilot.kube.client import KubeApi
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.rendering.pods import pods_of

@@ -10,7 +10,8 @@ import posixpath
 from dataclasses import dataclass
 
 from etcdpilot.drivers.pod_claims import Claim, Claims
-from etcdpilot.kube.interface import CONFIG_MAP, POD, SECRET, STATEFUL_SET, KubeApi, KubeObject
+from etcdpilot.kube.client import KubeApi
+from etcdpilot.kube.interface import CONFIG_MAP, POD, SECRET, STATEFUL_SET, KubeObject
 from etcdpilot.kube.objects import annotations_of
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.member_refs import plain_name

@@ -18,7 +18,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec, HostKind, MemberSpec
 if TYPE_CHECKING:
     from etcdpilot.hosts.interface import Host
     from etcdpilot.hosts.ssh import SshHost
-    from etcdpilot.kube.interface import KubeApi
+    from etcdpilot.kube.client import KubeApi
     from etcdpilot.model.spec.pods import PodsSpec
 
     Connect = Callable[[MemberSpec], Awaitable[Host]]

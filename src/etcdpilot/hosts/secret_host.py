@@ -7,8 +7,9 @@ import hashlib
 from collections.abc import Mapping, Sequence
 
 from etcdpilot.hosts.cluster_hosts import kube_of
+from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeNotFound
-from etcdpilot.kube.interface import NAMESPACE, SECRET, KubeApi, KubeKind, KubeObject
+from etcdpilot.kube.interface import NAMESPACE, SECRET, KubeKind, KubeObject
 from etcdpilot.kube.objects import annotations_of
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Remedy

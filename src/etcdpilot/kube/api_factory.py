@@ -6,7 +6,7 @@ import os
 from functools import lru_cache
 from importlib.util import find_spec
 
-from etcdpilot.kube.interface import KubeApi
+from etcdpilot.kube.client import KubeApi
 from etcdpilot.model.errors import MissingExtra
 
 LIBRARIES = ("httpx2", "wsproto")
@@ -21,7 +21,6 @@ def open_api(kubeconfig: str = "", context: str = "") -> KubeApi:
 def api_for(kubeconfig: str, context: str, *_environment: str | None) -> KubeApi:
     if not all(map(find_spec, LIBRARIES)):
         raise MissingExtra("The packages for Kubernetes are not installed.", "kubernetes")
-    from etcdpilot.kube.client import KubeClient
     from etcdpilot.kube.kubeconfig import find_access
 
-    return KubeClient(find_access(kubeconfig, context, os.environ))
+    return KubeApi(find_access(kubeconfig, context, os.environ))

@@ -15,7 +15,9 @@ from wsproto.connection import Connection, ConnectionType
 from wsproto.events import BytesMessage, CloseConnection, Event, Ping
 from wsproto.utilities import ProtocolError
 
-from etcdpilot.kube.transport import OF_KUBELET, KubeTransport
+from etcdpilot.kube.background import there
+from etcdpilot.kube.interface import OF_KUBELET
+from etcdpilot.kube.transport import KubeTransport
 
 V4, V5 = "v4.channel.k8s.io", "v5.channel.k8s.io"
 PIECE = 1 << 17
@@ -130,14 +132,15 @@ class ChannelSocket:
 
 
 class ForwardedPort:
-    """A `PodStream`. Channel 0 has the data, channel 1 an error; both begin with the port."""
+    """A `PodStream` for any event loop. Channel 0 has the data, channel 1 an error; both begin
+    with the port."""
 
     def __init__(self, channels: ChannelSocket) -> None:
         self._channels = channels
         self._to_skip = [2, 2]
 
     async def read(self) -> bytes:
-        while (message := await self._channels.receive()) is not None:
+        while (message := await there(self._channels.receive())) is not None:
             channel, data = min(message[0], 1), message[1]
             skip = self._to_skip[channel]
             self._to_skip[channel], data = max(0, skip - len(data)), data[skip:]
@@ -151,7 +154,7 @@ class ForwardedPort:
         return b""
 
     async def write(self, data: bytes) -> None:
-        await self._channels.send(0, data)
+        await there(self._channels.send(0, data))
 
     async def close(self) -> None:
-        await self._channels.close()
+        await there(self._channels.close())

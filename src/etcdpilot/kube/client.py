@@ -1,4 +1,4 @@
-"""`KubeApi` for a real API server."""
+"""What etcdpilot asks of an API server of Kubernetes."""
 
 from __future__ import annotations
 
@@ -14,13 +14,15 @@ from collections.abc import (
     Sequence,
 )
 from contextlib import aclosing, closing, suppress
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import quote
 
 from etcdpilot.kube.background import begin, each_from_there, there
-from etcdpilot.kube.channels import V4, V5, ChannelSocket, ForwardedPort
 from etcdpilot.kube.errors import KubeExpired, KubeNotFound, KubeTooBusy
 from etcdpilot.kube.interface import (
+    ANSWER_SECONDS,
+    OF_KUBELET,
+    PASSING,
     POD,
     ExecOutcome,
     KubeChange,
@@ -28,10 +30,13 @@ from etcdpilot.kube.interface import (
     KubeObject,
     PodStream,
 )
-from etcdpilot.kube.kubeconfig import KubeAccess
-from etcdpilot.kube.transport import ANSWER_SECONDS, OF_KUBELET, PASSING, KubeTransport
+
+if TYPE_CHECKING:  # these need the extra `kubernetes`, or take long to import
+    from etcdpilot.kube.channels import ChannelSocket
+    from etcdpilot.kube.kubeconfig import KubeAccess
 
 T = TypeVar("T")
+Address = tuple[KubeKind, str, str, str]  # with the namespace, the name and the part
 PAGE = 500
 WATCH_SECONDS = 240  # then the server ends it, so a longer silence is a broken connection
 LONGEST_LOG, LONGEST_STDERR = 16 << 20, 1 << 16
@@ -59,13 +64,25 @@ def address_of(document: KubeObject) -> tuple[KubeKind, str, str]:
     return KubeKind.of(document), metadata.get("namespace", ""), metadata.get("name", "")
 
 
-class KubeClient:
+class KubeApi:
+    """Usable from any thread and any event loop. It raises the errors of `kube.errors`.
+
+    `namespace` is empty for kinds that have none, and to list or watch all namespaces. `labels` and
+    `fields` are selectors as kubectl takes them. `part` is a subresource, such as `status`.
+    """
+
     def __init__(self, access: KubeAccess) -> None:
-        self.server, self.context = access.server, access.context
-        self.namespace, self.inside = access.namespace, access.inside
+        from etcdpilot.kube.transport import KubeTransport
+
+        self.server = access.server
+        self.context = access.context  # empty for the service account of a pod
+        self.namespace = access.namespace  # the default of the context, or that of our own pod
+        self.inside = access.inside  # this process runs in a pod, and reaches others directly
         self._transport = KubeTransport(access)
 
     def blocking(self, work: Coroutine[Any, Any, T]) -> T:
+        """For synchronous callers, also below a running loop: `api.blocking(api.get(…))`."""
+
         async def logged_in() -> T:
             """A person may take minutes to log in, which no time limit of `work` is meant for."""
             with closing(work):
@@ -99,6 +116,7 @@ class KubeClient:
         raise self._transport.unreachable(doing, "Another program answers there.")
 
     async def get(self, kind: KubeKind, namespace: str, name: str) -> KubeObject | None:
+        """None if there is no such object."""
         doing = described("get", kind, namespace, name)
         try:
             return await self._call(doing, "GET", path_of(kind, namespace, name), {})
@@ -126,37 +144,32 @@ class KubeClient:
                 return items, metadata.get("resourceVersion", "")
 
     async def create(self, document: KubeObject) -> KubeObject:
+        """KubeConflict if it exists."""
         kind, namespace, name = address_of(document)
         doing, query = described("create", kind, namespace, name), {"fieldManager": "etcdpilot"}
         return await self._call(doing, "POST", path_of(kind, namespace), query, body=document)
 
     async def replace(self, document: KubeObject) -> KubeObject:
+        """KubeConflict if it has a `resourceVersion` or `uid` that is not the current one."""
         address = address_of(document)
         doing, query = described("update", *address), {"fieldManager": "etcdpilot"}
         return await self._call(doing, "PUT", path_of(*address), query, body=document)
 
     async def apply(self, document: KubeObject) -> KubeObject:
-        address = address_of(document)
-        return await self._call(
-            described("patch", *address),
-            "PATCH",
-            path_of(*address),
-            {"fieldManager": "etcdpilot", "force": "true"},
-            body=document,
-            headers={"Content-Type": "application/apply-patch+yaml"},
-        )
+        """Server-side apply, which takes fields from other managers. Conditional like `replace`."""
+        return await self._patch((*address_of(document), ""), document, "apply-patch+yaml", "true")
 
     async def patch(
         self, kind: KubeKind, namespace: str, name: str, change: Any, *, part: str = ""
     ) -> KubeObject:
-        return await self._call(
-            described("patch", kind, namespace, name, part),
-            "PATCH",
-            path_of(kind, namespace, name, part),
-            {"fieldManager": "etcdpilot"},
-            body=change,
-            headers={"Content-Type": "application/merge-patch+json"},
-        )
+        """A `metadata.resourceVersion` in a merge patch is a precondition."""
+        return await self._patch((kind, namespace, name, part), change, "merge-patch+json")
+
+    async def _patch(self, address: Address, body: Any, form: str, force: str = "") -> KubeObject:
+        doing, path = described("patch", *address), path_of(*address)
+        query = {"fieldManager": "etcdpilot", "force": force}
+        headers = {"Content-Type": f"application/{form}"}
+        return await self._call(doing, "PATCH", path, query, body=body, headers=headers)
 
     async def delete(
         self,
@@ -168,6 +181,8 @@ class KubeClient:
         version: str = "",
         force: bool = False,
     ) -> bool:
+        """False if it was gone. KubeConflict for another `uid` or `version`. It does not wait.
+        `force`: without a grace period, so a pod is forgotten although it may still run."""
         if not name:
             raise ValueError("Without a name, Kubernetes would delete all of that kind.")
         conditions = {"uid": uid, "resourceVersion": version}
@@ -184,6 +199,7 @@ class KubeClient:
         return True
 
     async def evict(self, namespace: str, pod: str, *, uid: str = "") -> bool:
+        """Delete a pod if its disruption budget allows that. False if it does not, for now."""
         address = (POD, namespace, pod, "eviction")
         eviction = {
             "apiVersion": "policy/v1",
@@ -203,6 +219,8 @@ class KubeClient:
     def watch(
         self, kind: KubeKind, namespace: str, *, labels: str = "", fields: str = ""
     ) -> AsyncIterator[KubeChange]:
+        """ADDED for all that exist, then each change. It resumes by itself, and ends only with an
+        error, such as KubeUnreachable."""
         selectors = {"labelSelector": labels, "fieldSelector": fields}
         return each_from_there(self._changes(kind, namespace, selectors))
 
@@ -272,6 +290,7 @@ class KubeClient:
         lines: int = 200,
         previous: bool = False,
     ) -> str:
+        """The last lines. KubeRejected if the container has not started yet."""
         address = (POD, namespace, pod, "log")
         query = {"container": container, "tailLines": lines, "previous": previous}
         query["limitBytes"] = LONGEST_LOG
@@ -282,6 +301,7 @@ class KubeClient:
     def follow_logs(
         self, namespace: str, pod: str, *, container: str = "", lines: int = 200
     ) -> AsyncIterator[str]:
+        """The last lines and all further ones, until the container ends."""
         address = (POD, namespace, pod, "log")
         query = {"container": container, "tailLines": lines, "follow": True}
         doing = described("get", *address)
@@ -296,6 +316,9 @@ class KubeClient:
         container: str = "",
         stdout: Callable[[bytes], Awaitable[None]] | None = None,
     ) -> ExecOutcome:
+        """`stdout` runs in the caller's loop, in constant memory. There is no time limit."""
+        from etcdpilot.kube.channels import V4, V5, ChannelSocket
+
         address = (POD, namespace, pod, "exec")
         doing = described("get", *address)
         query = {"container": container, "command": tuple(command), "stdout": True, "stderr": True}
@@ -332,23 +355,10 @@ class KubeClient:
         return ExecOutcome(code, bytes(kept[STDOUT]), bytes(kept[STDERR]))
 
     async def forward(self, namespace: str, pod: str, port: int) -> PodStream:
+        """Most callers want `kube.port_forward`."""
+        from etcdpilot.kube.channels import V4, ChannelSocket, ForwardedPort
+
         address = (POD, namespace, pod, "portforward")
         doing, path = described("get", *address), path_of(*address)
         opening = ChannelSocket.open(self._transport, doing, path, {"ports": port}, V4)
-        return PortFromThere(ForwardedPort(await there(opening)))
-
-
-class PortFromThere:
-    """A `PodStream` for any event loop."""
-
-    def __init__(self, port: ForwardedPort) -> None:
-        self._port = port
-
-    async def read(self) -> bytes:
-        return await there(self._port.read())
-
-    async def write(self, data: bytes) -> None:
-        await there(self._port.write(data))
-
-    async def close(self) -> None:
-        await there(self._port.close())
+        return ForwardedPort(await there(opening))

@@ -23,7 +23,8 @@ from etcdpilot.kube.background import background_loop, begin
 from etcdpilot.model.errors import EtcdpilotError
 
 if TYPE_CHECKING:
-    from etcdpilot.kube.interface import KubeApi, PodStream
+    from etcdpilot.kube.client import KubeApi
+    from etcdpilot.kube.interface import PodStream
 
 POD_NAME = re.compile(r"(?P<pod>[^.]+)\.[^.]+\.(?P<namespace>[^.]+)\.svc(\..*)?")
 PIECE = 1 << 17

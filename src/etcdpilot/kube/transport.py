@@ -17,17 +17,16 @@ import httpx2
 
 from etcdpilot.etcd.tls_context import client_context
 from etcdpilot.kube import errors
+from etcdpilot.kube.interface import ANSWER_SECONDS, PASSING
 from etcdpilot.kube.kubeconfig import KubeAccess, KubeCredentials
 from etcdpilot.kube.login import KubeLogin
 from etcdpilot.libs.request_log import traced
 from etcdpilot.model.errors import SpecError
 
-CONNECT_SECONDS, ANSWER_SECONDS = 10.0, 30.0
+CONNECT_SECONDS = 10.0
 # Before each repetition. All begin within REPEAT_SECONDS, for which a confirmed lock still holds.
 PAUSES = (0.0, 0.25, 0.5, 1.0, 2.0, 4.0)
 REPEAT_SECONDS = 10.0
-PASSING = (500, 502, 503, 504)  # such as an election in its own etcd, or a webhook that restarts
-OF_KUBELET = (429,)  # there, 5xx means that the node or the pod does not answer
 BY_STATUS = {
     401: errors.KubeUnauthorized,
     403: errors.KubeForbidden,

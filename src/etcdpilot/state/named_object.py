@@ -8,8 +8,9 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import field
 from typing import TypeVar
 
+from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeNotFound, KubeUnreachable
-from etcdpilot.kube.interface import KubeApi, KubeKind, KubeObject
+from etcdpilot.kube.interface import KubeKind, KubeObject
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.spec.pods import GROUP

@@ -20,7 +20,7 @@ import yaml
 
 from etcdpilot.etcd import dialer
 from etcdpilot.kube import api_factory, errors, transport
-from etcdpilot.kube.client import KubeClient
+from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.interface import POD, SECRET
 from etcdpilot.kube.kubeconfig import find_access, proxy_for
 from etcdpilot.kube.port_forward import through_pods
@@ -118,9 +118,9 @@ def saved(folder: Path, document: dict, name: str = "config") -> str:
     return str(folder / name)
 
 
-def client(folder: Path, server, user: dict | None = None, **cluster) -> KubeClient:
+def client(folder: Path, server, user: dict | None = None, **cluster) -> KubeApi:
     file = saved(folder, config(server.server_port, user, **cluster))
-    return KubeClient(find_access(file, "", {}))
+    return KubeApi(find_access(file, "", {}))
 
 
 def logins(server) -> list[str]:
@@ -215,7 +215,7 @@ async def test_a_client_certificate_a_server_name_and_a_proxy_work_together(
     }
     way = {"proxy_url": f"http://127.0.0.1:{proxy.server_port}", "tls_server_name": "api.invalid"}
     document = config(user=user, server="https://other.invalid/prefix", **way)
-    api = KubeClient(find_access(saved(tmp_path, document), "", {}))
+    api = KubeApi(find_access(saved(tmp_path, document), "", {}))
     assert await api.get(POD, "n", "a/b") == {}
     assert proxy.asked == ["other.invalid:443"]
     assert server.asked[0][1] == "/prefix/api/v1/namespaces/n/pods/a%2Fb"
@@ -302,7 +302,7 @@ async def test_a_budget_and_a_silent_kubelet_are_not_asked_again(tmp_path, serve
     assert len(server.asked) == 2
 
 
-def state_secret(api: KubeClient) -> named_object.NamedObject:
+def state_secret(api: KubeApi) -> named_object.NamedObject:
     return named_object.NamedObject(api, SECRET, "n", "s", Command.shell("kubectl"))
 
 
@@ -324,7 +324,7 @@ async def test_an_unreachable_server_is_reported_with_the_cause(tmp_path, server
         await client(tmp_path, server, certificate_authority_data=other).get(POD, "n", "a")
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
-        api = KubeClient(find_access(saved(tmp_path, config(closed.getsockname()[1])), "", {}))
+        api = KubeApi(find_access(saved(tmp_path, config(closed.getsockname()[1])), "", {}))
         with pytest.raises(errors.KubeUnreachable, match=r"from here\.\nConnection refused"):
             await api.get(POD, "n", "a")
 

@@ -12,8 +12,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import NoReturn
 
+from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeConflict, KubeFailed, KubeUnreachable
-from etcdpilot.kube.interface import LEASE, KubeApi, KubeObject
+from etcdpilot.kube.interface import LEASE, KubeObject
 from etcdpilot.model.errors import LockLost
 from etcdpilot.state.lease import LIFE_SECONDS, identity_in, renewed_spec
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import time
 
 from etcdpilot.features.operator.approval import Approval, ApprovalState, approval_in
-from etcdpilot.kube.interface import KubeApi, KubeObject
+from etcdpilot.kube.client import KubeApi
+from etcdpilot.kube.interface import KubeObject
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.spec.resources import PAUSED, REQUEST, ResourceName

@@ -19,8 +19,9 @@ from etcdpilot.features.operator.conditions import (
 )
 from etcdpilot.features.operator.log import log
 from etcdpilot.features.operator.manifests import NAME
+from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeFailed
-from etcdpilot.kube.interface import EVENT, KubeApi, KubeObject
+from etcdpilot.kube.interface import EVENT, KubeObject
 from etcdpilot.model.plans.events import Event, Started
 from etcdpilot.model.spec.resources import ResourceName
 from etcdpilot.state.runs import request_stop, runs

@@ -18,8 +18,9 @@ from etcdpilot.features.operator.log import log
 from etcdpilot.features.operator.manifests import lease_name
 from etcdpilot.features.operator.metrics import OperatorMetrics
 from etcdpilot.features.operator.workers import Nursery
+from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeFailed, KubeNotFound
-from etcdpilot.kube.interface import CLAIM, POD, KubeApi, KubeChange, KubeKind, KubeObject
+from etcdpilot.kube.interface import CLAIM, POD, KubeChange, KubeKind, KubeObject
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import InternalError, SpecError
 from etcdpilot.model.spec.pods import CLUSTER_LABEL, COMPONENT_LABEL

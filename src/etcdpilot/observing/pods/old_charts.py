@@ -6,15 +6,8 @@ import posixpath
 import re
 
 from etcdpilot.etcd.endpoints import DEFAULT_PORT
-from etcdpilot.kube.interface import (
-    CONFIG_MAP,
-    POD,
-    SECRET,
-    SERVICE,
-    STATEFUL_SET,
-    KubeApi,
-    KubeObject,
-)
+from etcdpilot.kube.client import KubeApi
+from etcdpilot.kube.interface import CONFIG_MAP, POD, SECRET, SERVICE, STATEFUL_SET, KubeObject
 from etcdpilot.kube.objects import items, name_of, part, selects
 from etcdpilot.kube.services import selects_pods, target_of
 from etcdpilot.model.errors import Refused, SpecError

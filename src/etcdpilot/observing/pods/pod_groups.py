@@ -6,8 +6,9 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 
+from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeFailed, KubeForbidden
-from etcdpilot.kube.interface import POD, SERVICE, STATEFUL_SET, KubeApi, KubeObject
+from etcdpilot.kube.interface import POD, SERVICE, STATEFUL_SET, KubeObject
 from etcdpilot.kube.objects import items, name_of, owner_of, part, selector_text
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy

@@ -8,8 +8,9 @@ import re
 from collections.abc import Awaitable, Mapping, Sequence
 from dataclasses import replace
 
+from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeFailed
-from etcdpilot.kube.interface import BUDGET, EVENT, POD, KubeApi, KubeObject
+from etcdpilot.kube.interface import BUDGET, EVENT, POD, KubeObject
 from etcdpilot.kube.objects import (
     BLOCKING_EVENTS,
     items,

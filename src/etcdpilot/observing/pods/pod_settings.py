@@ -12,8 +12,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property
 
+from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeFailed
-from etcdpilot.kube.interface import CONFIG_MAP, SECRET, KubeApi, KubeKind, KubeObject
+from etcdpilot.kube.interface import CONFIG_MAP, SECRET, KubeKind, KubeObject
 from etcdpilot.kube.objects import items, name_of, part
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import HostFailed

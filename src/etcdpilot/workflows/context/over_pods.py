@@ -13,8 +13,9 @@ from functools import partial
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.kube import api_factory
+from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeFailed, KubeForbidden
-from etcdpilot.kube.interface import CLAIM, KubeApi, KubeObject
+from etcdpilot.kube.interface import CLAIM, KubeObject
 from etcdpilot.kube.objects import name_of, part
 from etcdpilot.kube.port_forward import through_pods
 from etcdpilot.libs.values import dataclass
