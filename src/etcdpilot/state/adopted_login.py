@@ -8,17 +8,13 @@ import os
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.users import password_record, root_passwords
+from etcdpilot.state.users import kept_password, password_record, root_passwords
 
 VARIABLES = ("ETCDPILOT_PASSWORD", "ETCDCTL_PASSWORD")
 
 
 def given_password() -> str:
     return next(filter(None, map(os.environ.get, VARIABLES)), "")
-
-
-def kept_password(state: StateFolder, user: str) -> str:
-    return (state.read(password_record(user)) or b"").decode(errors="replace").rstrip("\r\n")
 
 
 def assume_password(state: StateFolder, user: str) -> None:

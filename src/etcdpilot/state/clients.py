@@ -18,14 +18,8 @@ def issued_clients(state: StateFolder) -> tuple[IssuedClient, ...]:
 
 
 def issued_to(state: StateFolder, name: str, directory: Path) -> IssuedClient | None:
-    return next(
-        (
-            each
-            for each in issued_clients(state)
-            if place_of(each) == (name, os.path.realpath(directory))
-        ),
-        None,
-    )
+    place = (name, os.path.realpath(directory))
+    return next((each for each in issued_clients(state) if place_of(each) == place), None)
 
 
 def place_of(client: IssuedClient) -> tuple[str, str]:

@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from datetime import datetime
 
 from etcdpilot.state.directory import LockedState, StateFolder
+from etcdpilot.state.store import owner_of
 
 
 @contextmanager
@@ -37,7 +38,7 @@ def this_process(doing: str, now: datetime) -> dict[str, object]:
 
 def owner_line(doing: str, now: datetime) -> str:
     """A description of this process, for locks on hosts."""
-    return f"{doing}, process {os.getpid()} of {user()} on {socket.gethostname()}, since {now.isoformat(timespec='seconds')}"
+    return owner_of(this_process(doing, now))
 
 
 def user() -> str:

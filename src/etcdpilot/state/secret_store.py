@@ -56,7 +56,7 @@ class RecordSecret:
     ) -> None:
         self.secret, self.lease, self.copied = secret, lock, copied
         self.folder = RecordDirectory(root)
-        self._copies = RecordCopies(self.folder, copied)
+        self.copies = RecordCopies(self.folder, copied)
         self.places: RecordPlaces = SecretPlaces(self)
         self._found: KubeObject | None = None
         self._contents: Contents = {}
@@ -115,11 +115,6 @@ class RecordSecret:
             self._keep(None)
         return kept
 
-    def copy_of(self, name: str) -> Path:
-        """From now on, the copy follows the record whenever a command here reads the Secret."""
-        self._copies.write(name, self.read(name))
-        return self.folder.root / name
-
     def _present(self) -> Contents:
         """Nobody else changes a record while we have the lock."""
         with self._changing:
@@ -144,8 +139,8 @@ class RecordSecret:
         before, self._contents = self._contents, contents
         self._found, self._read_at = found, lease.CLOCK.seconds()
         for name in {*before, *contents}:
-            if before.get(name) != contents.get(name) and self._copies.has(name):
-                self._copies.write(name, contents.get(name))
+            if before.get(name) != contents.get(name) and self.copies.has(name):
+                self.copies.write(name, contents.get(name))
 
     def _fence(self) -> None:
         """Nothing is created for a change that the user may yet decline: only one of two holders
@@ -265,7 +260,9 @@ class SecretPlaces(RecordPlaces):
         return self._secret.kubectl.plus("get secret {} -o {}", self._secret.name, template)
 
     def file(self, name: str) -> Path:
-        return self._store.copy_of(name)
+        """From now on, the copy follows the record whenever a command here reads the Secret."""
+        self._store.copies.write(name, self._store.read(name))
+        return self.root / name
 
 
 def key_of(name: str) -> str:

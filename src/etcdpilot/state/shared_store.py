@@ -97,11 +97,6 @@ class RecordVault:
                 sight = self._remember(self.vault.look(in_a_hurry=True))
             return sight
 
-    def copy_of(self, name: str) -> Path:
-        """From now on, the copy follows the record whenever a command here reads the store."""
-        self.vault.local.copies.write(name, self.read(name))
-        return self.folder.root / name
-
     def _remember(self, sight: VaultSight) -> VaultSight:
         self._sight, self._seen_at = sight, lease.CLOCK.seconds()
         document = sight.copy if sight.problem else sight.stored
@@ -346,7 +341,9 @@ class VaultPlaces(RecordPlaces):
         return Command.shell("cat {}", self.file(name).absolute())
 
     def file(self, name: str) -> Path:
-        return self._store.copy_of(name)
+        """From now on, the copy follows the record whenever a command here reads the store."""
+        self._store.vault.local.copies.write(name, self._store.read(name))
+        return self.root / name
 
     def author(self, user: str) -> str:
         return printable(os.environ.get(ACTOR, ""))[:100] or f"{user}@{socket.gethostname()}"

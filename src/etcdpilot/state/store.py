@@ -120,14 +120,11 @@ class RecordDirectory:
         write_private(path, content)
 
     def append(self, name: str, line: bytes) -> None:
-        handle = os.open(self.root / name, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
-        try:
+        with open_handle(self.root / name, os.O_WRONLY | os.O_CREAT | os.O_APPEND) as handle:
             if not os.fstat(handle).st_size:
                 sync((self.root / name).parent)
             os.write(handle, line)
             os.fdatasync(handle) if hasattr(os, "fdatasync") else os.fsync(handle)
-        finally:
-            os.close(handle)
 
     def update(self, name: str, change: Callable[[bytes | None], bytes | None]) -> None:
         if not self.root.exists() and change(None) is None:

@@ -89,11 +89,11 @@ def root_passwords(state: StateFolder) -> tuple[str, ...]:
     the user may have edited, and earlier ones, which a restore brings back. Empty before etcdpilot
     has enabled authentication."""
     kept = state.read(ROOT_PASSWORDS)
-    return tuple(filter(None, dict.fromkeys((*kept[:1], wanted_root_password(state), *kept[1:]))))
+    return tuple(filter(None, dict.fromkeys((*kept[:1], kept_password(state, ROOT), *kept[1:]))))
 
 
-def wanted_root_password(state: StateFolder) -> str:
-    return (state.read(password_record(ROOT)) or b"").decode(errors="replace").rstrip("\r\n")
+def kept_password(state: StateFolder, user: str) -> str:
+    return (state.read(password_record(user)) or b"").decode(errors="replace").rstrip("\r\n")
 
 
 def keep_root_password(state: LockedState, password: str, *, works: bool) -> None:

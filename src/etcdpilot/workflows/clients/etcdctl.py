@@ -23,7 +23,7 @@ from etcdpilot.releases.etcdctl import (
     require_v2,
 )
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.users import root_passwords, wanted_root_password
+from etcdpilot.state.users import kept_password, root_passwords
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster, need_credentials
 
 
@@ -66,7 +66,7 @@ async def root_login(chosen: SelectedCluster, arguments: Sequence[str]) -> dict[
     if chosen.wanted.encrypted:
         return {}
     password = next(iter(root_passwords(state)), "")
-    if password != wanted_root_password(state):  # etcdctl tries only one
+    if password != kept_password(state, ROOT):  # etcdctl tries only one
         from etcdpilot.observing.members.member_status import ask
 
         async with chosen.open() as context:
