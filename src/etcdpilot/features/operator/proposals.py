@@ -24,6 +24,7 @@ from etcdpilot.features.operator.conditions import approval_needed, for_reader
 from etcdpilot.features.operator.requests import DESTROY, RESTORE, OperatorRequest, read_request
 from etcdpilot.features.operator.sources import source_of
 from etcdpilot.features.operator.status_writer import ResourceReport, StatusDialog
+from etcdpilot.kube.objects import annotations_of
 from etcdpilot.model.errors import NamedRefusal, StalePlanError
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.survivors import RECOVER_QUORUM
@@ -94,10 +95,8 @@ class ApprovalGate(StatusDialog):
         salt, subject, name = secrets.token_hex(16), self.subject(), self.report.name
         restore = self.restore()
         losses = (*restore.source.accepted_loss, *self.wish.warnings) if restore else ()
-        proposed = Approval(
-            self.wish.request,
-            self.wish.asked,
-            self.wish.change,
+        proposed = replace(
+            self.wish,
             state=WAITING,
             digest=plan_digest(plan, subject, salt),
             salt=salt,
@@ -120,9 +119,7 @@ class ApprovalGate(StatusDialog):
 
 
 def wishes_of(resource: dict[str, object]) -> tuple[object, ...]:
-    about = resource["metadata"]
-    assert isinstance(about, dict)
-    return revision_of(resource), *map(about.get("annotations", {}).get, (REQUEST, APPROVE))
+    return revision_of(resource), *map(annotations_of(resource).get, (REQUEST, APPROVE))
 
 
 def is_under_way(approval: Approval, state: StateFolder, planned: Restore | None) -> bool:
@@ -188,17 +185,15 @@ def options_of(request: OperatorRequest) -> RestoreOptions:
 
 async def recover(request: OperatorRequest, cluster: SelectedCluster, gate: ApprovalGate) -> None:
     member = next(iter(request.values("--member")), None)
-    recovery = QuorumRecovery(
-        options_of(request), member, lambda _: progress(gate), lambda *_: progress(gate)
-    )
+
+    def progress(*_: object) -> None:
+        gate.report.on_progress()
+
+    recovery = QuorumRecovery(options_of(request), member, progress, progress)
     gate.restore = lambda: recovery.restore
     warning = "Acknowledged writes that have reached no remaining member are lost."
     gate.wish = replace(gate.wish, warnings=(warning,))
     await recover_quorum(cluster, recovery, gate)
-
-
-def progress(gate: ApprovalGate) -> None:
-    gate.report.on_progress()
 
 
 async def restore(request: OperatorRequest, cluster: SelectedCluster, gate: ApprovalGate) -> None:

@@ -44,7 +44,6 @@ from etcdpilot.workflows.change.final_checks import require_complete
 from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
 from etcdpilot.workflows.commands import changes
-from etcdpilot.workflows.context import cluster_context
 from etcdpilot.workflows.context.resources import ETCD_CLUSTER, cluster_of, is_paused
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.repair.advice import advised_status
@@ -203,10 +202,13 @@ class Round:
         except (Busy, StalePlanError):
             raise
         except EtcdpilotError as error:
-            setback = Setback.after(setback, error, report.name, datetime.now(UTC))
-            report.write({"requestSetback": setback.document})
+            self.note_setback("requestSetback", setback, error)
             raise
         report.write({"requestSetback": None})
+
+    def note_setback(self, key: str, before: Setback | None, error: EtcdpilotError) -> None:
+        setback = Setback.after(before, error, self.report.name, datetime.now(UTC))
+        self.report.write({key: setback.document})
 
     def cannot_go_back(self) -> bool:
         return begun(self.state) is not None or self.state.is_being_destroyed
@@ -243,7 +245,7 @@ class Round:
         cluster = self.cluster
         change = changes.apply()
         if self.state.identity() is not None and not self.state.operations():
-            async with cluster_context.open_cluster(cluster.wanted, cluster.state) as context:
+            async with cluster.open() as context:
                 plan = await plan_if_allowed(context, change)
                 require_no_refusals(plan)
                 if only_waits(plan) and (plan.steps or not self.is_new):
@@ -270,13 +272,7 @@ class Round:
             if dialog.was_called_off:
                 raise Busy("The change was stopped between two steps.") from error
             if dialog.has_begun:
-                report.write(
-                    {
-                        "setback": Setback.after(
-                            setback, error, report.name, datetime.now(UTC)
-                        ).document
-                    }
-                )
+                self.note_setback("setback", setback, error)
             raise
         report.write({"setback": None})
 
@@ -315,7 +311,7 @@ class Round:
         cluster, problems = self.cluster, list(self.problems)
         try:
             if self.status is None:
-                async with cluster_context.open_cluster(cluster.wanted, cluster.state) as context:
+                async with cluster.open() as context:
                     self.status = await advised_status(cluster, context)
         except EtcdpilotError as error:
             leave_alone(self.report, "Unknown", StatusProblem.of_error("CannotLook", error))
