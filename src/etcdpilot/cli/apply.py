@@ -8,7 +8,7 @@ import click
 
 from etcdpilot.console.changes import change_cluster, confirm_removals, maintain
 from etcdpilot.console.endpoints import from_file
-from etcdpilot.console.groups import RenamedOption
+from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, YES, Invocation, shared
 from etcdpilot.console.options import ALLOW_REDUCED_REDUNDANCY, ALLOW_REVERT
 from etcdpilot.model.plans.plans import Plan
@@ -20,11 +20,10 @@ from etcdpilot.workflows.plan_files import applying_proposal, as_saved, read_pla
 @click.command()
 @click.argument("saved", required=False, metavar="[PLAN.JSON]")
 @shared(FILE, OUTPUT, YES)
-@click.option(
+@renamed_option(
     "--allow-removal",
     "--remove",
     "remove",
-    cls=RenamedOption,
     multiple=True,
     metavar="NAME",
     help="Confirm the removal of a member that is no longer in the cluster file. Required even with --yes.",

@@ -12,7 +12,7 @@ from etcdpilot.console import documents
 from etcdpilot.console.advice import say
 from etcdpilot.console.cluster_selection import LOCAL_FOLDER, NoClusterFile, select_cluster
 from etcdpilot.console.dialog import Terminal, confirm_name
-from etcdpilot.console.groups import RenamedOption
+from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.options import yes_i_mean
 from etcdpilot.console.text import wrapped
@@ -31,20 +31,18 @@ if TYPE_CHECKING:
 @shared(FILE, OUTPUT, EVENTS, DIFF)
 @yes_i_mean("Confirm with the name of the cluster, or with the address of --only-host.")
 @click.option("--yes", is_flag=True, hidden=True)  # the answer names the option that it needs
-@click.option(
+@renamed_option(
     "--lost",
     "--gone",
     "gone",
-    cls=RenamedOption,
     multiple=True,
     metavar="MEMBER",
     help="A member whose machine is gone for good. Nothing is removed there. Can be repeated.",
 )
-@click.option(
+@renamed_option(
     "--only-host",
     "--host",
     "host",
-    cls=RenamedOption,
     metavar="HOST",
     help="Free only this host. Its member must have left the cluster.",
 )

@@ -10,7 +10,7 @@ import click
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.cluster_queries import find_diagnosis, once
-from etcdpilot.console.groups import RenamedOption
+from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.invocation import (
     ENDPOINTS,
     FILE,
@@ -29,11 +29,10 @@ from etcdpilot.model.errors import SpecError
     is_flag=True,
     help="Look again every few seconds, and show which findings appear and which go.",
 )
-@click.option(
+@renamed_option(
     "--out",
     "--report",
     "report",
-    cls=RenamedOption,
     metavar="FILE",
     type=click.Path(dir_okay=False, writable=True, path_type=Path),
     help="Also write a report to attach to a ticket: FILE.html or FILE.md. It has no values or secrets. --deep names keys.",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from etcdpilot.console.groups import RenamedOption
+from etcdpilot.console.groups import renamed_option
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
@@ -19,11 +19,10 @@ from etcdpilot.model.spec.cluster import USUAL_NAME
     help="Release of etcd.  [default: the one in --etcd-dir, or a recommended one]",
 )
 @click.option("--etcd-dir", default="", help="Directory that contains etcd, etcdctl and etcdutl.")
-@click.option(
+@renamed_option(
     "--ssh-user",
     "--user",
     "user",
-    cls=RenamedOption,
     default="",
     help="User for SSH. Must be root or have passwordless sudo.",
 )
@@ -35,11 +34,10 @@ from etcdpilot.model.spec.cluster import USUAL_NAME
 )
 @click.option("--namespace", help="Run the members as pods in this namespace.")
 @click.option("--context", default="", help="With --namespace: the context in the kubeconfig.")
-@click.option(
+@renamed_option(
     "--etcd-image",
     "--image",
     "image",
-    cls=RenamedOption,
     default="",
     help="With --namespace: the repository of etcd's image.",
 )

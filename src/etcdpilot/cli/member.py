@@ -20,7 +20,7 @@ from etcdpilot.console.cluster_queries import look_at_status
 from etcdpilot.console.completion import complete_members
 from etcdpilot.console.dialog import Terminal, confirm_steps
 from etcdpilot.console.endpoints import ExternalCluster, execute_on, if_managed
-from etcdpilot.console.groups import RenamedOption, Verbs
+from etcdpilot.console.groups import Verbs, renamed_option
 from etcdpilot.console.invocation import (
     CHANGES,
     ENDPOINTS,
@@ -84,11 +84,10 @@ def list_(call: Invocation) -> None:
     metavar="NAME",
     help="Another name or address for its certificates. Can be repeated.",
 )
-@click.option(
+@renamed_option(
     "--wait",
     "--wait-for-dns",
     "wait_for_dns",
-    cls=RenamedOption,
     default=0.0,
     metavar="SECONDS",
     help="If the members find each other through DNS: how long to wait for the new records.",

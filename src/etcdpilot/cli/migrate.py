@@ -12,7 +12,7 @@ from etcdpilot.console.advice import say
 from etcdpilot.console.changes import change_cluster
 from etcdpilot.console.cluster_selection import NoClusterFile, select_cluster
 from etcdpilot.console.dialog import confirm, confirm_steps, wait_for_answer
-from etcdpilot.console.groups import RenamedOption
+from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.invocation import CHANGES, FILE, Invocation, checked_pods, shared
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.model.advice import Command, Remedy
@@ -66,11 +66,10 @@ KUBEADM = (
 )
 @click.option("--context", metavar="NAME", help="With --pods: context of the kubeconfig.")
 @click.option("--kubeconfig", metavar="FILE", help="With --pods: the kubeconfig.")
-@click.option(
+@renamed_option(
     "--etcd-image",
     "--image",
     "image",
-    cls=RenamedOption,
     default="",
     help="With --pods: the repository of etcd's image.",
 )

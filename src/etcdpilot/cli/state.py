@@ -12,7 +12,7 @@ from etcdpilot.console import shared_state
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import find_where, with_lineage, with_store
 from etcdpilot.console.dialog import confirm
-from etcdpilot.console.groups import RenamedOption, Verbs
+from etcdpilot.console.groups import Verbs, renamed_option
 from etcdpilot.console.invocation import FILE, OUTPUT, YES, Invocation, shared
 from etcdpilot.console.state_copies import TRUST_STATE_COPY, believes, passphrase
 from etcdpilot.console.text import clean
@@ -165,14 +165,7 @@ def new_key(call: Invocation, target: str | None) -> None:
 @shared(FILE, OUTPUT)
 @with_lineage
 @with_store
-@click.option(
-    "--decrypt-with",
-    "--key",
-    "key",
-    cls=RenamedOption,
-    metavar="FILE",
-    help="The private recovery key.",
-)
+@renamed_option("--decrypt-with", "--key", "key", metavar="FILE", help="The private recovery key.")
 @click.option(
     "--this-copy",
     is_flag=True,

@@ -16,7 +16,7 @@ from etcdpilot.console.advice import as_called
 from etcdpilot.console.changes import format_for
 from etcdpilot.console.cluster_selection import LOCAL_FOLDER, read, select_cluster, select_file
 from etcdpilot.console.dialog import Terminal, ignoring_closed_output
-from etcdpilot.console.groups import RenamedOption
+from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.invocation import FILE, OUTPUT, Format, Invocation, shared
 from etcdpilot.files.user_files import folder_of
 from etcdpilot.hosts.local import refuse_sudo
@@ -58,11 +58,10 @@ class UpOptions:
 @click.argument("name", required=False)
 @shared(FILE)
 @click.option("--members", type=click.IntRange(1, 7), help="Number of members.  [default: 3]")
-@click.option(
+@renamed_option(
     "--etcd-dir",
     "--etcd",
     "etcd",
-    cls=RenamedOption,
     help="Directory that contains etcd.  [default: the newest one found]",
 )
 @click.option(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 import click
@@ -116,3 +117,6 @@ class RenamedOption(click.Option):
             return None
         value = record[0].split(", ")[-1].partition(" ")[2]
         return f"{spelling_of(self)} {value}".strip(), record[1]
+
+
+renamed_option = partial(click.option, cls=RenamedOption)

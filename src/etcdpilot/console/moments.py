@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.cluster_selection import Callback
-from etcdpilot.console.groups import RenamedOption
+from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.text import clean, columns, mark
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
@@ -39,10 +39,9 @@ def at_option(doing: str, *names: str) -> Callable[[Callback], Callback]:
         except ValueError as error:
             raise click.BadParameter(f"{clean(str(error))} Write {FORMS}.") from None
 
-    return click.option(
+    return renamed_option(
         *(names or ("--at",)),
         "at",
-        cls=RenamedOption,
         metavar="TIME",
         callback=parse,
         help=f"{doing} this time, which `backup stream` has recorded: {FORMS}.",

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import click
 
-from etcdpilot.console.groups import RenamedOption
+from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.invocation import Decorator
 
-ALLOW_REDUCED_REDUNDANCY = click.option(
+ALLOW_REDUCED_REDUNDANCY = renamed_option(
     "--allow-reduced-redundancy",
     "--allow-thin",
     "reduced_redundancy",
-    cls=RenamedOption,
     is_flag=True,
     help="Remove a healthy member before its replacement has joined. Lowers the fault tolerance meanwhile.",
 )
@@ -27,3 +26,8 @@ ALLOW_REVERT = click.option(
 
 def yes_i_mean(text: str) -> Decorator:
     return click.option("--yes-i-mean", "meant", metavar="NAME", help=text)
+
+
+KEY_PREFIX = renamed_option(
+    "--key-prefix", "--prefix", "prefix", default="", help="Only keys with this prefix."
+)

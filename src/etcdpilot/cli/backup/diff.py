@@ -10,8 +10,8 @@ import click
 from etcdpilot.console import backups as views
 from etcdpilot.console.backup_stores import Finder, opened_snapshot, with_keys, with_store
 from etcdpilot.console.completion import complete_backups
-from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.options import KEY_PREFIX
 
 
 @click.command()
@@ -20,14 +20,7 @@ from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 @with_keys
 @click.argument("before", metavar="FILE|NAME", shell_complete=complete_backups)
 @click.argument("after", metavar="FILE|NAME|latest", shell_complete=complete_backups)
-@click.option(
-    "--key-prefix",
-    "--prefix",
-    "prefix",
-    cls=RenamedOption,
-    default="",
-    help="Only keys with this prefix.",
-)
+@KEY_PREFIX
 @click.option("--exit-code", is_flag=True, help="Exit with 1 if they differ.")
 def diff(
     call: Invocation, url: str | None, before: str, after: str, prefix: str, exit_code: bool

@@ -15,7 +15,7 @@ from etcdpilot.console import documents
 from etcdpilot.console.backup_stores import Finder, is_path, with_keys, with_store
 from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.console.documents import fields_of
-from etcdpilot.console.groups import RenamedOption
+from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.moments import (
     IGNORE_HASH,
@@ -44,11 +44,10 @@ if TYPE_CHECKING:
 @at_option("Restore the cluster as it was at")
 @revision_option("Restore the cluster as it was at")
 @IGNORE_HASH
-@click.option(
+@renamed_option(
     "--etcd-dir",
     "--etcd",
     "etcd",
-    cls=RenamedOption,
     help="Directory that contains etcd.  [default: that of the cluster file]",
 )
 @click.option(

@@ -12,7 +12,7 @@ from etcdpilot.console import backups as views
 from etcdpilot.console import documents
 from etcdpilot.console.backup_stores import find_where, with_store
 from etcdpilot.console.endpoints import ExternalCluster, opened
-from etcdpilot.console.groups import RenamedOption
+from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
@@ -30,11 +30,10 @@ if TYPE_CHECKING:
     "target", metavar="[FILE]", required=False, type=click.Path(dir_okay=False, path_type=Path)
 )
 @click.option("--member", help="Member to take the snapshot from.  [default: the healthiest]")
-@click.option(
+@renamed_option(
     "--scheduled",
     "--prune",
     "scheduled",
-    cls=RenamedOption,
     is_flag=True,
     help="Save it as a schedule does: the cluster file's `keep` applies to it, and old backups are deleted afterwards.",
 )

@@ -9,8 +9,8 @@ import click
 from etcdpilot.console import backups as views
 from etcdpilot.console.backup_stores import Finder, opened_snapshot, with_keys, with_store
 from etcdpilot.console.completion import complete_backups
-from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.options import KEY_PREFIX
 
 
 @click.command()
@@ -18,14 +18,7 @@ from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 @with_store
 @with_keys
 @click.argument("name", metavar="FILE|NAME|latest", shell_complete=complete_backups)
-@click.option(
-    "--key-prefix",
-    "--prefix",
-    "prefix",
-    cls=RenamedOption,
-    default="",
-    help="Only keys with this prefix.",
-)
+@KEY_PREFIX
 @click.option("--keys", is_flag=True, help="List the keys.")
 @click.option("--values", is_flag=True, help="List the keys with their values.")
 @click.option("--sizes", is_flag=True, help="Show how much space each prefix takes.")

@@ -12,7 +12,7 @@ import click
 
 from etcdpilot.console.advice import shown
 from etcdpilot.console.documents import fields_of, finding_document
-from etcdpilot.console.groups import RenamedOption
+from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.invocation import OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 
@@ -29,11 +29,10 @@ if TYPE_CHECKING:
     type=click.Path(path_type=Path),
     help="File with the CA certificates to trust.",
 )
-@click.option(
+@renamed_option(
     "--private-key",
     "--key",
     "key",
-    cls=RenamedOption,
     type=click.Path(path_type=Path),
     help="The key of the certificate.  [default: the key file next to it]",
 )
@@ -42,11 +41,10 @@ if TYPE_CHECKING:
     type=click.Choice(["server", "peer", "client"]),
     help="What the certificate is for.  [default: guessed from the file name]",
 )
-@click.option(
+@renamed_option(
     "--san",
     "--host",
     "hosts",
-    cls=RenamedOption,
     multiple=True,
     help="A name or address that the certificate must cover. Can be repeated.",
 )

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import shown
-from etcdpilot.console.groups import RenamedOption
+from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.files.atomic_writes import write_private
@@ -31,11 +31,10 @@ if TYPE_CHECKING:
     metavar="DIR",
     help="Copy the requests to this directory.",
 )
-@click.option(
+@renamed_option(
     "--new-address",
     "--address",
     "addresses",
-    cls=RenamedOption,
     multiple=True,
     metavar="NAME=HOST",
     help="Request certificates for a member that you will add on this host, or move to it. Can be repeated.",

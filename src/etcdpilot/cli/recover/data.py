@@ -14,7 +14,7 @@ import click
 
 from etcdpilot.console import documents
 from etcdpilot.console.backup_stores import Finder, with_keys
-from etcdpilot.console.groups import RenamedOption
+from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.recoveries import ACCEPT_DATA_LOSS, MEMBER, recover_cluster
 from etcdpilot.console.restores import CONFIRMED, KEEP_REVISIONS, LOST, MEANT
@@ -43,11 +43,10 @@ NEW_FILE = click.Path(dir_okay=False, path_type=Path)
     type=click.Path(exists=True, file_okay=False, path_type=Path),
     help="With PATH: the WAL of the member, if it is elsewhere.",
 )
-@click.option(
+@renamed_option(
     "--key-list",
     "--keys",
     "keys",
-    cls=RenamedOption,
     type=NEW_FILE,
     help="With PATH: list every key as certain or doubtful in this file, as JSON lines.  "
     "[default: OUT.keys.jsonl, if a key is doubtful]",

@@ -5,17 +5,16 @@ from __future__ import annotations
 import click
 
 from etcdpilot.console.changes import maintain
-from etcdpilot.console.groups import RenamedOption
+from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.invocation import CHANGES, ENDPOINTS, FILE, Invocation, shared
 
 
 @click.command()
 @shared(FILE, ENDPOINTS)
-@click.option(
+@renamed_option(
     "--keep-history",
     "--keep-revisions",
     "keep",
-    cls=RenamedOption,
     default=1000,
     show_default=True,
     type=click.IntRange(0),

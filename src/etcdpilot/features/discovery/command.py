@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.groups import RenamedOption, Verbs
+from etcdpilot.console.groups import Verbs, renamed_option
 from etcdpilot.console.invocation import OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.model.addresses import MemberUrl, bracketed
@@ -26,17 +26,8 @@ def discovery() -> None:
     "--listen", default="127.0.0.1:2381", show_default=True, help="ADDRESS:PORT to listen on."
 )
 @click.option("--data", help="File for the tokens.  [default: ./discovery.sqlite3]")
-@click.option(
-    "--tls-cert",
-    "--cert",
-    "cert",
-    cls=RenamedOption,
-    default="",
-    help="Certificate, to serve over TLS.",
-)
-@click.option(
-    "--tls-key", "--key", "key", cls=RenamedOption, default="", help="Key of the certificate."
-)
+@renamed_option("--tls-cert", "--cert", "cert", default="", help="Certificate, to serve over TLS.")
+@renamed_option("--tls-key", "--key", "key", default="", help="Key of the certificate.")
 @click.option(
     "--public",
     default="",
@@ -94,11 +85,10 @@ def serve(
 
 
 @discovery.command()
-@click.option(
+@renamed_option(
     "--members",
     "--size",
     "size",
-    cls=RenamedOption,
     type=click.IntRange(1, 64),
     default=3,
     show_default=True,

@@ -16,7 +16,7 @@ import click
 from etcdpilot.console import documents as document
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import with_keys, with_store
-from etcdpilot.console.groups import RenamedOption, Verbs
+from etcdpilot.console.groups import Verbs, renamed_option
 from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
 from etcdpilot.console.text import printable
 from etcdpilot.features.keys.arguments import PREFIX, SECRETS, KeyCluster, of_cluster, only, surplus
@@ -357,11 +357,10 @@ def history(
 @click.argument(
     "source", metavar="FILE", type=click.Path(exists=True, dir_okay=False, path_type=Path)
 )
-@click.option(
+@renamed_option(
     "--etcd-prefix",
     "--prefix",
     "prefix",
-    cls=RenamedOption,
     default=FLANNEL_PREFIX,
     show_default=True,
     help="As the option of flannel.",

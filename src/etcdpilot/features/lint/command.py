@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.advice import shown
-from etcdpilot.console.groups import RenamedOption
+from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.invocation import OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, more_about
 from etcdpilot.libs.saved_text import changed_lines
@@ -30,16 +30,15 @@ PATIENCE = 10.0  # seconds, and as many more for every 200,000 characters
 
 @click.command()
 @click.argument("files", nargs=-1, required=True, type=click.Path())
-@click.option(
+@renamed_option(
     "--etcd-version",
     "--etcd",
     "release",
-    cls=RenamedOption,
     metavar="VERSION",
     help="The release of etcd.  [default: all since 3.4]",
 )
 @click.option("--fix", is_flag=True, help="Write the corrections into the files.")
-@click.option("--yes", "-y", cls=RenamedOption, is_flag=True, help="With --fix: do not ask.")
+@renamed_option("--yes", "-y", is_flag=True, help="With --fix: do not ask.")
 @shared(OUTPUT)
 def lint(call: Invocation, files: tuple[str, ...], release: str | None, fix: bool) -> None:
     """Find what would fail in hand-written files for etcd, and show how to correct it.

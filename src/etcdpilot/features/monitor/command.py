@@ -11,7 +11,7 @@ import click
 
 from etcdpilot.console.cluster_selection import Callback
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, from_anywhere, opened
-from etcdpilot.console.groups import RenamedOption, Verbs
+from etcdpilot.console.groups import Verbs, renamed_option
 from etcdpilot.console.invocation import ENDPOINTS_ONLY, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
@@ -138,11 +138,10 @@ def grafana(call: Invocation, without_export: bool) -> None:
     metavar="FILE",
     help="Write the metrics into this file once, for the textfile collector of node_exporter. `-` prints them.",
 )
-@click.option(
+@renamed_option(
     "--interval",
     "--every",
     "every",
-    cls=RenamedOption,
     type=click.FloatRange(1),
     default=60.0,
     show_default=True,

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.groups import RenamedOption, Verbs
+from etcdpilot.console.groups import Verbs, renamed_option
 from etcdpilot.console.invocation import OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, StalePlanError
@@ -31,11 +31,10 @@ SECRET = Matching("secret", r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?", "the name o
 IMAGE = Matching(
     "image", r"\w[\w./:@-]{0,500}", "the name of an image, such as example.com/etcdpilot:1"
 )
-WATCH = click.option(
+WATCH = renamed_option(
     "--watch-namespace",
     "--watch",
     "watched",
-    cls=RenamedOption,
     multiple=True,
     type=NAMESPACE,
     help="Manage only the clusters in this namespace. Can be repeated.  [default: all]",
