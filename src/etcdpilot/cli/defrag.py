@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import click
 
 from etcdpilot.console.changes import maintain
@@ -19,9 +21,7 @@ NOTHING = "Nothing to do: no database has much free space in it. To defragment a
 
 @click.command(cls=HostListCommand)
 @shared(FILE, ENDPOINTS)
-@click.option(
-    "--member", "names", multiple=True, metavar="NAME", help="Only this member. Can be repeated."
-)
+@click.option("--member", multiple=True, metavar="NAME", help="Only this member. Can be repeated.")
 @click.option(
     "--min-share",
     type=click.IntRange(0, 100),
@@ -33,19 +33,13 @@ NOTHING = "Nothing to do: no database has much free space in it. To defragment a
     help="Only databases with at least this much free space in them, in MiB. Default: 100, or less with a small quota.",
 )
 @click.option(
-    "--all", "every", is_flag=True, help="Defragment every member, even if it frees little."
+    "--all", "all_", is_flag=True, help="Defragment every member, even if it frees little."
 )
 @shared(CHANGES)
-def defrag(
-    call: Invocation,
-    names: tuple[str, ...],
-    min_share: int | None,
-    min_free: int | None,
-    every: bool,
-) -> None:
+def defrag(call: Invocation, **options: Any) -> None:
     """Return free space in the databases to the disks, one member at a time, the leader last. All
     members must be healthy."""
     from etcdpilot.workflows.commands import changes
 
-    change = changes.defrag(member=names, min_share=min_share, min_free=min_free, all_=every)
+    change = changes.defrag(**options)
     maintain(call, call.choose_cluster(), change, NOTHING)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import click
 
 from etcdpilot.console.groups import renamed_option
@@ -29,6 +31,7 @@ from etcdpilot.model.spec.cluster import USUAL_NAME
 @click.option("--identity", default="", help="File of the SSH key.")
 @click.option(
     "--accept-new-host-keys",
+    "accept_new",
     is_flag=True,
     help="Accept and record the keys of hosts that are not in known_hosts yet.",
 )
@@ -46,12 +49,10 @@ def init(
     name: str,
     etcd_version: str | None,
     etcd_dir: str,
-    user: str,
-    identity: str,
-    accept_new_host_keys: bool,
     namespace: str | None,
     context: str,
     image: str,
+    **login: Any,
 ) -> None:
     """Print a complete cluster file for these hosts: etcdpilot init 10.0.1.10 10.0.1.11 10.0.1.12 >
     cluster.yaml
@@ -64,7 +65,7 @@ def init(
     from etcdpilot.model.etcd.typed_releases import completed
 
     if namespace is not None:
-        if hosts or etcd_dir or user or identity or accept_new_host_keys:
+        if hosts or etcd_dir or any(login.values()):
             raise SpecError(
                 "Members in pods need no hosts, no SSH and no --etcd-dir.",
                 remedy=Remedy("Leave them out:", Command("init --namespace {}", namespace)),
@@ -81,15 +82,7 @@ def init(
     if etcd_version and etcd_dir and version not in etcd_version:  # only the line was named
         there = release_for(etcd_dir)
         version = str(there) if there.line == Version.parse(version).line else version
-    text = init_file(
-        hosts,
-        name=name,
-        version=version,
-        etcd_dir=etcd_dir,
-        user=user,
-        identity=identity,
-        accept_new=accept_new_host_keys,
-    )
+    text = init_file(hosts, name=name, version=version, etcd_dir=etcd_dir, **login)
     click.echo(text, nl=False)
 
 

@@ -8,7 +8,7 @@ import dataclasses
 import json
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -79,7 +79,6 @@ def list_(call: Invocation) -> None:
 @click.option("--peer-port", type=click.IntRange(1, 65535), help="Port for the other members.")
 @click.option(
     "--extra-name",
-    "extra_names",
     multiple=True,
     metavar="NAME",
     help="Another name or address for its certificates. Can be repeated.",
@@ -92,15 +91,7 @@ def list_(call: Invocation) -> None:
     metavar="SECONDS",
     help="If the members find each other through DNS: how long to wait for the new records.",
 )
-def add(
-    call: Invocation,
-    name: str,
-    host: str | None,
-    client_port: int | None,
-    peer_port: int | None,
-    extra_names: tuple[str, ...],
-    wait_for_dns: float,
-) -> None:
+def add(call: Invocation, name: str, host: str | None, wait_for_dns: float, **options: Any) -> None:
     """Add a member on HOST. It joins as a learner and is promoted once it has caught up.
 
     If you only write an address, the member gets the next free name.
@@ -112,17 +103,10 @@ def add(
     from etcdpilot.workflows.members import membership
 
     chosen = call.choose_cluster()
-    change = changes.member_add(
-        if_managed(chosen),
-        name,
-        host,
-        client_port=client_port,
-        peer_port=peer_port,
-        extra_name=extra_names,
-    )
+    change = changes.member_add(if_managed(chosen), name, host, **options)
     if isinstance(chosen, SelectedCluster):
         name, host, port = membership.newcomer(chosen.wanted, name, host)
-        peer_port = peer_port or port
+        client_port, peer_port = options["client_port"], options["peer_port"] or port
         if isinstance(chosen.wanted.bootstrap, Discovery):
             click.echo(
                 f"{name} gets the list of members from the cluster; the discovery token is not used.",

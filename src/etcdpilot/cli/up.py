@@ -6,7 +6,7 @@ import asyncio
 import os
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -90,24 +90,14 @@ class UpOptions:
     is_flag=True,
     help="Print progress as JSON lines. With -o json, only the result is printed.",
 )
-def up(
-    call: Invocation,
-    name: str | None,
-    members: int | None,
-    etcd: str | None,
-    directory: str | None,
-    port: int | None,
-    address: str | None,
-    timers: str | None,
-    no_tls: bool,
-) -> None:
+def up(call: Invocation, name: str | None, directory: str | None, **options: Any) -> None:
     """Build a cluster on this machine, or start the stopped members of an existing one.
 
     It uses the cluster file given with -f, or ./cluster.yaml, or the local cluster NAME in
     .etcdpilot. If the cluster exists, `up` only starts its stopped members. To build a cluster on
     other machines, or after you have edited the cluster file, run `apply`.
     """
-    requested = UpOptions(members, etcd, port, address, timers, no_tls)
+    requested = UpOptions(**options)
     etcd_text = ""
     if (own := given_file(name, call.file, directory)) is not None:
         chosen = select_cluster(str(own), call.state)

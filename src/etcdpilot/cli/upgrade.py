@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
+from typing import Any
 
 import click
 
@@ -17,7 +18,6 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 @click.argument("version", default="", metavar="VERSION")
 @click.option(
     "--etcd-dir",
-    "directories",
     multiple=True,
     help="Directory that contains etcd VERSION, or whose subdirectories contain it and the releases in between. Can be "
     "repeated. Needed if the present release comes from such a directory too.",
@@ -35,13 +35,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec
     help="An export of the v2 keys, for --drop-v2.",
 )
 @shared(FILE, CHANGES)
-def upgrade(
-    call: Invocation,
-    version: str,
-    directories: tuple[str, ...],
-    drop_v2: bool,
-    v2_export: str | None,
-) -> None:
+def upgrade(call: Invocation, version: str, drop_v2: bool, **options: Any) -> None:
     """Upgrade or downgrade every member to VERSION, one member at a time. Takes a snapshot first.
 
     VERSION 3.6, for example, means the newest 3.6 that etcdpilot knows. If etcd needs releases in
@@ -50,13 +44,11 @@ def upgrade(
     """
     from etcdpilot.workflows.commands import changes
 
-    if v2_export and not drop_v2:
+    if options["v2_export"] and not drop_v2:
         raise click.UsageError("--v2-export needs --drop-v2.")
     cluster = call.select_cluster()
     show = partial(announce_way, call, cluster.wanted, drop_v2=drop_v2)
-    change = changes.upgrade(
-        cluster, version, etcd_dir=directories, drop_v2=drop_v2, v2_export=v2_export, show=show
-    )
+    change = changes.upgrade(cluster, version, drop_v2=drop_v2, show=show, **options)
     change_cluster(call, cluster, change, confirm_removals((), yes=call.yes))
 
 

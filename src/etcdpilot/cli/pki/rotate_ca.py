@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     help="Remove the old CA even if a certificate from `pki client` could not be issued again.",
 )
 @shared(EVENTS, DIFF)
-def rotate_ca(call: Invocation, until: str | None, again: bool, allow_client_lockout: bool) -> None:
+def rotate_ca(call: Invocation, until: str | None, **allowed: Any) -> None:
     """Replace the CAs while the cluster keeps working. If the command is
     interrupted, run it again.
 
@@ -65,11 +65,7 @@ def rotate_ca(call: Invocation, until: str | None, again: bool, allow_client_loc
 
     chosen = call.select_cluster()
     change = changes.pki_rotate_ca(
-        until=until,
-        again=again,
-        allow_client_lockout=allow_client_lockout,
-        yes=call.yes,
-        show=show if call.prints_text else None,
+        until=until, yes=call.yes, show=show if call.prints_text else None, **allowed
     )
     is_whole = phase_of(chosen.state) is None and until is None and not call.yes
     if is_whole and call.prints_text and not chosen.wanted.tls.issuer.renews_on_hosts:
