@@ -12,7 +12,7 @@ from etcdpilot.model.advice import Advice
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.etcd.comparison import Effort, HashOfPresentKeys, differences
-from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.knowledge import Known, Unknown, known_values
 from etcdpilot.model.reports.health import Health, Proof, ProofOf
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.members.digests import AnsweringMember, digests_of
@@ -123,7 +123,7 @@ async def data_proof(connection: ClusterConnection, observed: EtcdObservation) -
         return Proof(ProofOf.SAME_DATA, "", True)
     is_corrupt = any(alarm.type is AlarmType.CORRUPT for alarm in observed.alarms)
     digests = await digests_of(members, Effort.COMPLETE, writes_are_refused=is_corrupt)
-    known = {name: each.value for name, each in digests.items() if isinstance(each, Known)}
+    known = known_values(digests.items())
     for difference in differences(known):
         return Proof(ProofOf.SAME_DATA, "", False, f"{difference.culprits}; {difference.text}")
     for name, each in digests.items():

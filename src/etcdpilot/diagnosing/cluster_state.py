@@ -11,7 +11,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.etcd.learners import without_learners
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.knowledge import Known
+from etcdpilot.model.knowledge import Known, known_values
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence, MemberMetrics
 from etcdpilot.model.sentences import listed
@@ -91,19 +91,11 @@ def lost_data_finding(name: str, what: str, quorum: Quorum) -> Finding:
 
 
 def statuses_of(evidence: ClusterEvidence) -> dict[str, MemberStatus]:
-    return {
-        member.name: member.status.value
-        for member in evidence.members
-        if isinstance(member.status, Known)
-    }
+    return known_values((member.name, member.status) for member in evidence.members)
 
 
 def metrics_of(evidence: ClusterEvidence) -> dict[str, MemberMetrics]:
-    return {
-        member.name: member.metrics.value
-        for member in evidence.members
-        if isinstance(member.metrics, Known)
-    }
+    return known_values((member.name, member.metrics) for member in evidence.members)
 
 
 def is_one_cluster(evidence: ClusterEvidence) -> bool:

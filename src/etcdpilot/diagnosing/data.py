@@ -27,7 +27,7 @@ from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberStatus
 from etcdpilot.model.etcd.comparison import Digest, differences
 from etcdpilot.model.etcd.space import is_worth_defragmenting
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.knowledge import Known
+from etcdpilot.model.knowledge import Known, known_values
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence
 from etcdpilot.model.reports.room import room_remedy
 from etcdpilot.model.sentences import listed
@@ -37,11 +37,7 @@ from etcdpilot.model.units import plural, size
 
 def digests_in(evidence: ClusterEvidence) -> dict[str, Digest]:
     """A member counts once, even if several endpoints lead to it."""
-    return {
-        member.name: member.hash.value
-        for member in members_of(evidence)
-        if isinstance(member.hash, Known)
-    }
+    return known_values((member.name, member.hash) for member in members_of(evidence))
 
 
 def different_data(evidence: ClusterEvidence) -> Iterator[Finding]:

@@ -10,7 +10,7 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.etcd_options import FORMER_NAMES, env_name, nearest, option
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.knowledge import Known, Unknown, known_values
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.units import size
@@ -29,11 +29,7 @@ UNFIT = {
 
 
 def looked_at(evidence: ClusterEvidence) -> dict[str, HostObservation]:
-    return {
-        host.name: host.observed.value
-        for host in evidence.hosts
-        if isinstance(host.observed, Known)
-    }
+    return known_values((host.name, host.observed) for host in evidence.hosts)
 
 
 def full_disk(evidence: ClusterEvidence) -> Iterator[Finding]:

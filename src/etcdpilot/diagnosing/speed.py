@@ -25,7 +25,7 @@ from etcdpilot.diagnosing.thresholds import (
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.knowledge import Known
+from etcdpilot.model.knowledge import known_values
 from etcdpilot.model.reports.evidence import ClusterEvidence, Elections, Histogram, MemberMetrics
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import briefly, milliseconds, plural
@@ -194,11 +194,7 @@ def many_elections(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def different_clocks(evidence: ClusterEvidence) -> Iterator[Finding]:
-    clocks = {
-        member.name: member.clock.value
-        for member in evidence.members
-        if isinstance(member.clock, Known)
-    }
+    clocks = known_values((member.name, member.clock) for member in evidence.members)
     if not clocks:
         return
     middle = sorted(clocks.values())[len(clocks) // 2]

@@ -5,12 +5,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Generic, TypeVar
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.unreachable import NoAnswer
 
+Key = TypeVar("Key")
 T_co = TypeVar("T_co", covariant=True)
 
 
@@ -33,3 +35,8 @@ class Unknown:
     why: str
     remedy: Advice = ""
     kind: NoAnswer | None = None  # if a member did not answer
+
+
+def known_values(facts: Iterable[tuple[Key, Known[T_co] | Absent | Unknown]]) -> dict[Key, T_co]:
+    """Return by their keys those values that were read."""
+    return {name: fact.value for name, fact in facts if isinstance(fact, Known)}

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.etcd.answers import Alarm, MemberEntry, MemberStatus
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.knowledge import Absent, Known, Unknown, known_values
 from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.state.member_state import Denial
 from etcdpilot.model.state.membership import Membership
@@ -259,7 +259,7 @@ class EtcdObservation:
     @property
     def answers(self) -> dict[str, MemberStatus]:
         """The status of each member that gave one, by name."""
-        return {name: each.value for name, each in self.statuses if isinstance(each, Known)}
+        return known_values(self.statuses)
 
     @property
     def refusing(self) -> dict[str, LoginRefused]:
@@ -295,7 +295,7 @@ class Observation:
 
     @property
     def reachable(self) -> dict[str, HostObservation]:
-        return {name: host.value for name, host in self.hosts if isinstance(host, Known)}
+        return known_values(self.hosts)
 
     @property
     def unreachable(self) -> dict[str, str]:

@@ -14,7 +14,7 @@ from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.knowledge import Absent, Known, Unknown, known_values
 from etcdpilot.model.reports.certificate_rows import (
     LIFETIME,
     CertificateReport,
@@ -131,7 +131,7 @@ async def collect_unlisted_consumers(
         driver = driver_of(wanted, member.name, hosts)
         return await of_consumers_beside(member.name, host, driver, listed)
 
-    reached = {name: host.value for name, host in looked if isinstance(host, Known)}
+    reached = known_values(looked)
     found = await asyncio.gather(*(beside(wanted.member(name), reached[name]) for name in reached))
     places = dict(zip(reached, found, strict=True))
     places[THIS_MACHINE] = list(of_consumers_here(listed_on("")))

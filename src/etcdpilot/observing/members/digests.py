@@ -31,7 +31,7 @@ from etcdpilot.model.etcd.comparison import (
     is_quick_to_hash,
 )
 from etcdpilot.model.etcd.deadlines import seconds_for
-from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.knowledge import Known, Unknown, known_values
 from etcdpilot.model.reports.progress import DownloadProgress, report
 from etcdpilot.observing.members.member_status import cause_of, read_a_key
 
@@ -64,7 +64,7 @@ async def digests_of(
     if len({each.status.cluster_id for each in members.values()}) > 1:
         return dict.fromkeys(members, Unknown("they belong to different clusters"))
     hashes = await hashes_at_one_revision(members, effort, writes_are_refused=writes_are_refused)
-    known = {name: each.value for name, each in hashes.items() if isinstance(each, Known)}
+    known = known_values(hashes.items())
     if any(differences(known)):
         return hashes
     ends = await last_revisions(members)
@@ -130,7 +130,7 @@ async def etcds_hashes(members: Mapping[str, AnsweringMember], within: float) ->
             return None
         except ClusterFailed as error:
             hashes[name] = Unknown(cause_of(error), error.advice)
-    known = {name: each.value for name, each in hashes.items() if isinstance(each, Known)}
+    known = known_values(hashes.items())
     return hashes if len(known) < 2 or known in comparable(known) else None
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.knowledge import Known
+from etcdpilot.model.knowledge import known_values
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.consumers import KubeadmConfig
@@ -20,8 +20,8 @@ OUTDATED, UNLISTED = "CONS-010", "CONS-011"
 async def look_for_findings(wanted: ClusterSpec) -> tuple[Finding, ...]:
     consumers = [each for each in wanted.consumers if each.is_static_pod]
     found = zip(consumers, await asyncio.gather(*map(look_at_consumer, consumers)), strict=True)
-    seen = {consumer: each.value for consumer, each in found if isinstance(each, Known)}
-    configs = {x.title: y.kubeadm.value for x, y in seen.items() if isinstance(y.kubeadm, Known)}
+    seen = known_values(found)
+    configs = known_values((x.title, y.kubeadm) for x, y in seen.items())
     manifests = (file for consumer, each in seen.items() if (file := each.file(consumer.file)))
     flags = (flag_value("advertise-address", each.text) for each in manifests)
     addresses = {*filter(None, flags), *(each.host for each in consumers)}
