@@ -22,7 +22,7 @@ from etcdpilot.diagnosing.thresholds import (
     QUOTA_WARNING,
 )
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberStatus
 from etcdpilot.model.etcd.comparison import Digest, differences
 from etcdpilot.model.etcd.space import is_worth_defragmenting
@@ -211,27 +211,18 @@ def nearly_full(evidence: ClusterEvidence) -> Iterator[Finding]:
     free = status.db_size - status.most_in_use
     may_be_free = has_much_free_space(name, status, evidence) or not status.db_size_in_use
     unused = f" {size(free)} of the file are unused." if status.db_size_in_use else ""
-    yield Finding(
-        "DATA-006",
-        severity,
-        name,
-        f"The database file takes {share:.0%} of its quota: "
-        f"{size_and_quota(name, status, evidence)}.{unused}",
-        "When one member reaches its quota, the whole cluster refuses writes.",
-        "Return the free space: " + Command("defrag")
-        if may_be_free
-        else Remedy(
-            "To see whether keys or their history fill it, and what frees enough:",
-            Command("doctor --deep"),
-        )
-        if evidence.contents == NOT_ASKED
-        else room_remedy(
-            evidence.contents,
-            status.most_in_use,
-            quota_of(name, status, evidence) or 0,
-            evidence.wanted,
-        ),
-    )
+    if may_be_free:
+        remedy: Advice = "Return the free space: " + Command("defrag")
+    elif evidence.contents == NOT_ASKED:
+        look = "To see whether keys or their history fill it, and what frees enough:"
+        remedy = Remedy(look, Command("doctor --deep"))
+    else:
+        quota = quota_of(name, status, evidence) or 0
+        remedy = room_remedy(evidence.contents, status.most_in_use, quota, evidence.wanted)
+    sizes = size_and_quota(name, status, evidence)
+    what = f"The database file takes {share:.0%} of its quota: {sizes}.{unused}"
+    why = "When one member reaches its quota, the whole cluster refuses writes."
+    yield Finding("DATA-006", severity, name, what, why, remedy)
 
 
 def has_much_free_space(name: str, status: MemberStatus, evidence: ClusterEvidence) -> bool:

@@ -126,16 +126,10 @@ def suffix(evidence: ClusterEvidence) -> str:
 
 def renaming(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
     """The data directory itself may be a mount point, and has the right owner."""
-    asked, there = member.asked, {each.path for each in member.seen.files}
-    places = (f"{asked.data}/member", *([asked.wal] if "wal-dir" in asked.options else []))
-    is_known = isinstance(member.seen.data, Known)
-    return Remedy(
-        *(
-            Command.shell("mv -T {} {}", each, f"{each}.{suffix(evidence)}")
-            for each in places
-            if each in there or not is_known
-        )
-    )
+    places = member.asked.folders
+    if isinstance(member.seen.data, Known):
+        places = tuple(x for x in places if any(x == file.path for file in member.seen.files))
+    return Remedy(*(Command.shell("mv -T {} {}", x, f"{x}.{suffix(evidence)}") for x in places))
 
 
 def stopping(member: FailedMember, evidence: ClusterEvidence) -> Remedy:

@@ -33,36 +33,25 @@ def not_built(evidence: ClusterEvidence) -> Iterator[Finding]:
     if evidence.desired is None or evidence.desired.exists:
         return
     if any(each.answers for each in evidence.members):
-        yield Finding.error(
-            "TOOL-004",
-            CLUSTER,
-            "Members answer, but the state directory has no record of their cluster.",
-            "Its creation was interrupted, or it belongs to another state directory.",
-            "Finish the creation, or find out whose it is: " + Command("apply"),
-        )
+        what = "Members answer, but the state directory has no record of their cluster."
+        why = "Its creation was interrupted, or it belongs to another state directory."
+        remedy = "Finish the creation, or find out whose it is: " + Command("apply")
     elif any(each.handshake or each.signs.client_port.accepts for each in evidence.members):
-        yield Finding.error(
-            "TOOL-004",
-            CLUSTER,
-            "Something listens at the addresses of members, but the state directory has no record of their cluster.",
-            "It was built from another machine or directory, or its creation was interrupted.",
-            Remedy(
-                "If it was built elsewhere, import its state:",
-                Command("state import FILE"),
-                "Otherwise, finish the creation:",
-                Command("apply"),
-            ),
+        what = "Something listens at the addresses of members, but the state directory has no record of their cluster."
+        why = "It was built from another machine or directory, or its creation was interrupted."
+        remedy = Remedy(
+            "If it was built elsewhere, import its state:",
+            Command("state import FILE"),
+            "Otherwise, finish the creation:",
+            Command("apply"),
         )
     else:
-        yield Finding.error(
-            "TOOL-004",
-            CLUSTER,
-            "The cluster does not exist.",
-            "There is a cluster file, but its cluster was not created yet, or it was destroyed.",
-            Remedy(stored, "For an empty cluster:", Command("apply"))
-            if (stored := evidence.desired.stored_backups)
-            else "Create it: " + Command("apply"),
-        )
+        what = "The cluster does not exist."
+        why = "There is a cluster file, but its cluster was not created yet, or it was destroyed."
+        remedy = "Create it: " + Command("apply")
+        if stored := evidence.desired.stored_backups:
+            remedy = Remedy(stored, "For an empty cluster:", Command("apply"))
+    yield Finding.error("TOOL-004", CLUSTER, what, why, remedy)
 
 
 def unfinished_restore(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -115,19 +104,14 @@ def differs(evidence: ClusterEvidence) -> Iterator[Finding]:
     steps = [step for step in steps if not isinstance(step, StartMembers)]
     if not steps:
         return
-    interrupted = evidence.desired.interrupted
-    yield Finding(
-        "TOOL-001" if interrupted else "TOOL-002",
-        Severity.ERROR if interrupted else Severity.WARNING,
-        CLUSTER,
-        f"A change was interrupted at this step: {interrupted}."
-        if interrupted
-        else "The cluster differs from its cluster file.",
-        f"{mention('apply')} would begin with this step: {steps[0].title}.",
-        "Finish it: " + Command("apply")
-        if interrupted
-        else "See all differences: " + Command("plan"),
-    )
+    why = f"{mention('apply')} would begin with this step: {steps[0].title}."
+    if interrupted := evidence.desired.interrupted:
+        what = f"A change was interrupted at this step: {interrupted}."
+        yield Finding.error("TOOL-001", CLUSTER, what, why, "Finish it: " + Command("apply"))
+    else:
+        what = "The cluster differs from its cluster file."
+        remedy = "See all differences: " + Command("plan")
+        yield Finding.warning("TOOL-002", CLUSTER, what, why, remedy)
 
 
 def shared_zone(evidence: ClusterEvidence) -> Iterator[Finding]:

@@ -166,7 +166,7 @@ def giving_up(copy: DataCopy, evidence: ClusterEvidence) -> Remedy:
         return Remedy(
             f"Stop {copy.name}, and set its data directory or volume aside. Do not delete it."
         )
-    folders = [f"{place.data}/member", *([place.wal] if "wal-dir" in place.options else [])]
+    folders = place.folders
     task = (
         f"stop {copy.name}, and rename its data" if copy.stop else f"rename the data of {copy.name}"
     )

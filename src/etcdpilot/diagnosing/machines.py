@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import refusal_finding
-from etcdpilot.diagnosing.thresholds import CLOCK_ERROR, DISK_RESERVE, SLOW_ROUND_TRIP
+from etcdpilot.diagnosing.speed import wrong_clock
+from etcdpilot.diagnosing.thresholds import DISK_RESERVE, SLOW_ROUND_TRIP
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.plans.plans import Refusal
@@ -23,6 +24,9 @@ from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.model.units import milliseconds, size
 
 VERY_SLOW_SYNC = 0.100  # from here on members miss heartbeats
+BY_CLOCKS = (
+    "Certificates that are valid elsewhere can be refused there, and leases end at the wrong time."
+)
 
 
 def host_findings(
@@ -39,7 +43,7 @@ def host_findings(
         found += weak_machine(host, load)
         found += slow_disk(host, load)
         found += little_space(host, quota)
-        found += wrong_clock(host, hosts)
+        found += wrong_clock(host.name, {each.name: each.clock_ahead for each in hosts}, BY_CLOCKS)
         found += unknown_names(host)
     for target in dict.fromkeys(link.target for link in links):
         blocked = [link for link in links if link.target == target and link.blocked]
@@ -88,20 +92,6 @@ def little_space(host: HostCheck, quota: int) -> Iterator[Finding]:
             f"The disk of its data directory has {size(free)} left.",
             f"A full database of {size(quota)} and a copy for defragmenting need {size(needed)}, with some reserve.",
             "Free space, choose another disk with `paths.data`, or set a smaller `quota-backend-bytes`.",
-        )
-
-
-def wrong_clock(host: HostCheck, hosts: tuple[HostCheck, ...]) -> Iterator[Finding]:
-    """Compared with the middle one, because the clock of this machine may be wrong as well."""
-    middle = sorted(each.clock_ahead for each in hosts)[len(hosts) // 2]
-    ahead = host.clock_ahead - middle
-    if abs(ahead) > CLOCK_ERROR:
-        yield Finding.error(
-            "HOST-001",
-            host.name,
-            f"Its clock is {abs(ahead):.0f} s {'ahead of' if ahead > 0 else 'behind'} the others.",
-            "Certificates that are valid elsewhere can be refused there, and leases end at the wrong time.",
-            "Start time synchronisation on its host: " + Command.shell("timedatectl set-ntp true"),
         )
 
 

@@ -122,17 +122,13 @@ def never_compacted(evidence: ClusterEvidence) -> Iterator[Finding]:
     retentions = (each.get("auto-compaction-retention") for each in with_files(evidence).values())
     if any(each not in (None, "", "0") for each in retentions):
         return
-    revisions = {
-        name: status.revision
-        for name, status in statuses_of(evidence).items()
-        if name in metrics_of(evidence)
-    }
+    measured = (x for name, x in statuses_of(evidence).items() if name in metrics_of(evidence))
     compacted = [
         metrics.compacted_revision
         for metrics in metrics_of(evidence).values()
         if metrics.compacted_revision is not None
     ]
-    revision = max(revisions.values(), default=0)
+    revision = max((each.revision for each in measured), default=0)
     if not compacted or revision - max(0, *compacted) < NEVER_COMPACTED:
         return
     last = max(compacted)

@@ -195,19 +195,21 @@ def many_elections(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 def different_clocks(evidence: ClusterEvidence) -> Iterator[Finding]:
     clocks = known_values((member.name, member.clock) for member in evidence.members)
-    if not clocks:
-        return
-    middle = sorted(clocks.values())[len(clocks) // 2]
-    for name, ahead in clocks.items():
-        if len(clocks) > 1 and abs(ahead - middle) > CLOCK_ERROR:
-            yield Finding.error(
-                "HOST-001",
-                name,
-                f"Its clock is {abs(ahead - middle):.0f} s {'ahead of' if ahead > middle else 'behind'} the others.",
-                "New certificates are refused on a machine whose clock is behind, and leases end at the wrong time.",
-                "Start time synchronisation on its host: "
-                + Command.shell("timedatectl set-ntp true"),
-            )
+    why = "New certificates are refused on a machine whose clock is behind, and leases end at the wrong time."
+    for name in clocks:
+        yield from wrong_clock(name, clocks, why)
+
+
+def wrong_clock(name: str, clocks: dict[str, float], why: str) -> Iterator[Finding]:
+    """Compare it with the middle one, because the clock of this machine may be wrong as well."""
+    ahead = clocks[name] - sorted(clocks.values())[len(clocks) // 2]
+    if abs(ahead) > CLOCK_ERROR:
+        what = (
+            f"Its clock is {abs(ahead):.0f} s {'ahead of' if ahead > 0 else 'behind'} the others."
+        )
+        start = Command.shell("timedatectl set-ntp true")
+        remedy = "Start time synchronisation on its host: " + start
+        yield Finding.error("HOST-001", name, what, why, remedy)
 
 
 def few_files(evidence: ClusterEvidence) -> Iterator[Finding]:

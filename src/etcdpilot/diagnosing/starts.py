@@ -455,8 +455,7 @@ def permitting(crash: Crash, member: FailedMember) -> Advice:
         is_guess = not (member.data.has_wal or is_new)
         owner = user if user.isdecimal() else f"{user}:"
         edit = AccessEdit(target, f"{asked.data}/", owner, mode, is_guess=is_guess)
-        own = (f"{asked.data}/member", asked.wal if "wal-dir" in asked.options else "")
-        folders = (each.path for each in member.seen.files if each.path in own)
+        folders = (each.path for each in member.seen.files if each.path in asked.folders)
         return Remedy(
             edit if any(each.path == asked.data for each in member.foreign_files) else None,
             *(replace(edit, path=f"{each}/", is_recursive=True) for each in folders),

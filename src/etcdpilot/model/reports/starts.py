@@ -77,6 +77,11 @@ class StartQuestion:
         urls = self.options.get("initial-advertise-peer-urls") or "http://localhost:2380"
         return tuple(each.strip().rstrip("/") for each in urls.split(","))
 
+    @property
+    def folders(self) -> tuple[str, ...]:
+        """Name those that hold only etcd's own files."""
+        return (f"{self.data}/member", *([self.wal] if "wal-dir" in self.options else []))
+
 
 @dataclass(frozen=True, slots=True)
 class Crash:
