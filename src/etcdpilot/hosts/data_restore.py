@@ -11,7 +11,8 @@ import asyncio
 import os
 import shutil
 import tempfile
-from asyncio.subprocess import DEVNULL
+from asyncio.subprocess import DEVNULL, PIPE, STDOUT
+from contextlib import suppress
 from pathlib import Path
 
 from etcdpilot.hosts.data import mark_beside
@@ -118,17 +119,6 @@ rm -rf -- "$beside"
 )
 
 
-def arguments(restoration: Restoration) -> tuple[str, ...]:
-    return (
-        restoration.data,
-        restoration.mark,
-        str(restoration.size),
-        restoration.programs,
-        restoration.user,
-        *restoration.flags,
-    )
-
-
 # The same on this machine. Failures are raised as OSError and RuntimeError.
 
 
@@ -143,7 +133,10 @@ async def prepare_here(restoration: Restoration) -> None:
     tool = await working_tool(Path(restoration.programs))
     work = await asyncio.to_thread(make_room, ready.parent, restoration.size)
     try:
-        await restore_into(work, tool, restoration)
+        flags = (f"--data-dir={work / 'new'}", *restoration.flags)
+        await run_tool(tool, "snapshot", "restore", restoration.snapshot, *flags)
+        rename_durably(work / "new" / "member", work / "member")
+        (work / "new").rmdir()
         (work / "mark").write_text(restoration.mark)
         for restored in work.rglob("*"):
             sync(restored)
@@ -161,21 +154,10 @@ async def working_tool(programs: Path) -> Path:
         tool = programs / name
         if not os.access(tool, os.X_OK):
             continue
-        asked = await asyncio.create_subprocess_exec(
-            str(tool),
-            "version",
-            stdin=DEVNULL,
-            stdout=DEVNULL,
-            stderr=DEVNULL,
-            env=tool_environment(),
-        )
-        if await asked.wait() == 0:
+        with suppress(RuntimeError):
+            await run_tool(tool, "version")
             return tool
     raise RuntimeError(f"{programs} contains no etcdutl or etcdctl that works")
-
-
-def tool_environment() -> dict[str, str]:
-    return {"PATH": os.environ.get("PATH", os.defpath), "ETCDCTL_API": "3"}
 
 
 def make_room(folder: Path, size: int) -> Path:
@@ -183,27 +165,18 @@ def make_room(folder: Path, size: int) -> Path:
     make_directory(folder)
     for left in (*folder.glob("work.*"), folder / "ready"):
         shutil.rmtree(left, ignore_errors=True)
-    status = os.statvfs(folder)
     needed = size + LOG_BYTES + MARGIN  # the snapshot is not copied
-    if (free := status.f_bavail * status.f_frsize) < needed:
+    if (free := shutil.disk_usage(folder).free) < needed:
         raise RuntimeError(
             f"there is not enough space in {folder}: {needed >> 20} MiB are needed, {free >> 20} MiB are free"
         )
     return Path(tempfile.mkdtemp(prefix="work.", dir=folder))
 
 
-async def restore_into(work: Path, tool: Path, restoration: Restoration) -> None:
+async def run_tool(tool: Path, *words: str) -> None:
+    environment = {"PATH": os.environ.get("PATH", os.defpath), "ETCDCTL_API": "3"}
     process = await asyncio.create_subprocess_exec(
-        str(tool),
-        "snapshot",
-        "restore",
-        restoration.snapshot,
-        f"--data-dir={work / 'new'}",
-        *restoration.flags,
-        stdin=DEVNULL,
-        stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.STDOUT,
-        env=tool_environment(),
+        tool, *words, stdin=DEVNULL, stdout=PIPE, stderr=STDOUT, env=environment
     )
     try:
         output, _ = await process.communicate()
@@ -212,8 +185,6 @@ async def restore_into(work: Path, tool: Path, restoration: Restoration) -> None
             process.kill()
     if process.returncode:
         raise RuntimeError("\n".join(output.decode(errors="replace").splitlines()[-3:]))
-    rename_durably(work / "new" / "member", work / "member")
-    (work / "new").rmdir()
 
 
 def place_here(data: Path, mark: str) -> None:

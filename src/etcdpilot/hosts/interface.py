@@ -79,6 +79,10 @@ class Restoration:
     mark: str  # identifies this restore
     user: str
 
+    @property
+    def arguments(self) -> tuple[str, ...]:
+        return (self.data, self.mark, str(self.size), self.programs, self.user, *self.flags)
+
 
 class Host(Protocol):
     """The host of one member."""

@@ -287,9 +287,7 @@ class SshHost:
 
     async def free(self, installed: uninstall.Installation) -> None:
         doing = f"removing what belongs to {installed.unit}"
-        await self.shell.run(
-            doing, uninstall.FREE, *uninstall.arguments(installed), patience=STOP_SECONDS
-        )
+        await self.shell.run(doing, uninstall.FREE, *installed.arguments, patience=STOP_SECONDS)
 
     async def move_aside(self, path: str, stamp: str) -> str:
         output = await self.shell.run(f"renaming {path}", write.MOVE_ASIDE, path, stamp)
@@ -340,7 +338,7 @@ class SshHost:
         await self.shell.run(
             "restoring the snapshot",
             data_restore.PREPARE,
-            *data_restore.arguments(restoration),
+            *restoration.arguments,
             stdin=reported(
                 install.pieces(Path(restoration.snapshot)),
                 DownloadProgress(f"snapshot to {self.name}", 0, restoration.size),

@@ -17,18 +17,11 @@ class Installation:
     marker: str
     files: tuple[str, ...]
 
-
-def arguments(installed: Installation) -> tuple[str, ...]:
-    separate = (installed.marker, f"{UNITS}/{installed.unit}.service")
-    files = tuple(path for path in installed.files if path not in separate)
-    return (
-        installed.unit,
-        installed.timer,
-        installed.bin,
-        installed.library,
-        installed.marker,
-        *files,
-    )
+    @property
+    def arguments(self) -> tuple[str, ...]:
+        separate = (self.marker, f"{UNITS}/{self.unit}.service")
+        files = (path for path in self.files if path not in separate)
+        return (self.unit, self.timer, self.bin, self.library, self.marker, *files)
 
 
 # $1 the unit, $2 its timer, $3 the folder of the links, $4 the folder of the programs, $5 the

@@ -162,18 +162,17 @@ class LocalCluster:
         """Kill a member with SIGKILL. Returns when the process has ended."""
         name = self._name(member or name)
         self._broken.add(name)
-        self._signal(name, signal.SIGKILL)
-        self._wait_gone(name)
+        self._run(lambda: self._host(name)._signal(signal.SIGKILL, READY_SECONDS))
 
     def pause(self, member: str | Member = "", *, name: str = "") -> None:
         """Pause a member with SIGSTOP. It keeps its connections, but does not answer."""
         name = self._name(member or name)
         self._broken.add(name)
-        self._signal(name, signal.SIGSTOP)
+        self._host(name).kill(signal.SIGSTOP)
 
     def resume(self, member: str | Member = "", *, name: str = "") -> None:
         """Continue a member after `pause`."""
-        self._signal(self._name(member or name), signal.SIGCONT)
+        self._host(self._name(member or name)).kill(signal.SIGCONT)
 
     def restart(self, *members: str | Member, name: str | None = None) -> None:
         """Start members again if they were killed or paused, else restart them. Returns when they
@@ -216,8 +215,7 @@ class LocalCluster:
             self._cleaner = None
         if self.file.exists():
             for member in self.members:
-                self._signal(member.name, signal.SIGKILL)
-                self._wait_gone(member.name)
+                self.kill(member)
         if self._owns_directory:
             shutil.rmtree(self.directory, ignore_errors=True)
 
@@ -289,14 +287,11 @@ class LocalCluster:
             await self._host(member.name).stop("")
 
     async def _restart(self, names: list[str]) -> None:
-        await asyncio.gather(*(self._host(name).restart("") for name in names))
-        await self._until_they_answer(names)
-
-    async def _until_they_answer(self, names: list[str]) -> None:
         from etcdpilot.model.knowledge import Known
         from etcdpilot.observing.members.member_status import ask
         from etcdpilot.observing.recorded_state import open_connection
 
+        await asyncio.gather(*(self._host(name).restart("") for name in names))
         connection = open_connection(self.wanted, StateFolder(self.directory))
         silent = names
         try:
@@ -316,12 +311,6 @@ class LocalCluster:
     def _host(self, name: str) -> LocalHost:
         member = self.wanted.member(name)
         return LocalHost(name, member.paths.config, member.paths.data)
-
-    def _signal(self, name: str, number: int) -> None:
-        self._host(name).kill(number)
-
-    def _wait_gone(self, name: str) -> None:
-        self._run(lambda: self._host(name)._signal(0, READY_SECONDS))
 
     @staticmethod
     def _run(make: Callable[[], Coroutine[Any, Any, Result]]) -> Result:

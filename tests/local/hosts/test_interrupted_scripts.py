@@ -77,7 +77,7 @@ def test_a_repeated_destroy_keeps_the_unit_that_the_first_one_has_restored(
     marker.touch()
     folders = (str(tmp_path / "bin"), str(tmp_path / "lib"))
     installed = Installation("etcd", "backup", *folders, str(marker), (str(own), str(marker)))
-    arguments = uninstall.arguments(installed)
+    arguments = installed.arguments
     run(on(units, FREE, refused="daemon-reload"), *arguments)
     assert marker.exists()
     assert run(on(units, FREE), *arguments) == "" and not marker.exists()
@@ -90,7 +90,7 @@ def test_destroy_removes_a_unit_that_only_etcdpilot_has_written(
     own = units / "etcd.service"
     own.write_text(OURS)
     installed = Installation("etcd", "backup", "/bin", "/lib", str(tmp_path / "m"), (str(own),))
-    assert run(on(units, FREE), *uninstall.arguments(installed)) == "" and not texts(units)
+    assert run(on(units, FREE), *installed.arguments) == "" and not texts(units)
 
 
 def test_programs_that_do_not_fit_on_the_disk_take_no_space_there(tmp_path: Path) -> None:
