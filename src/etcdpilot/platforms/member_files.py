@@ -35,10 +35,7 @@ def last_certificates(wanted: ClusterSpec, observed: Observation) -> Files:
         each.name for each in wanted.before if each.advertise_peer_urls[0].startswith("https:")
     }
     files: Files = {}
-    for member in wanted.members:
-        host = observed.reachable.get(member.name)
-        if host is None:
-            continue
+    for member, host in observed.with_hosts(wanted.members):
         if "peer-cert-file" in options_in_force(host) if host.runs else member.name in had_tls:
             with suppress(ValueError):  # the rest of `tls` does not describe valid files any more
                 files[member.name] = certificate_files(with_certificates(wanted), member)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import field, replace
 from typing import TYPE_CHECKING
 
@@ -16,6 +17,7 @@ from etcdpilot.model.state.returned import OfFormerCluster, ReturnedMember
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.spec.certificates import CertificateFacts
+    from etcdpilot.model.spec.cluster import MemberSpec
     from etcdpilot.model.spec.consumers import ConsumerObservation
     from etcdpilot.model.spec.files import FileObservation
     from etcdpilot.model.spec.users import AuthObservation
@@ -300,6 +302,11 @@ class Observation:
     @property
     def unreachable(self) -> dict[str, str]:
         return {name: host.why for name, host in self.hosts if isinstance(host, Unknown)}
+
+    def with_hosts(self, members: Iterable[MemberSpec]) -> list[tuple[MemberSpec, HostObservation]]:
+        """Pair these members with their hosts, and leave out those that were not reached."""
+        hosts = self.reachable
+        return [(each, hosts[each.name]) for each in members if each.name in hosts]
 
     def without_silent_nodes(self) -> Observation:
         """A member on such a node can be replaced, but neither stopped nor copied."""

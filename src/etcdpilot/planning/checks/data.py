@@ -44,10 +44,7 @@ def data_refusals(
     begun = tuple(each.name for each in wanted.members if began_otherwise(inputs, each.name))
     if begun:
         yield begins_again(begun, wanted)
-    for member in wanted.members:
-        host = observed.reachable.get(member.name)
-        if host is None:
-            continue
+    for member, host in observed.with_hosts(wanted.members):
         if host.data.foreign:
             yield foreign(wanted, member)
         elif not formed and host.data.has_member and not ours(wanted, host):
@@ -217,10 +214,8 @@ def lost_refusal(
 
 
 def place_warnings(inputs: PlanningInput) -> Iterator[Advice]:
-    platform, hosts = platform_of(inputs.wanted), inputs.observed.reachable
-    for member in inputs.wanted.members:
-        if member.name in hosts:
-            yield from platform.place_warnings(member, hosts[member.name])
+    for member, host in inputs.observed.with_hosts(inputs.wanted.members):
+        yield from platform_of(inputs.wanted).place_warnings(member, host)
 
 
 def lost_warnings(inputs: PlanningInput) -> Iterator[Advice]:

@@ -72,10 +72,7 @@ def installed_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             "Install new certificates on the hosts, and run this again. etcd reads them without a restart.",
             "REF-026",
         )
-    for member in inputs.wanted.members:
-        host = inputs.observed.reachable.get(member.name)
-        if host is None:
-            continue
+    for member, host in inputs.observed.with_hosts(inputs.wanted.members):
         missing = tuple(
             file.path
             for file in inputs.files[member.name]

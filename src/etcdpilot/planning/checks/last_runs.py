@@ -81,12 +81,9 @@ def behind(inputs: PlanningInput) -> dict[str, LastRun]:
     """Stopped members whose last release differs from the cluster file."""
     wanted = inputs.wanted
     found = {}
-    for member in wanted.members:
-        if (
-            member.name not in inputs.observed.reachable
-            or inputs.observed.membership.state_of(member.name) is not MemberState.DOWN
-            or is_as_found(wanted, inputs.observed.reachable[member.name])
-        ):
+    for member, host in inputs.observed.with_hosts(wanted.members):
+        is_down = inputs.observed.membership.state_of(member.name) is MemberState.DOWN
+        if not is_down or is_as_found(wanted, host):
             continue
         run = last_run_of(inputs, member.name)
         if run is not None and wanted.version is not None and run.release != wanted.version:

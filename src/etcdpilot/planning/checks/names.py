@@ -219,10 +219,7 @@ def certificate_findings(wanted: ClusterSpec, observed: Observation) -> tuple[Fi
     """Names that a start with DNS and `etcdctl --discovery-srv` need: the domain, and those of the
     records."""
     found = []
-    for member in wanted.members:
-        host = observed.reachable.get(member.name)
-        if host is None:
-            continue
+    for member, host in observed.with_hosts(wanted.members):
         for file in leaf_files(wanted, member):
             there = host.certificate(file.path)
             if there is None or not isinstance(file.content, LeafCertificate):

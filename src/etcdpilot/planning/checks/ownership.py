@@ -63,9 +63,8 @@ def ownership_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     names = (name for name in wanted.names if name not in busy)
     if strangers := tuple(sorted(name for name in names if is_of_another_state(name, inputs))):
         yield of_another_state(inputs, strangers)
-    for member in wanted.members:
-        host = inputs.observed.reachable.get(member.name)
-        if host is not None and member.name not in busy:
+    for member, host in inputs.observed.with_hosts(wanted.members):
+        if member.name not in busy:
             yield from of_another_cluster(wanted, member, host)
             yield from platform.start_refusals(inputs, member, host)
 
@@ -197,15 +196,12 @@ def foreign_cluster_refusals(
         if inputs.recorded.tried
         else ""
     )
-    for name, status in inputs.observed.etcd.statuses:
-        if (
-            isinstance(status, Known)
-            and not began_otherwise(inputs, name)  # `data_refusals` says what to do
-            and as_hex(status.value.cluster_id) != inputs.recorded.cluster_id
-        ):
+    for name, status in inputs.observed.etcd.answers.items():
+        is_foreign = as_hex(status.cluster_id) != inputs.recorded.cluster_id
+        if is_foreign and not began_otherwise(inputs, name):  # `data_refusals` says what to do
             yield Refusal(
                 f"{name} belongs to another cluster.",
-                f"Its cluster ID is {as_hex(status.value.cluster_id)}. The ID of {inputs.wanted.name} is "
+                f"Its cluster ID is {as_hex(status.cluster_id)}. The ID of {inputs.wanted.name} is "
                 f"{inputs.recorded.cluster_id}.",
                 Remedy(
                     f"{changed}Find out which cluster uses the data of {name} before you change anything:",

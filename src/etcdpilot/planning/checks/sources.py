@@ -48,12 +48,9 @@ def unnamed_sources(inputs: PlanningInput) -> Iterator[tuple[MemberSpec, str, bo
     wanted = inputs.wanted
     if not wanted.encrypted:
         return
-    for member in wanted.members:
-        host, named_source = (
-            inputs.observed.reachable.get(member.name),
-            named(wanted, member, inputs.recorded),
-        )
-        if host is None or named_source is None:
+    for member, host in inputs.observed.with_hosts(wanted.members):
+        named_source = named(wanted, member, inputs.recorded)
+        if named_source is None:
             continue
         names, addresses = named_source
         for source in host.sources:

@@ -159,15 +159,10 @@ def processor_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterat
     wanted = inputs.wanted
     if wanted.version is None or not wanted.abilities.installs_binaries:
         return
-    touched = {
-        name
-        for step in steps
-        if step.traits & (Trait.INSTALLS | Trait.RESTARTS)
-        for name in step.hosts
-    }
-    for member in wanted.members:
-        host = inputs.observed.reachable.get(member.name)
-        if host is None or member.name not in touched:
+    changing = (step for step in steps if step.traits & (Trait.INSTALLS | Trait.RESTARTS))
+    touched = {name for step in changing for name in step.hosts}
+    for member, host in inputs.observed.with_hosts(wanted.members):
+        if member.name not in touched:
             continue
         if refusal := processor_refusal(wanted.version, member, host):
             yield refusal
