@@ -8,7 +8,6 @@ import click
 
 from etcdpilot.console import documents
 from etcdpilot.console import status as looks
-from etcdpilot.console.advice import say
 from etcdpilot.console.cluster_queries import look_at_health, run_check
 from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 
@@ -22,8 +21,5 @@ def health(call: Invocation) -> None:
     all members. Writes go on meanwhile. From a database above 32 MiB, it reads every key from every
     member, which can take minutes."""
     found = run_check(look_at_health(call.choose_cluster(), call.external))
-    if call.wants_json:
-        click.echo(documents.dump(documents.health_document(found)))
-    else:
-        say(looks.health_text(found))
+    call.print_report(documents.health_document(found), looks.health_text(found))
     sys.exit(0 if found.healthy else 1)

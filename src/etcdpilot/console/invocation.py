@@ -11,7 +11,7 @@ from typing import Any
 
 import click
 
-from etcdpilot.console.advice import FOR_PROGRAM, say
+from etcdpilot.console.advice import FOR_PROGRAM, say, shown
 from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.console.endpoints import PASSWORD, ExternalCluster, choose_cluster, split
 from etcdpilot.libs.values import dataclass
@@ -60,6 +60,12 @@ class Invocation:
             from etcdpilot.console import documents
 
             click.echo(documents.line(document))
+
+    def print_report(self, document: object, text: Advice) -> None:
+        """Print the only output of a command, whose JSON is therefore indented."""
+        from etcdpilot.console.documents import dump
+
+        click.echo(dump(document) if self.wants_json else shown(text))
 
     def select_cluster(self, *, needs_hosts: bool = True) -> SelectedCluster:
         return select_cluster(self.file, self.state, needs_hosts=needs_hosts)

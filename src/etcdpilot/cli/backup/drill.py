@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console import documents
 from etcdpilot.console.backup_stores import Finder, is_path, with_keys, with_store
 from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.console.documents import fields_of
@@ -75,7 +74,7 @@ def drill(
     finder, moment = Finder(call.file, call.state, url), one_moment(at, revision, name)
     source = snapshot_or_moment(finder, name or "latest", moment, ignore_hash=ignore_hash)
     found, ended = asyncio.run(run_drill(finder, name or "latest", source, etcd, members))
-    click.echo(documents.dump(as_document(found, ended)) if call.wants_json else as_text(found))
+    call.print_report(as_document(found, ended), as_text(found))
     sys.exit(0 if found.holds else 1)
 
 

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console import backups as views
-from etcdpilot.console import documents
 from etcdpilot.console.backup_stores import find_where, with_store
 from etcdpilot.console.endpoints import ExternalCluster, opened
 from etcdpilot.console.groups import renamed_option
@@ -55,9 +54,7 @@ def save(
             )
 
     saved = asyncio.run(take())
-    click.echo(
-        documents.dump(views.saved_document(saved)) if call.wants_json else views.saved_text(saved)
-    )
+    call.print_report(views.saved_document(saved), views.saved_text(saved))
     for warning in saved.warnings:
         click.echo(f"! {warning}", err=True)
     if scheduled and chosen.state is not None and target is None:

@@ -45,7 +45,7 @@ def hosts(call: Invocation, load: str) -> None:
             return await check_hosts(context, Load(load))
 
     report = asyncio.run(run())
-    click.echo(as_json(report) if call.wants_json else as_text(report))
+    call.print_report(as_document(report), as_text(report))
     sys.exit(1 if report.is_bad else 0)
 
 
@@ -90,10 +90,10 @@ def host_row(host: HostCheck) -> tuple[str, ...]:
     )
 
 
-def as_json(report: HostReport) -> str:
+def as_document(report: HostReport) -> dict[str, object]:
     from dataclasses import asdict
 
-    from etcdpilot.console.documents import dump, finding_document
+    from etcdpilot.console.documents import finding_document
     from etcdpilot.model.reports.host_checks import percentile
 
     def measured(host: HostCheck) -> dict[str, Any]:
@@ -110,12 +110,10 @@ def as_json(report: HostReport) -> str:
             "synced_write_seconds": times,
         }
 
-    return dump(
-        {
-            "load": report.load.value,
-            "hosts": [measured(host) for host in report.hosts],
-            "links": [asdict(link) for link in report.links],
-            "from_here": [asdict(link) for link in report.from_here],
-            "findings": [finding_document(each) for each in report.findings],
-        }
-    )
+    return {
+        "load": report.load.value,
+        "hosts": [measured(host) for host in report.hosts],
+        "links": [asdict(link) for link in report.links],
+        "from_here": [asdict(link) for link in report.from_here],
+        "findings": [finding_document(each) for each in report.findings],
+    }

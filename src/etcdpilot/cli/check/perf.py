@@ -57,7 +57,7 @@ def perf(call: Invocation, load: str, seconds: int, busy: bool) -> None:
             return await measure_performance(client, RATES[Load(load)], seconds, may_disturb=busy)
 
     found = asyncio.run(run())
-    click.echo(as_json(found) if call.wants_json else as_text(found, load))
+    call.print_report(as_document(found), as_text(found, load))
     sys.exit(1 if found.problems else 0)
 
 
@@ -89,8 +89,7 @@ def as_text(found: Performance, load: str) -> str:
     return "\n".join(lines)
 
 
-def as_json(found: Performance) -> str:
-    from etcdpilot.console.documents import dump
+def as_document(found: Performance) -> dict[str, object]:
 
     def document(times: Times) -> dict[str, Any]:
         return {
@@ -102,16 +101,14 @@ def as_json(found: Performance) -> str:
             "deviation": times.deviation,
         }
 
-    return dump(
-        {
-            "wanted_writes_per_second": found.wanted,
-            "writes_per_second": found.reached,
-            "writes_per_second_of_others": found.others,
-            "seconds": found.seconds,
-            "write_seconds": document(found.put),
-            "read_seconds": document(found.get),
-            "watch_seconds": document(found.watch),
-            "limited_by_this_machine": found.own_limit,
-            "problems": list(found.problems),
-        }
-    )
+    return {
+        "wanted_writes_per_second": found.wanted,
+        "writes_per_second": found.reached,
+        "writes_per_second_of_others": found.others,
+        "seconds": found.seconds,
+        "write_seconds": document(found.put),
+        "read_seconds": document(found.get),
+        "watch_seconds": document(found.watch),
+        "limited_by_this_machine": found.own_limit,
+        "problems": list(found.problems),
+    }

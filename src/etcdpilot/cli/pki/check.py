@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -86,7 +85,7 @@ def check(
     handshakes = asyncio.run(connect_to_servers(urls, trusted, cert, cert_key)) if urls else []
     if not checked and not handshakes:
         raise click.UsageError("Missing argument: certificate files, or --connect URL.")
-    click.echo(as_json(checked, handshakes) if call.wants_json else as_text(checked, handshakes))
+    call.print_report(as_document(checked, handshakes), as_text(checked, handshakes))
     if any(each.is_due for each in checked) or not all(each.accepted for each in handshakes):
         sys.exit(1)
 
@@ -134,15 +133,14 @@ def file_lines(checked: CheckedFile) -> list[str]:
     return lines or [f"{checked.file}: no certificate in it"]
 
 
-def as_json(checked: list[CheckedFile], handshakes: list[Handshake]) -> str:
-    document = {
+def as_document(checked: list[CheckedFile], handshakes: list[Handshake]) -> dict[str, object]:
+    return {
         "files": [file_document(each) for each in checked],
         "listeners": [
             {"url": each.url, "outcome": each.outcome.name.lower(), "why": each.why}
             for each in handshakes
         ],
     }
-    return json.dumps(document, indent=2)
 
 
 def file_document(checked: CheckedFile) -> dict[str, Any]:

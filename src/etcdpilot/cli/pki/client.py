@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 from datetime import timedelta
 from pathlib import Path
@@ -100,9 +99,7 @@ def client(
         name, cn, out, tuple(map(part, subject)), lifetime, force, belongs_to, not without_user
     )
     issued = certificates.issue_client(chosen, options)
-    click.echo(
-        as_json(issued, options) if call.wants_json else as_text(issued, options, chosen.wanted)
-    )
+    call.print_report(as_document(issued, options), as_text(issued, options, chosen.wanted))
 
 
 def part(text: str) -> tuple[str, str]:
@@ -138,8 +135,8 @@ def as_text(issued: IssuedClient, options: ClientOptions, wanted: ClusterSpec) -
     )
 
 
-def as_json(issued: IssuedClient, options: ClientOptions) -> str:
-    document = {
+def as_document(issued: IssuedClient, options: ClientOptions) -> dict[str, object]:
+    return {
         "name": issued.name,
         "common_name": issued.common_name,
         "certificate": str(options.certificate),
@@ -147,4 +144,3 @@ def as_json(issued: IssuedClient, options: ClientOptions) -> str:
         "ca": str(options.trusted),
         **fields_of(issued, "not_before", "not_after", "fingerprint"),
     }
-    return json.dumps(document, indent=2)

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import json
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.advice import shown
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.files.pem_files import read_pem
@@ -54,7 +52,7 @@ def import_(
     chosen, texts = call.select_cluster(), [(str(path), read(path)) for path in files]
     trusted = [read(path) if path else None for path in (ca, peer_ca)]
     taken = asyncio.run(import_signed(chosen, texts, trusted[0], trusted[1]))
-    click.echo(import_as_json(taken) if call.wants_json else shown(import_as_text(taken)))
+    call.print_report(import_as_document(taken), import_as_text(taken))
 
 
 def read(path: Path) -> bytes:
@@ -96,8 +94,8 @@ def import_as_text(taken: ImportedCertificates) -> Remedy:
     )
 
 
-def import_as_json(taken: ImportedCertificates) -> str:
-    document = {
+def import_as_document(taken: ImportedCertificates) -> dict[str, object]:
+    return {
         "imported": list(taken.names),
         "authorities": list(taken.authorities),
         "missing": list(taken.missing),
@@ -107,4 +105,3 @@ def import_as_json(taken: ImportedCertificates) -> str:
             for each in taken.warnings
         ],
     }
-    return json.dumps(document, indent=2)

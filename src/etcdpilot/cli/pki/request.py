@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import json
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.advice import shown
 from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
@@ -54,7 +52,7 @@ def request(
     made = asyncio.run(request_certificates(call.select_cluster(), names, by_member))
     if out is not None:
         made = tuple(copy_request(each, out) for each in made)
-    click.echo(requests_as_json(made) if call.wants_json else shown(requests_as_text(made)))
+    call.print_report(requests_as_document(made), requests_as_text(made))
 
 
 def read_addresses(arguments: tuple[str, ...]) -> dict[str, tuple[str, ...]]:
@@ -103,7 +101,7 @@ def requests_as_text(made: tuple[SigningRequest, ...]) -> Advice:
     return Remedy(*lines, "\n" + after)
 
 
-def requests_as_json(made: tuple[SigningRequest, ...]) -> str:
+def requests_as_document(made: tuple[SigningRequest, ...]) -> dict[str, object]:
     rows = [
         {
             "name": each.name,
@@ -115,4 +113,4 @@ def requests_as_json(made: tuple[SigningRequest, ...]) -> str:
         }
         for each in made
     ]
-    return json.dumps({"requests": rows}, indent=2)
+    return {"requests": rows}

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console import documents
 from etcdpilot.console.backup_stores import Finder, with_keys
 from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
@@ -113,11 +112,7 @@ def data(
         )
     order = SalvageOrder(path, out, None, wal_dir, keys, not committed_only)
     saved = asyncio.run(to_file(call, order, base))
-    click.echo(
-        documents.dump(salvaged_file_document(saved))
-        if call.wants_json
-        else salvaged_file_text(saved)
-    )
+    call.print_report(salvaged_file_document(saved), salvaged_file_text(saved))
     sys.exit(0 if saved.result.is_complete else 1)
 
 

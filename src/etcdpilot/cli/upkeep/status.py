@@ -7,9 +7,7 @@ from datetime import UTC, datetime
 
 import click
 
-from etcdpilot.console import documents
 from etcdpilot.console import maintenance as texts
-from etcdpilot.console.advice import say
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 
 
@@ -24,8 +22,5 @@ def status(call: Invocation) -> None:
     chosen = call.select_cluster(needs_hosts=False)
     overview = overview_of(chosen.state)
     facts = (overview.record, overview.proposals, intervals(chosen.wanted), datetime.now(UTC))
-    if call.wants_json:
-        click.echo(documents.dump(texts.record_document(*facts)))
-    else:
-        say(texts.status_text(*facts))
+    call.print_report(texts.record_document(*facts), texts.status_text(*facts))
     sys.exit(1 if overview.needs_person else 0)
