@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from typing import Any
 
 import click
 
@@ -17,6 +18,7 @@ import click
 @click.option("--identity", default="", help="File of the SSH key.")
 @click.option(
     "--accept-new-host-keys",
+    "accept_new",
     is_flag=True,
     help="Accept and record the keys of hosts that are not in known_hosts yet.",
 )
@@ -37,15 +39,7 @@ import click
     type=click.Path(exists=True, file_okay=False, resolve_path=True),
     help="Directory with etcd, etcdctl and etcdutl of the cluster's release, so that repairs download nothing.",
 )
-def adopt(
-    hosts: tuple[str, ...],
-    name: str,
-    identity: str,
-    accept_new_host_keys: bool,
-    ca_key: str,
-    user: str | None,
-    etcd_dir: str | None,
-) -> None:
+def adopt(user: str | None, etcd_dir: str | None, **options: Any) -> None:
     """Print the cluster file of a cluster that something else has built: etcdpilot adopt 10.0.1.10
     10.0.1.11 10.0.1.12 > cluster.yaml
 
@@ -65,12 +59,7 @@ def adopt(
 
     repeat_only_options()
     login, password = ExternalCluster(user=user).login()
-    asked = AdoptionOptions(
-        *(hosts, name, identity, accept_new_host_keys, ca_key),
-        user=login or "",
-        password=password,
-        etcd_dir=etcd_dir or "",
-    )
+    asked = AdoptionOptions(user=login or "", password=password, etcd_dir=etcd_dir or "", **options)
     adoption = asyncio.run(describe(asked))
     click.echo(adoption.text, nl=False)
     for warning in warnings_when_building(Version.parse(adoption.cluster.version)):

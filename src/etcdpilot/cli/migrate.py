@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -82,6 +82,7 @@ KUBEADM = (
 @click.option("--identity", default="", help="With --from: file of the SSH key.")
 @click.option(
     "--accept-new-host-keys",
+    "accept_new",
     is_flag=True,
     help="With --from: accept and record the keys of hosts that are not in known_hosts yet.",
 )
@@ -101,9 +102,7 @@ def migrate(
     kubeconfig: str | None,
     image: str,
     name: str,
-    identity: str,
-    accept_new_host_keys: bool,
-    ca_key: str,
+    **options: Any,
 ) -> None:
     """Move a running cluster to other hosts: etcdpilot migrate --to 10.0.2.10 --to 10.0.2.11 --to
     10.0.2.12
@@ -125,7 +124,7 @@ def migrate(
     from etcdpilot.workflows.members import migrate as workflow
     from etcdpilot.workflows.members.adopt import AdoptionOptions
 
-    asked = AdoptionOptions(source, name, identity, accept_new_host_keys, ca_key, to_leave=True)
+    asked = AdoptionOptions(source, name, to_leave=True, **options)
     chosen = selected(call.file, call.state, asked)
     leaves_kubeadm = workflow.leaves_kubeadm(chosen.wanted, chosen.state, to)
     change = workflow.migration(to, None if call.yes else wait_for_clients)

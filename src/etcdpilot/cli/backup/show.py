@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
+from typing import Any
 
 import click
 
@@ -29,28 +31,11 @@ from etcdpilot.console.options import KEY_PREFIX
 )
 @click.option("--revision", "at", type=int, help="Show the keys as of this revision.")
 @click.option("--limit", type=click.IntRange(1), help="Show at most this many keys.")
-def show(
-    call: Invocation,
-    url: str | None,
-    name: str,
-    prefix: str,
-    keys: bool,
-    values: bool,
-    sizes: bool,
-    depth: int | None,
-    at: int | None,
-    limit: int | None,
-) -> None:
+def show(call: Invocation, url: str | None, name: str, prefix: str, **options: Any) -> None:
     """Show the contents of a snapshot: members, alarms, leases, users, keys and their sizes."""
-    view = views.Wanted(
-        prefix.encode(),
-        keys or values or at is not None or bool(prefix and not sizes),
-        values,
-        sizes,
-        depth,
-        at,
-        limit,
-    )
+    view = views.Wanted(prefix.encode(), **options)
+    if view.values or view.at is not None or (prefix and not view.sizes):
+        view = replace(view, keys=True)
     asyncio.run(
         show_snapshot(Finder(call.file, call.state, url), name, view, as_json=call.wants_json)
     )

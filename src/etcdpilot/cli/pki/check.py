@@ -67,21 +67,18 @@ if TYPE_CHECKING:
 def check(
     call: Invocation,
     files: tuple[Path, ...],
-    trusted: Path | None,
-    key: Path | None,
-    purpose: str | None,
-    hosts: tuple[str, ...],
-    sources: tuple[str, ...],
     urls: tuple[str, ...],
     cert: Path | None,
     cert_key: Path | None,
+    **options: Any,
 ) -> None:
     """Check certificates in FILES, and TLS servers. Exits with 1 if something is wrong or expires
     within 30 days."""
     from etcdpilot.observing.certificates.certificate_files import ExpectedCertificate, check_file
 
-    expected = ExpectedCertificate(trusted, key, purpose, hosts, sources)
+    expected = ExpectedCertificate(**options)
     checked = [check_file(path, expected) for path in files]
+    trusted = expected.trusted
     handshakes = asyncio.run(connect_to_servers(urls, trusted, cert, cert_key)) if urls else []
     if not checked and not handshakes:
         raise click.UsageError("Missing argument: certificate files, or --connect URL.")

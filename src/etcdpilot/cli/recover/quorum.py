@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import click
 
 from etcdpilot.console.backup_stores import with_keys
@@ -20,14 +22,7 @@ from etcdpilot.console.restores import CONFIRMED, KEEP_REVISIONS, LOST, MEANT
 @MEANT
 @with_keys
 @shared(EVENTS, DIFF)
-def quorum(
-    call: Invocation,
-    lost: tuple[str, ...],
-    member: str | None,
-    accept_data_loss: bool,
-    keep_revisions: bool,
-    meant: str | None,
-) -> None:
+def quorum(call: Invocation, member: str | None, meant: str | None, **options: Any) -> None:
     """Rebuild the cluster if its quorum is lost for good. Compares the data of all
     remaining members, and uses the newest.
 
@@ -40,5 +35,4 @@ def quorum(
     from etcdpilot.model.reports.survivors import RECOVER_QUORUM
     from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 
-    options = RestoreOptions(RECOVER_QUORUM, lost, keep_revisions, accept_data_loss)
-    recover_cluster(call, options, member, meant)
+    recover_cluster(call, RestoreOptions(RECOVER_QUORUM, **options), member, meant)
