@@ -10,8 +10,7 @@ from etcdpilot.applying.context import StepContext
 from etcdpilot.drivers.pod_facts import is_on_silent_node, is_ready
 from etcdpilot.hosts.cluster_hosts import kube_of
 from etcdpilot.kube.interface import ENDPOINT_SLICE, POD, SECRET, SERVICE, STATEFUL_SET, KubeObject
-from etcdpilot.kube.objects import items, part, selector_text
-from etcdpilot.kube.services import target_of
+from etcdpilot.kube.objects import items, part, selector_text, target_of
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed, StalePlanError
 from etcdpilot.model.spec.pods import CLIENT_PORT, CLUSTER_LABEL, client_service

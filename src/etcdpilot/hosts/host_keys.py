@@ -11,6 +11,7 @@ from pathlib import Path
 import asyncssh
 from asyncssh.public_key import get_certificate_algs
 
+from etcdpilot.files.file_locks import open_handle
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.hosts.ssh_config import SshSettings
 from etcdpilot.libs.durable_files import make_directory, sync
@@ -90,13 +91,10 @@ def write_down(file: Path, name: str, key: asyncssh.SSHKey) -> None:
     """Add a line to known_hosts."""
     make_directory(file.parent)
     kind, data = key.export_public_key("openssh").decode().split()[:2]
-    handle = os.open(file, os.O_RDWR | os.O_APPEND | os.O_CREAT, 0o600)
-    try:
+    with open_handle(file, os.O_RDWR | os.O_APPEND | os.O_CREAT) as handle:
         size = os.fstat(handle).st_size
         # A file that was edited by hand may end without a newline.
         torn = size > 0 and os.pread(handle, 1, size - 1) != b"\n"
         os.write(handle, f"{chr(10) if torn else ''}{name} {kind} {data}\n".encode())
-    finally:
-        os.close(handle)
     sync(file)
     sync(file.parent)

@@ -242,16 +242,11 @@ class SshHost:
         await self.shell.run(f"switching back to {programs}", install.POINT_TO, programs, links)
 
     async def _send(self, program: Path, place: str) -> None:
-        arguments = (place, str(program.stat().st_size))
+        size = program.stat().st_size
+        progress = DownloadProgress(f"etcd to {self.name}", 0, size, program.name)
+        doing, pieces = f"copying {program.name}", reported(install.pieces(program), progress)
         await self.shell.run(
-            f"copying {program.name}",
-            install.RECEIVE,
-            *arguments,
-            stdin=reported(
-                install.pieces(program),
-                DownloadProgress(f"etcd to {self.name}", 0, program.stat().st_size, program.name),
-            ),
-            patience=INSTALL_SECONDS,
+            doing, install.RECEIVE, place, str(size), stdin=pieces, patience=INSTALL_SECONDS
         )
 
     async def enable(self, unit: str) -> None:
@@ -261,33 +256,27 @@ class SshHost:
         await self.shell.run(f"starting {unit}", START, full_name(unit), links)
 
     async def restart(self, unit: str, links: str = "") -> None:
-        await self.shell.run(
-            f"restarting {unit}", RESTART, full_name(unit), links, patience=STOP_SECONDS
-        )
+        await self._end(f"restarting {unit}", RESTART, full_name(unit), links)
 
     async def stop(self, unit: str) -> None:
         if is_manifest(unit):
             return await self.disable(unit)
-        await self.shell.run(
-            f"stopping {unit}", STOP, "stop", full_name(unit), patience=STOP_SECONDS
-        )
+        await self._end(f"stopping {unit}", STOP, "stop", full_name(unit))
 
     async def disable(self, unit: str) -> None:
         """Stops it too. The manifest of a static pod is moved to /etc/kubernetes."""
         if is_manifest(unit):
-            await self.shell.run(f"moving {unit}", END_POD, unit, patience=STOP_SECONDS)
+            await self._end(f"moving {unit}", END_POD, unit)
             return
-        await self.shell.run(
-            f"disabling {unit}", STOP, "disable --now", full_name(unit), patience=STOP_SECONDS
-        )
+        await self._end(f"disabling {unit}", STOP, "disable --now", full_name(unit))
 
     async def end_process(self, pid: int) -> None:
         """End an etcd that is not a service, and wait until it has ended."""
-        await self.shell.run(f"ending process {pid}", END, str(pid), patience=STOP_SECONDS)
+        await self._end(f"ending process {pid}", END, str(pid))
 
     async def free(self, installed: uninstall.Installation) -> None:
         doing = f"removing what belongs to {installed.unit}"
-        await self.shell.run(doing, uninstall.FREE, *installed.arguments, patience=STOP_SECONDS)
+        await self._end(doing, uninstall.FREE, *installed.arguments)
 
     async def move_aside(self, path: str, stamp: str) -> str:
         output = await self.shell.run(f"renaming {path}", write.MOVE_ASIDE, path, stamp)
@@ -377,6 +366,10 @@ class SshHost:
         for tunnel in self._tunnels:
             tunnel.close()
         await self.shell.close()
+
+    async def _end(self, doing: str, script: str, *arguments: str) -> None:
+        """Run a script that waits for the end of a process."""
+        await self.shell.run(doing, script, *arguments, patience=STOP_SECONDS)
 
     async def _ask(self, doing: str, script: str, *arguments: str) -> bytes:
         """Run a quick script that needs no lock."""

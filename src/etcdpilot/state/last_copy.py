@@ -13,10 +13,9 @@ from etcdpilot.files.permissions import make_directory
 from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.libs.envelope.streams import NotOpened
 from etcdpilot.state.places import LAST_COPY_FILE
-from etcdpilot.state.record_copies import RecordCopies
 from etcdpilot.state.records import PASSWORDS
 from etcdpilot.state.shared_document import SharedDocument
-from etcdpilot.state.store import RecordDirectory, alone_in
+from etcdpilot.state.store import RecordCopies, RecordDirectory, alone_in
 
 OF_A_USER = re.compile(r"[^.~#]+")  # not a file of an editor
 

@@ -18,7 +18,6 @@ from etcdpilot.model.reports.shared_state import StateVersion
 from etcdpilot.model.spec.shared_state import SharedStateSpec
 from etcdpilot.state import shared_problems as problems
 from etcdpilot.state.last_copy import LocalCopy
-from etcdpilot.state.record_copies import RecordCopies
 from etcdpilot.state.records import IDENTITY
 from etcdpilot.state.shared_document import (
     KEPT,
@@ -31,6 +30,7 @@ from etcdpilot.state.shared_document import (
 )
 from etcdpilot.state.shared_problems import StateFault, StateProblem
 from etcdpilot.state.shelf import ShelfFile, StateShelf, overwrite
+from etcdpilot.state.store import RecordCopies
 
 BEGUN = "sharing-begun"  # a local file, while the cluster file may name a state that is missing
 PRESENT, VERSIONS = "state.age", "versions"

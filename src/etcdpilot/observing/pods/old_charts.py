@@ -8,8 +8,7 @@ import re
 from etcdpilot.etcd.endpoints import DEFAULT_PORT
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.interface import CONFIG_MAP, POD, SECRET, SERVICE, STATEFUL_SET, KubeObject
-from etcdpilot.kube.objects import items, name_of, part, selects
-from etcdpilot.kube.services import selects_pods, target_of
+from etcdpilot.kube.objects import items, name_of, part, selects, selects_pods, target_of
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.pods import CLUSTER_LABEL

@@ -15,11 +15,10 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.given import IMPORTED
 from etcdpilot.model.spec.shared_state import KEYS_VARIABLE
 from etcdpilot.state.places import LAST_COPY_FILE
-from etcdpilot.state.record_copies import RecordCopies
 from etcdpilot.state.records import CLIENT_CA, IDENTITY, OPERATOR, PASSWORDS
 from etcdpilot.state.shared_store import DirectoryToShare, RecordVault
 from etcdpilot.state.shelf import DirectoryShelf, StateShelf
-from etcdpilot.state.store import RecordDirectory, keep_elsewhere, store_at
+from etcdpilot.state.store import RecordCopies, RecordDirectory, keep_elsewhere, store_at
 from etcdpilot.state.vault import Vault
 
 # The identity marks a state directory. The others are read as files.
