@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from etcdpilot.hosts.cluster_hosts import kube_of
 from etcdpilot.kube.client import KubeApi
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.rendering.pods import pods_of
 
