@@ -95,8 +95,10 @@ class ApprovalGate(StatusDialog):
         salt, subject, name = secrets.token_hex(16), self.subject(), self.report.name
         restore = self.restore()
         losses = (*restore.source.accepted_loss, *self.wish.warnings) if restore else ()
-        proposed = replace(
-            self.wish,
+        proposed = Approval(
+            self.wish.request,
+            self.wish.asked,
+            self.wish.change,
             state=WAITING,
             digest=plan_digest(plan, subject, salt),
             salt=salt,
