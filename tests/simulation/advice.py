@@ -29,6 +29,7 @@ def first_suggestion(result):
         return ()
     answers = steps[0].get("answers", ()) if steps else ()
     is_for_person = answers and all(each["kind"] == "task" for each in answers)
+    is_for_person = is_for_person or "add a second member" in result.text
     if is_for_person or "setting" in result.error.get("facts", {}):
         return ()  # an edit comes first, whose value only the user knows
     return next(iter(advised(result)), ())

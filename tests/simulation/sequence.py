@@ -209,8 +209,8 @@ def settle(user, *, hosts_return=True):
 
 
 def has_achieved(result):
-    if result.code != 0:
-        return False
+    if result.code != 0:  # with 4, the steps that were done have made others necessary
+        return result.code == 4 and bool(result.events("done"))
     # A shared state was changed, or a state was taken from a backup.
     if any(each.get("changed") or each.get("backup") for each in result.documents.results):
         return True

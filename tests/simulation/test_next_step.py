@@ -209,3 +209,9 @@ def test_the_confirmation_of_a_removal_keeps_the_options_that_were_given(begin):
     user.site.write(user.site.read() | {"members": user.members[:3]})
     [again] = user.type("apply --allow-revert --allow-removal etcd-3").error["commands"]
     assert {"--allow-revert", "etcd-3", "etcd-4"} <= set(again["argv"])
+
+
+def test_no_restore_is_suggested_that_would_leave_no_member(begin):
+    user = broken(begin(in_pods=True, members=1), "wipe")
+    result = user.type("recover quorum --lost etcd-0")
+    assert result.code and "restore latest --lost" not in result.text

@@ -5,13 +5,14 @@ from __future__ import annotations
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.findings import Finding
 
 RESTORES = ("recover quorum", "recover data", "restore")
 DISCARDING = ("member replace", "member remove")
 # Code that knows only one fault advises this. Where the next step is known, it takes its place.
 REPAIR = Command("repair")
+ON_NEW_MEMBERS = f"Write new members into the cluster file, then use {mention('restore')}."
 USE_REPAIR = "Repair the cluster, least loss first: " + REPAIR
 # The commands that repair.
 PURPOSES = {

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.next_step import USE_REPAIR
+from etcdpilot.model.next_step import ON_NEW_MEMBERS, USE_REPAIR
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.reports.survivors import RECOVER_DATA
 from etcdpilot.model.sentences import listed
@@ -117,10 +117,13 @@ def quorum_refusals(inputs: PlanningInput, verb: str, lost: tuple[str, ...]) -> 
             )
     if not find_survivors(inputs, lost).members:
         gone = dict.fromkeys((*lost, *observed.unreachable))
+        restore = Remedy(
+            "Restore the newest backup:", Command("restore latest").option("--lost", *gone)
+        )
         yield Refusal(
             f"No member of {inputs.wanted.name} has data left.",
             f"No {inputs.wanted.abilities.machine} that can be reached has data of this cluster.",
-            Remedy("Restore the newest backup:", Command("restore latest").option("--lost", *gone)),
+            Remedy(ON_NEW_MEMBERS) if inputs.wanted.names <= gone.keys() else restore,
             "REF-042",
         )
 

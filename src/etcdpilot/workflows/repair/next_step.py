@@ -10,10 +10,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace
 
-from etcdpilot.model.advice import Advice, Command, Remedy, mention
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.edits import SpecEdit, spec_edits
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.next_step import (
+    ON_NEW_MEMBERS,
     REPAIR,
     RESTORES,
     ManualTask,
@@ -68,7 +69,7 @@ async def next_step(
     inputs = await input_for_trials(context, inputs)
     situation = Situation(diagnosis, inputs, operations)
     if inputs.wanted.names <= set(situation.gone) and desired.exists:
-        remedy = Remedy(f"Write new members into the cluster file, then use {mention('restore')}.")
+        remedy = Remedy(ON_NEW_MEMBERS)
         question = situation.question_about_hosts(situation.gone, ManualTask(cause, remedy))
         if len(situation.gone) == 1 and not operations:
             return replace(
