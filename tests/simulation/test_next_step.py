@@ -215,3 +215,11 @@ def test_no_restore_is_suggested_that_would_leave_no_member(begin):
     user = broken(begin(in_pods=True, members=1), "wipe")
     result = user.type("recover quorum --lost etcd-0")
     assert result.code and "restore latest --lost" not in result.text
+
+
+@only_long
+def test_a_damaged_member_is_replaced_before_a_rescue_is_finished(begin):
+    user = broken(begin(), "damage stop stop")
+    assert user.type("pki rescue --new-ca").code == 6
+    step = document_of(user, "doctor")["next_step"]
+    assert step["commands"][0]["line"] == "etcdpilot member replace etcd-0"

@@ -82,11 +82,12 @@ class Situation:
 
     def first_choices(self) -> Iterator[Command]:
         """Yield what finishes an operation, and then the repairs that keep the cluster."""
+        can_end_rescue = not self.damaged if self.members.quorum.holds else self.can_have_quorum
         for operation in self.operations:
             if operation.restore is not None:
                 more = (x for x in self.gone if x not in operation.restore.lost)
                 yield operation.command.option("--lost", *more)
-            elif operation.kind is OperationKind.RESCUE and self.can_have_quorum:
+            elif operation.kind is OperationKind.RESCUE and can_end_rescue:
                 yield operation.command
         if self.moved:
             return
