@@ -13,11 +13,11 @@ from tests.paths import ROOT
 pytestmark = pytest.mark.skipif(bool(what_is_missing()), reason=what_is_missing() or "")
 
 
-def records_of(folder, *options):
+def records_of(folder, *options, code=0):
     file = folder / "records.jsonl"
     argv = [sys.executable, ROOT / "lab/broken", "--into", file, *options]
     done = subprocess.run(argv, capture_output=True, text=True)
-    assert done.returncode == 0, done.stdout + done.stderr
+    assert done.returncode == code, done.stdout + done.stderr
     return [json.loads(line) for line in file.read_text().splitlines()]
 
 
@@ -72,3 +72,17 @@ def test_the_readme_shows_real_output(tmp_path):
 def test_the_restarts_of_a_cured_crash_loop_are_no_fault(tmp_path):
     (record,) = records_of(tmp_path, "--seed", "2003", "--repair")
     assert "binary/other-release" in record["case"] and "✓ Repaired" in record["repair"]["output"]
+
+
+@only_long
+def test_members_that_run_on_empty_data_do_not_get_their_old_data_one_at_a_time(tmp_path):
+    (record,) = records_of(tmp_path, "--seed", "30072", "--repair", code=1)
+    output = record["repair"]["output"]
+    assert "Stop all members" in output
+    assert "What was changed" not in output
+
+
+@only_long
+def test_data_beside_a_cluster_without_keys_is_shown(tmp_path):
+    (record,) = records_of(tmp_path, "--seed", "30148", "--repair", code=1)
+    assert "there is data in /var/lib/etcd/default" in record["repair"]["output"]

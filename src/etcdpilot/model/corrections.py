@@ -82,6 +82,7 @@ class CorrectionFacts:
     free_bytes: int | None
     may_vote: bool  # its process runs, and it is not known to lack a leader
     unmounted: str = ""
+    switches_data: bool = False  # to another directory
 
 
 def merged_edits(edits: Iterable[MemberEdit]) -> tuple[MemberEdit, ...]:

@@ -75,6 +75,13 @@ ADOPTION = (
 )
 
 
+def show_suspicions(diagnosis: Diagnosis) -> None:
+    """Show warnings such as data beside an empty cluster, which only a person can judge."""
+    for finding in diagnosis.findings:
+        if any(each.is_guess for each in member_edits(finding.remedy)):
+            say(finding_text(finding) + "\n")
+
+
 @dataclass
 class RepairLoop:
     call: Invocation
@@ -118,6 +125,7 @@ class RepairLoop:
                 if self.continue_adoption(diagnosis):
                     continue
                 if step is None:
+                    show_suspicions(diagnosis)
                     return
                 if is_settled or (isinstance(step, Repair) and step.command != REPAIR):
                     self.take(step, diagnosis)

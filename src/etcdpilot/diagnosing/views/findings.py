@@ -126,6 +126,8 @@ def remedy_for(member: MemberViews, mistakes: Sequence[Mistake]) -> Remedy:
         if member.state.works
         else ""
     )
+    if careful and "data-dir" in changes and member.agreed("data-dir") == member.value("data-dir"):
+        careful = "Stop all members before you start the first: the two histories must not meet."
     return Remedy(
         remedy, careful, ServiceEdit(target_of(installed), installed.log.unit, is_guess=is_guess)
     )

@@ -126,6 +126,15 @@ def rolling_plan(
                 "I2",
             )
         )
+    if running.voters > 1 and sum(each.switches_data for each in members) >= running.needed:
+        refusals.append(
+            Refusal(
+                "Cannot give the members other data one at a time.",
+                "Two histories with the same IDs would meet, and one could overwrite the other.",
+                "Stop all members, make the changes above, and start them again.",
+                "I7",
+            )
+        )
     leader_last = sorted(members, key=lambda each: leads(each.correction.name, inputs))
     record = record_step(silent or leader_last)
     steps: list[Step] = [record]

@@ -101,6 +101,7 @@ async def describe(
         free_bytes=start.free_bytes,
         may_vote=is_working or (has_process and not takes_no_part),
         unmounted="" if is_working else start.unmounted,
+        switches_data=place.data != question_about(member).data,
     )
 
 
