@@ -36,8 +36,8 @@ def data_refusals(
     replacing = any(retired(member.name) in observed.membership.names for member in wanted.members)
     # Without learners they cannot be replaced, and are removed one after the other.
     removing = upgrade_first(inputs) is not None and bool(observed.membership.voters - wanted.names)
-    one_by_one = (replacing or removing) and observed.membership.quorum.holds
-    can_wait = comes_up_without(lost, observed) or one_by_one
+    has_quorum = observed.membership.quorum.holds
+    can_wait = (replacing or removing) if has_quorum else once_others_run(lost, observed).holds
     elsewhere = data_elsewhere(wanted, observed) if formed else {}
     yield from occupied_directory_refusals(wanted, observed) if formed else ()
     yield from unguarded_move_refusals(wanted, observed, elsewhere)
@@ -190,12 +190,6 @@ def host_name(name: str, observed: Observation) -> str:
     return name if name in dict(observed.hosts) else plain_name(name)
 
 
-def comes_up_without(lost: Collection[str], observed: Observation) -> bool:
-    """Whether the cluster is down, and would work after starting the members that have their
-    data."""
-    return not observed.membership.quorum.holds and once_others_run(lost, observed).holds
-
-
 def lost_refusal(
     wanted: ClusterSpec, member: MemberSpec, what: str, observed: Observation
 ) -> Refusal:
@@ -220,12 +214,9 @@ def place_warnings(inputs: PlanningInput) -> Iterator[Advice]:
 
 def lost_warnings(inputs: PlanningInput) -> Iterator[Advice]:
     """About members that stay stopped while the others start."""
-    lost = lost_data(inputs)
-    staying = {name: what for name, what in lost.items() if name in inputs.wanted.names}
-    if inputs.observed.membership.quorum.holds:
-        return
-    for name, what in staying.items():
-        yield f"The data of {name} is {what}, so it is not started. " + USE_REPAIR
+    for name, what in lost_data(inputs).items():
+        if name in inputs.wanted.names and not inputs.observed.membership.quorum.holds:
+            yield f"The data of {name} is {what}, so it is not started. " + USE_REPAIR
 
 
 # Data that is in another directory than the cluster file says is moved before the member starts.

@@ -19,7 +19,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import FileSpec
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.membership import MemberState
-from etcdpilot.model.state.observation import HostObservation, Observation
+from etcdpilot.model.state.observation import Observation
 from etcdpilot.planning.checks.adopted import is_as_found, must_give_way
 from etcdpilot.platforms.member_files import wanted_files
 from etcdpilot.platforms.registry import platform_of
@@ -37,22 +37,13 @@ def recorded_run(inputs: PlanningInput, name: str) -> LastRun | None:
     """From the record on its host, the state directory, or the installed programs. None if
     unknown."""
     host = inputs.observed.reachable.get(name)
-    if (
-        host is not None
-        and isinstance(host.marker, Known)
-        and host.marker.value.last_run is not None
-    ):
+    if host and isinstance(host.marker, Known) and host.marker.value.last_run:
         return host.marker.value.last_run
     run = dict(inputs.recorded.last_runs).get(name)
     if run is not None or host is None or not isinstance(host.binary, Known):
         return run
-    return LastRun(host.binary.value, programs=programs_now(inputs.wanted, host))
-
-
-def programs_now(wanted: ClusterSpec, host: HostObservation) -> str:
-    """The binaries that its files select; empty if they select none."""
-    selected = (platform_of(wanted).binaries_in(file.text) for file in host.files)
-    return next(filter(None, selected), "")
+    selected = (platform_of(inputs.wanted).binaries_in(file.text) for file in host.files)
+    return LastRun(host.binary.value, programs=next(filter(None, selected), ""))
 
 
 def running_releases(observed: Observation) -> dict[str, Version]:

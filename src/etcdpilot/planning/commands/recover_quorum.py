@@ -36,14 +36,9 @@ def find_survivors(inputs: PlanningInput, lost: tuple[str, ...]) -> Survivors:
         if name not in lost and host.data.cluster_id not in inputs.recorded.former_ids
     }
     running = tuple(name for name, host in hosts.items() if host.runs)
-    stopped = tuple(
-        name
-        for name, host in hosts.items()
-        if not host.runs
-        and host.data.has_files
-        and host.data.cluster_id in (inputs.recorded.cluster_id, "")
-    )
-    return Survivors(running, stopped)
+    own_ids = (inputs.recorded.cluster_id, "")
+    own = (name for name, host in hosts.items() if host.data.cluster_id in own_ids)
+    return Survivors(running, survivors_among(inputs, own, lost).stopped)
 
 
 def survivors_among(

@@ -63,7 +63,7 @@ def change_steps(before: PlanningInput) -> Iterator[Step]:
     files = {
         member.name: before.files[member.name]
         for member in wanted.members
-        if is_member(member.name, observed)
+        if observed.membership.state_of(member.name) not in (MemberState.ABSENT, MemberState.ADDED)
     }
     old_files: Files = {}
     if not migrates:
@@ -179,27 +179,13 @@ def recorded_members(inputs: PlanningInput) -> Iterator[MemberEntry]:
         if member is not None and member.retire == member_id:
             member = members.get(retired(name), member)  # its successor may have other URLs
         if member is not None:
-            yield MemberEntry(
-                int(member_id, 16),
-                name,
-                member.advertise_peer_urls,
-                member.advertise_client_urls,
-                False,
-            )
+            urls = (member.advertise_peer_urls, member.advertise_client_urls)
+            yield MemberEntry(int(member_id, 16), name, *urls, is_learner=False)
 
 
 def last_successor(steps: tuple[Step, ...]) -> str:
     """Name the leader after these steps, if one of them moves the leadership."""
     return next((step.to for step in reversed(steps) if isinstance(step, MoveLeader)), "")
-
-
-def is_member(name: str, observed: Observation) -> bool:
-    """Tell whether this member has joined the cluster, even if it is down now."""
-    return observed.membership.state_of(name) in (
-        MemberState.VOTING,
-        MemberState.DOWN,
-        MemberState.LEARNING,
-    )
 
 
 def peer_url_updates(inputs: PlanningInput, reasons: dict[str, str]) -> Iterator[UpdateMember]:

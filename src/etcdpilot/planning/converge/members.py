@@ -198,24 +198,20 @@ def join(member: MemberSpec, peers: PeerUrls, inputs: PlanningInput) -> Iterator
     """The remaining steps until a member votes."""
     state = inputs.observed.membership.state_of(member.name)
     host = inputs.observed.reachable.get(member.name)
-    readied = (
-        tuple(prepare(member, peers, host, state, inputs))
-        if state is not MemberState.LEARNING
-        else ()
-    )
+    if state is MemberState.LEARNING:
+        yield PromoteLearner(member.name)
+        return
+    readied = tuple(prepare(member, peers, host, state, inputs))
     yield from readied
-    disabled = not (host and host.is_enabled) or any(
-        isinstance(each, DisableService) for each in readied
-    )
+    stays_enabled = host and host.is_enabled and DisableService not in map(type, readied)
     if state is MemberState.ABSENT:
         voters = peers_when_joining(member, peers, inputs)
         if voters and inputs.wanted.abilities.has_shell:
             yield ProbePeer(member.name, member.advertise_peer_urls, voters)
         yield AddLearner(member.name, member.advertise_peer_urls)
-    if state is not MemberState.LEARNING:
-        if inputs.wanted.abilities.starts_at_boot and disabled:
-            yield EnableServices((member.name,))
-        yield StartLearner(member.name)
+    if inputs.wanted.abilities.starts_at_boot and not stays_enabled:
+        yield EnableServices((member.name,))
+    yield StartLearner(member.name)
     yield PromoteLearner(member.name)
 
 
@@ -294,11 +290,8 @@ def leave(name: str, inputs: PlanningInput, joined: Sequence[str] = ()) -> Itera
     # If no member answers, the list is the recorded one, and `proof.py` refuses the removal.
     member_id = as_hex(entry.id) if entry else dict(inputs.recorded.member_ids).get(name, "")
     yield from hand_over(name, inputs, joined)
-    why = (
-        "another member replaces it"
-        if name not in plain_names(inputs)
-        else "it is no longer in the cluster file"
-    )
+    is_replaced = entry is None or role_of(name) is MemberRole.RETIRED
+    why = "another member replaces it" if is_replaced else "it is no longer in the cluster file"
     yield RemoveMember(name, member_id, because=why)
     yield from clear(name, inputs)
 
@@ -365,18 +358,12 @@ def has_leftovers(member: MemberSpec, inputs: PlanningInput) -> bool:
     return started or host.data.has_member or is_left_behind(member, host, inputs)
 
 
-def plain_names(inputs: PlanningInput) -> frozenset[str]:
-    return frozenset(name for name in inputs.entries if role_of(name) is not MemberRole.RETIRED)
-
-
 def leads(name: str, inputs: PlanningInput) -> bool:
     if inputs.handed_to:
         return name == inputs.handed_to
     entry = inputs.entries.get(name)
-    return entry is not None and any(
-        isinstance(status, Known) and status.value.leader == entry.id
-        for _, status in inputs.observed.etcd.statuses
-    )
+    leaders = {status.leader for status in inputs.observed.etcd.answers.values()}
+    return entry is not None and entry.id in leaders
 
 
 def successor(name: str, inputs: PlanningInput, joined: Sequence[str] = ()) -> str | None:

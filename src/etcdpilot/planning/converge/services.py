@@ -89,10 +89,8 @@ def leaving_but_needed(
 
 
 def is_silent(member: MemberSpec, observed: Observation) -> bool:
-    return (
-        member.name in observed.reachable
-        and observed.membership.state_of(member.name) is MemberState.DOWN
-    )
+    is_down = observed.membership.state_of(member.name) is MemberState.DOWN
+    return is_down and member.name in observed.reachable
 
 
 def enable_steps(wanted: ClusterSpec, observed: Observation) -> Iterator[EnableServices]:

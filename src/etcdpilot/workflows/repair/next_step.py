@@ -69,13 +69,12 @@ async def next_step(
     inputs = await input_for_trials(context, inputs)
     situation = Situation(diagnosis, inputs, operations)
     if inputs.wanted.names <= set(situation.gone) and desired.exists:
-        remedy = Remedy(ON_NEW_MEMBERS)
-        question = situation.question_about_hosts(situation.gone, ManualTask(cause, remedy))
-        if len(situation.gone) == 1 and not operations:
-            return replace(
-                question, wording=inputs.wanted.manager.for_silent_only_member(*situation.gone)
-            )
-        return question
+        task = ManualTask(cause, Remedy(ON_NEW_MEMBERS))
+        question = situation.question_about_hosts(situation.gone, task)
+        if len(situation.gone) > 1 or operations:
+            return question
+        wording = inputs.wanted.manager.for_silent_only_member(*situation.gone)
+        return replace(question, wording=wording)
     tried = (*tried, *failed_for_good(context, inputs))
     choice = Choice(situation, Trials(cluster, context, inputs, situation.damaged), tried)
     step = await choice.best_of(situation.first_choices())
@@ -215,15 +214,13 @@ class Choice:
         faults = self.situation.faults
         for command, error in self.refused.items():
             if self.is_open(error.advice) or first_repair(error.advice) == command:
-                return ManualTask(
-                    self.situation.cause_of(command), Remedy(error.what, error.advice)
-                )
+                cause = self.situation.cause_of(command)
+                return ManualTask(cause, Remedy(error.what, error.advice))
         cause = next((each for each in faults if self.is_open(each.remedy)), faults[0])
         if first_repair(cause.remedy) == REPAIR:
             obstacles = dict.fromkeys(each.what for each in self.refused.values())
-            return ManualTask(
-                cause, Remedy(*obstacles, "Look for the cause: " + Command("logs MEMBER"))
-            )
+            search = "Look for the cause: " + Command("logs MEMBER")
+            return ManualTask(cause, Remedy(*obstacles, search))
         return ManualTask(cause, Remedy(cause.remedy))
 
     def is_open(self, advice: Advice) -> bool:
