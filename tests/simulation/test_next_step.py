@@ -223,3 +223,10 @@ def test_a_damaged_member_is_replaced_before_a_rescue_is_finished(begin):
     assert user.type("pki rescue --new-ca").code == 6
     step = document_of(user, "doctor")["next_step"]
     assert step["commands"][0]["line"] == "etcdpilot member replace etcd-0"
+
+
+def test_an_external_learner_that_does_not_run_is_not_to_be_promoted(begin):
+    user = begin(origin="external", tls="off", selection="--endpoints")
+    user.site.run(("member", "add", "etcd-3", HOSTS[3], "--yes", *user.site.selection))
+    said = broken(user, "grow").type("defrag").text
+    assert "member remove" in said and "member promote" not in said

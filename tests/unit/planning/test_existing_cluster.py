@@ -401,7 +401,7 @@ def failed_move(action: str) -> tuple[HostFailed, list[str]]:
         return Host()
 
     context: Any = SimpleNamespace(
-        wanted=cluster(), hosts=SimpleNamespace(host=host), clock=SystemClock()
+        wanted=cluster(), hosts=SimpleNamespace(ssh=host), clock=SystemClock()
     )
     with pytest.raises(HostFailed) as failed:
         asyncio.run(move(MoveData("etcd-1", "/old", "/new", because="it moved"), context))

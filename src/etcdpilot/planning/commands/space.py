@@ -213,6 +213,8 @@ def ill_health(observed: Observation) -> Iterator[Refusal]:
         remedy = Remedy(
             "Promote it first:", Command("apply"), "If that is not possible, remove it:", remove
         )
+        if not observed.reachable and members.learners - observed.etcd.answers.keys():
+            remedy = Remedy("Start it on its host and promote it, or remove it:", remove)
         if observed.etcd.alarms:  # then no member can be promoted
             remedy = Remedy("Remove it, and add it again afterwards:", remove)
         yield Refusal(
