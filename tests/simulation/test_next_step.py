@@ -230,3 +230,11 @@ def test_an_external_learner_that_does_not_run_is_not_to_be_promoted(begin):
     user.site.run(("member", "add", "etcd-3", HOSTS[3], "--yes", *user.site.selection))
     said = broken(user, "grow").type("defrag").text
     assert "member remove" in said and "member promote" not in said
+
+
+@only_long
+def test_a_damaged_member_that_is_being_replaced_does_not_count_for_a_quorum(begin):
+    user = broken(begin(), "damage")
+    user.type("member replace etcd-0", killed_at="remove the old")
+    fault(user, "damage", 1)
+    assert repair(user, answers=True).code == 0

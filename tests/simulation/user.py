@@ -80,7 +80,7 @@ class User:
         self.announce(name, words)
         if name == "pki import":
             self.site.sign_requests()
-        before = self.snapshot() if name in LOOKING else None
+        before = self.snapshot(name) if name in LOOKING else None
         self.transcript.append(f"$ etcdpilot {shlex.join(words)}")
         try:
             result = self.site.run(words, killed_at, self.between_steps)
@@ -92,7 +92,7 @@ class User:
         self.counts[name, ending] += 1
         self.check(name, result)
         is_comparable = before is not None and result.code != KILLED  # its files were put back
-        if is_comparable and (changed := before ^ self.snapshot()):
+        if is_comparable and (changed := before ^ self.snapshot(name)):
             raise Failure(f"`{name}` only looks, and has changed {min(changed)[0]}")
         return result
 
@@ -131,9 +131,11 @@ class User:
                 if data and "." not in path and data.cluster_id == self.world.promises.cluster_id:
                     yield machine, data
 
-    def snapshot(self):
+    def snapshot(self, command=""):
         """With the state in a Secret or a store, the local folder has only copies."""
-        is_elsewhere = self.site.variant.in_pods or sharing.is_shared(self.site)
+        is_elsewhere = bool(self.site.variant.in_pods or sharing.is_shared(self.site))
+        # `env` names certificate files, which it must first copy from an adopted member.
+        is_elsewhere |= command == "env" and self.site.variant.origin == "adopted"
         copies = f"{self.site.state}/" if is_elsewhere else ()
         return {
             *(x for x in folder.fingerprint(self.site.home) if not x[0].startswith(copies)),

@@ -65,9 +65,8 @@ def in_line_with(step: NextStep, finding: Finding, first: Finding) -> Finding:
         return finding
     if own.verb in RESTORES:
         return replace(finding, remedy=f"First follow the finding {first.rule} of {first.where}.")
-    return replace(
-        finding, remedy=Remedy("Only if this remains after the next step:", finding.remedy)
-    )
+    later = Remedy("Only if this remains after the next step:", finding.remedy)
+    return replace(finding, remedy=later)
 
 
 async def advised_status(

@@ -32,7 +32,7 @@ from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.model.steps.steps import RestartMember, StartMembers, WriteFiles
 from etcdpilot.observing.starts.log_endings import log_report
-from etcdpilot.planning.checks.data import lost_data, once_others_run
+from etcdpilot.planning.checks.data import host_name, lost_data, once_others_run
 from etcdpilot.planning.checks.scattered import moved_members, new_address_refusals
 from etcdpilot.planning.commands.up import is_housekeeping
 from etcdpilot.planning.converge.returned import returned_names
@@ -123,7 +123,9 @@ class Situation:
     def can_have_quorum(self) -> bool:
         if self.members.quorum.holds or not self.inputs.has_formed:
             return True
-        return once_others_run({*self.spoiled, *self.gone, *self.moved}, self.inputs.observed).holds
+        observed = self.inputs.observed
+        lost = {x for x in self.members.voters if host_name(x, observed) in self.spoiled}
+        return once_others_run({*lost, *self.gone, *self.moved}, observed).holds
 
     def is_helped_by(self, command: Command, plan: Plan) -> bool:
         """Tell whether a plan does more than to start members that are known to fail."""
