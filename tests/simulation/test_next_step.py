@@ -238,3 +238,10 @@ def test_a_damaged_member_that_is_being_replaced_does_not_count_for_a_quorum(beg
     user.type("member replace etcd-0", killed_at="remove the old")
     fault(user, "damage", 1)
     assert repair(user, answers=True).code == 0
+
+
+@only_long
+def test_a_member_that_can_neither_start_nor_move_during_an_alarm_may_be_removed(begin):
+    user = broken(begin(), "wipe fill")
+    edit(user, "data", 0)
+    assert repair(user).error["commands"][0]["line"] == "etcdpilot member remove etcd-0"

@@ -340,13 +340,9 @@ def leftovers(inputs: PlanningInput) -> Iterator[Step]:
     members = {as_hex(entry.id) for entry in inputs.entries.values()}
     for member in inputs.wanted.former:
         host = inputs.observed.reachable.get(member.name)
-        if (
-            host is None
-            or member.name in inputs.observed.membership.names
-            or host.data.member_id in members
-        ):
+        if host is None or host.data.member_id in members:
             continue
-        if has_leftovers(member, inputs):
+        if member.name not in inputs.observed.membership.names and has_leftovers(member, inputs):
             yield from clear(member.name, inputs)
 
 

@@ -32,7 +32,7 @@ from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.model.steps.steps import RestartMember, StartMembers, WriteFiles
 from etcdpilot.observing.starts.log_endings import log_report
-from etcdpilot.planning.checks.data import host_name, lost_data, once_others_run
+from etcdpilot.planning.checks.data import data_elsewhere, host_name, lost_data, once_others_run
 from etcdpilot.planning.checks.scattered import moved_members, new_address_refusals
 from etcdpilot.planning.commands.up import is_housekeeping
 from etcdpilot.planning.converge.returned import returned_names
@@ -60,6 +60,7 @@ class Situation:
         self.faults = [each for each in diagnosis.findings if each.severity.is_bad]
         self.failed = [x for x in failed_members(diagnosis.evidence) if x.faults]
         self.members = inputs.observed.membership
+        self.is_full = any(x.type is AlarmType.NOSPACE for x in inputs.observed.etcd.alarms)
         self.empty = lost_data(inputs).keys()
         self.damaged = {each.name for each in self.failed if each.is_spoiled} - self.empty
         self.damaged |= set(damaged_leaving(inputs)) - self.empty
@@ -108,6 +109,9 @@ class Situation:
             if all(each.rule == RESTARTED for each in self.faults):
                 yield Command("restart --member {}", self.faults[0].where)
             lost = {*self.gone, *self.spoiled} & self.inputs.wanted.names
+            if self.is_full:  # the alarm forbids to move data, and stays while a member is down
+                moving = data_elsewhere(self.inputs.wanted, self.inputs.observed)
+                lost |= moving.keys() & self.members.unusable
             for name in sorted(lost & self.members.voters or lost):
                 if not abilities.needs_host:
                     yield Command("member replace {}", name)
@@ -129,8 +133,7 @@ class Situation:
 
     def is_helped_by(self, command: Command, plan: Plan) -> bool:
         """Tell whether a plan does more than to start members that are known to fail."""
-        is_full = any(x.type is AlarmType.NOSPACE for x in self.inputs.observed.etcd.alarms)
-        if command.verb == "member replace" and is_full:
+        if command.verb == "member replace" and self.is_full:
             return False  # it would remove the old member, and then refuse to add the new one
         if command.verb == "member replace" and not command.placeholders and only_restarts(plan):
             return False  # a member that is out of reach does not join
