@@ -100,6 +100,21 @@ def test_a_killed_rebuild_is_finished_and_leaves_no_member_stopped(site, names, 
 
 
 @only_long
+def test_writes_after_a_rebuild_was_killed_with_one_member_blocked_are_kept(site):
+    site.compose(CLUSTER, *THREE)
+    site.run("docker stop etcd2 && cp -a etcd2/member sound")
+    site.damage("etcd1", "etcd2")
+    kill_repair(site, "mkdir", "ffffffff")
+    site.run("test -d etcd1/member/wal/f*.wal && rm -r etcd2/member && mv sound etcd2/member")
+    site.run("docker start etcd2 etcd3")
+    until(lambda: "OK" in site.run("docker exec etcd3 etcdctl put late kept || true").stdout, 90)
+
+    site.pilot("repair --yes --rebuild")
+
+    assert "kept" in site.run("docker exec etcd1 etcdctl get late").stdout
+
+
+@only_long
 def test_a_quorum_that_was_lost_with_two_volumes_needs_consent(site):
     site.compose(CLUSTER, *THREE)
     site.run("docker stop etcd1 etcd3; rm -r etcd1/member etcd3/member; docker start etcd1 etcd3")

@@ -38,7 +38,7 @@ for each in "$snap"/* "$wal"/*.wal; do
     [ ! -f "$each" ] || stat -L --printf 'file\0%s %.9Y %n\0' -- "$each"
 done
 """
-CLEAR = 'rm -f -- "$new/stamp" && rm -rf -- "$new"'
+CLEAR = 'rm -rf -- "$blocker" "$new/stamp" && rm -rf -- "$new"'
 # $1 the name of a file, $2 the size of its next piece.
 APPEND = r"""
 (umask 022 && mkdir -p -- "$data") && mkdir -p -- "$new" && enter

@@ -56,7 +56,8 @@ class RebuildDialog:
         async with AsyncExitStack() as self.stack:
             self.stack.enter_context(locked(state, "repair", datetime.now(UTC)))
             work = self.stack.enter_context(scratch_folder())
-            if stamp := await self.rebuild.unfinished():
+            stamp = await self.rebuild.unfinished()
+            if stamp and await self.rebuild.has_blocked_all(stamp):
                 self.ask("A repair was interrupted. Its new data will be put in place.", {})
             elif not (stamp := await self.rebuild.prepare(partial(self.choose, work), work)):
                 return

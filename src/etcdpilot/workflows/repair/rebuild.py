@@ -1,7 +1,8 @@
 """Rebuilds a cluster in its own data directories, while its manager keeps the members stopped.
 
-All members get their new files before the first is blocked. Up to then, an interrupted rebuild
-begins again. From then on it is finished, and needs nothing but these files.
+All members get their new files before the first is blocked. Until the last is blocked, an
+interrupted rebuild begins again: the others may have accepted writes since. From then on it is
+finished, and needs nothing but these files.
 """
 
 from __future__ import annotations
@@ -49,6 +50,9 @@ class Rebuild:
     async def unfinished(self) -> str:
         """Return the stamp of a rebuild that must be finished, or an empty text."""
         return max((x.stamp for x in (await self.look()).values() if x.has_begun), default="")
+
+    async def has_blocked_all(self, stamp: str) -> bool:
+        return all(x.has_begun for x in (await self.look()).values() if x.stamp == stamp)
 
     async def prepare(self, choose: Callable[[], Awaitable[NewCluster | None]], work: Path) -> str:
         """Stop the members, and give them their new files. Return the stamp, unless `choose`
