@@ -245,3 +245,4 @@ def test_a_member_that_can_neither_start_nor_move_during_an_alarm_may_be_removed
     user = broken(begin(), "wipe fill")
     edit(user, "data", 0)
     assert repair(user).error["commands"][0]["line"] == "etcdpilot member remove etcd-0"
+    assert "member remove" in document_of(user, "doctor")["next_step"]["remedy"]

@@ -32,7 +32,7 @@ from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.model.steps.steps import RestartMember, StartMembers, WriteFiles
 from etcdpilot.observing.starts.log_endings import log_report
-from etcdpilot.planning.checks.data import data_elsewhere, host_name, lost_data, once_others_run
+from etcdpilot.planning.checks import data
 from etcdpilot.planning.checks.scattered import moved_members, new_address_refusals
 from etcdpilot.planning.commands.up import is_housekeeping
 from etcdpilot.planning.converge.returned import returned_names
@@ -61,7 +61,10 @@ class Situation:
         self.failed = [x for x in failed_members(diagnosis.evidence) if x.faults]
         self.members = inputs.observed.membership
         self.is_full = any(x.type is AlarmType.NOSPACE for x in inputs.observed.etcd.alarms)
-        self.empty = lost_data(inputs).keys()
+        # The alarm forbids moving data, and cannot be cleared while a member is down.
+        unmovable = data.data_elsewhere(inputs.wanted, inputs.observed) if self.is_full else {}
+        self.stuck = data.crashing_members(inputs).intersection(unmovable)
+        self.empty = data.lost_data(inputs).keys()
         self.damaged = {each.name for each in self.failed if each.is_spoiled} - self.empty
         self.damaged |= set(damaged_leaving(inputs)) - self.empty
         self.moved = set(moved_members(inputs)) if any(new_address_refusals(inputs)) else set()
@@ -108,10 +111,7 @@ class Situation:
                 yield COMPACT_ALL
             if all(each.rule == RESTARTED for each in self.faults):
                 yield Command("restart --member {}", self.faults[0].where)
-            lost = {*self.gone, *self.spoiled} & self.inputs.wanted.names
-            if self.is_full:  # the alarm forbids to move data, and stays while a member is down
-                moving = data_elsewhere(self.inputs.wanted, self.inputs.observed)
-                lost |= moving.keys() & self.members.unusable
+            lost = {*self.gone, *self.spoiled, *self.stuck} & self.inputs.wanted.names
             for name in sorted(lost & self.members.voters or lost):
                 if not abilities.needs_host:
                     yield Command("member replace {}", name)
@@ -128,8 +128,8 @@ class Situation:
         if self.members.quorum.holds or not self.inputs.has_formed:
             return True
         observed = self.inputs.observed
-        lost = {x for x in self.members.voters if host_name(x, observed) in self.spoiled}
-        return once_others_run({*lost, *self.gone, *self.moved}, observed).holds
+        lost = {x for x in self.members.voters if data.host_name(x, observed) in self.spoiled}
+        return data.once_others_run({*lost, *self.gone, *self.moved}, observed).holds
 
     def is_helped_by(self, command: Command, plan: Plan) -> bool:
         """Tell whether a plan does more than to start members that are known to fail."""
@@ -149,7 +149,7 @@ class Situation:
         steps = [each.step for each in plan.steps]
         rewritten = {name for x in steps if isinstance(x, WriteFiles) for name in x.hosts}
         failing = {x.name for x in self.failed if x.faults[0].fault not in PASSING} - rewritten
-        failing |= {*self.damaged, *self.gone}
+        failing |= {*self.damaged, *self.gone, *self.stuck}
         joins = (each for each in plan.steps if isinstance(each.step, AddLearner))
         if any(each.relies_on.voters & {*self.gone, *self.spoiled} for each in joins):
             return False  # etcd adds no member while a voter is down
