@@ -179,7 +179,7 @@ def test_an_error_suggests_commands_for_the_selected_cluster(
     folder, monkeypatch, capsys, given, repeated
 ):
     error = error_of([*given, "member", "remove", "a"], monkeypatch, capsys)
-    assert error["commands"][0]["argv"] == ["etcdpilot", "apply", *repeated]
+    assert error["commands"][-1]["argv"] == ["etcdpilot", "apply", *repeated]
     assert all(each["line"] in error["remedy"] for each in error["commands"])
 
 
@@ -187,7 +187,7 @@ def test_a_suggested_command_overrides_the_variable_of_another_state(folder, mon
     monkeypatch.setenv("ETCDPILOT_STATE", "elsewhere")
     usual = str(folder / ".etcdpilot" / "cluster")
     error = error_of(["--state", usual, "member", "remove", "a"], monkeypatch, capsys)
-    assert error["commands"][0]["argv"] == ["etcdpilot", "apply", "--state", usual]
+    assert error["commands"][-1]["argv"] == ["etcdpilot", "apply", "--state", usual]
 
 
 def test_a_suggested_command_has_the_options_that_complete_variables(folder, monkeypatch, capsys):

@@ -2,7 +2,6 @@
 
 import json
 from datetime import UTC, datetime
-from types import SimpleNamespace
 
 import pyrage
 import pytest
@@ -11,7 +10,6 @@ from etcdpilot.libs.envelope.keys import identities_in, recipient_of
 from etcdpilot.libs.envelope.signatures import new_signing_key
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Refused
-from etcdpilot.model.spec.backups import BackupKeys, BackupSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
 from etcdpilot.state.records import BACKUP_SIGNING, CLIENT_CA, IDENTITY, Identity, SigningKey
@@ -32,10 +30,9 @@ def copy_signed_by(signer, folder):
 
 
 def choose(copies, *, answer):
-    wanted = SimpleNamespace(backup=BackupSpec("", keys=BackupKeys(signed_by=(OURS.public,))))
     told = []
     request = StateRequest(PRIVATE, Command("restore latest"), lambda _: answer, told.append)
-    return believed_copy(copies, wanted, request)[0], len(told)
+    return believed_copy(copies, (OURS.public,), request)[0], len(told)
 
 
 @pytest.mark.parametrize("flaw", ["unsigned", "other signer", "changed"])
