@@ -47,6 +47,9 @@ def is_task_for_person(user, result):
         return not any(faults(user))
     if cause == "TLS-001" and has_outside_ca(user):  # Have the certificates signed.
         return True
+    is_taken_back = "file taken back" in user.notes and user.counts["apply", "killed"]
+    if cause == "TOOL-005" and first[0] == "plan" and is_taken_back:  # Is the older file meant?
+        return True
     if first[0] == "state" or cause == "TOOL-005":  # Which state is right, and where is its key?
         return has_doubtful_state(user)
     if first[0] == "destroy" or cause == "TOOL-004":  # Shall there be a cluster at all?
