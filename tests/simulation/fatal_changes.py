@@ -12,6 +12,8 @@ def set_lifetime(user, seconds):
         options.pop(FATAL_OPTION, None)
         if seconds:
             options[FATAL_OPTION] = seconds
+        else:
+            user.notes.add("file taken back")
     user.say(f"sets an option with which etcd lives {seconds} s" if seconds else "takes it back")
 
 
