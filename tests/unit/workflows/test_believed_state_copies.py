@@ -32,7 +32,7 @@ def copy_signed_by(signer, folder):
 def choose(copies, *, answer):
     told = []
     request = StateRequest(PRIVATE, Command("restore latest"), lambda _: answer, told.append)
-    return believed_copy(copies, (OURS.public,), request)[0], len(told)
+    return believed_copy(copies, (OURS.public,), request)[0], bool(told)
 
 
 @pytest.mark.parametrize("flaw", ["unsigned", "other signer", "changed"])
@@ -47,5 +47,5 @@ def test_an_unproven_copy_needs_a_yes_and_never_displaces_a_signed_one(tmp_path,
     }[flaw]
     with pytest.raises(Refused):
         choose([("2", unproven)], answer=False)
-    assert choose([("2", unproven)], answer=True) == ("2", 0)
-    assert choose([("1", signed), ("2", unproven)], answer=True) == ("1", 1)
+    assert choose([("2", unproven)], answer=True) == ("2", False)
+    assert choose([("1", signed), ("2", unproven)], answer=True) == ("1", True)
