@@ -125,3 +125,22 @@ def test_no_release_is_rolled_back_after_the_cluster_version_has_risen(begin, in
     monkeypatch.setattr(world, "settle", crash_once_it_has_risen)
     assert expect(user, upgrade(user, in_pods), 6).count("was not rolled back") == 3
     assert [each.version for each in world.processes] == [NEW] * 3
+
+
+@not_quick
+def test_a_power_cut_during_the_watch_is_not_blamed_on_the_change(begin, in_pods):
+    if in_pods:
+        pytest.skip("a node that boots counts as a restart of its containers")
+    for moment in range(1, 500, 1 if LONG else 12):
+        user = begin()
+        with user.site.editing() as document:
+            document["etcd"].setdefault("options", {})["snapshot-count"] = 5000
+        if user.type("apply", killed_at=moment).code != KILLED:
+            break
+        for machine in [each.machine for each in user.world.processes]:
+            user.world.power_off(machine)
+            user.world.boot(machine)
+        wait(user, 40)
+        expect(user, "apply", 0)
+        require_sound(user)
+    assert moment > 1

@@ -127,8 +127,19 @@ async def watch(names: tuple[str, ...], context: StepContext) -> None:
     context.record(replace(context.rollout, watched=watched))
 
 
+async def forgive_reboots(context: StepContext) -> None:
+    """Watch a member anew if it has run without an end since its machine was booted."""
+    started = {name: member for name, member in context.changed.items() if member.process}
+    for name, member in () if context.rollout.failure else started.items():
+        host = await look_unless_lost(name, context)
+        if host and host.machine.boot != member.boot and host.runs and not host.service.restarts:
+            context.record(replace(context.rollout, watched=()))
+            await note_process(name, context)
+
+
 async def take_up(context: StepContext) -> None:
     """Go on where an earlier plan or command was interrupted."""
+    await forgive_reboots(context)
     await confirm_none_ended(context)
     restarted = tuple(name for name in context.changed if name not in context.to_start)
     for name in restarted:
