@@ -74,7 +74,9 @@ def is_owed(life, target):
 
 def judge_delivery(life, target, ended, command, read_keys):
     """Judge a command that has brought back the keys of a target, or has refused to."""
-    if is_owed(life, target):
+    # Without keys and beside another cluster, it looks like an empty successor: the user chooses.
+    asks_whose = target.item and not target.keys and "BAK-010" in printed(ended)
+    if is_owed(life, target) and not asks_whose:
         life.require(f"{command} delivers what is sound", ended.code == 0, target.item.name)
         if not life.stores.is_sound(target.item, target.stores[0]):
             is_said = str(life.hosts.home / SECOND) in printed(ended)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+from contextlib import suppress
 
 from lab.probes import until
 from tests.local.restoring import Restoring
@@ -11,7 +12,7 @@ from tests.local.restoring import Restoring
 def lose(cluster: Restoring, *names: str) -> None:
     """Kill these members if they run, and delete their data."""
     for name in names:
-        if name in cluster.members():
+        with suppress(KeyError, ProcessLookupError):  # it may be ending right now
             cluster.kill(name)
         shutil.rmtree(cluster.state / "members" / name / "data")
 

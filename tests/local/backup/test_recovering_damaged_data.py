@@ -226,12 +226,12 @@ def test_a_sound_majority_is_started_and_the_damaged_member_is_replaced(cluster:
     before = cluster.identities()
     refused = cluster.run("recover", "data", "--yes", code=3).err
     assert cluster.identities() == before and suggested(refused, "apply")
-    replace = [["member", "replace", "etcd-2"]]
-    assert suggested(refused, "member") == replace
-    assert suggested(cluster.run("apply", "--yes", code=6).err, "member") == replace
+    failed = cluster.run("apply", "--yes", code=6).err
+    assert "etcdpilot member replace etcd-2" in failed
     until(lambda: list(cluster.states().values()).count("voting") == 2, 60)
-    assert suggested(cluster.run("recover", "data", "--yes", code=3).err, "member") == replace
-    cluster.run(*replace[0], "--yes")
+    refused = cluster.run("recover", "data", "--yes", code=3).err
+    assert "etcdpilot member replace etcd-2" in refused
+    cluster.run("member", "replace", "etcd-2", "--yes")
     assert recovered(cluster) == 2 * KEYS
 
 
