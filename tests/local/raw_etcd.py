@@ -217,6 +217,8 @@ class RawMember:
         """Send SIGSTOP: connections stay open, but the member does not answer."""
         assert self.process is not None
         self.process.send_signal(signal.SIGSTOP)
+        if self.process.returncode is None:  # its threads go on until one has seen the signal
+            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
         self.paused = True
 
     def go_on(self) -> None:

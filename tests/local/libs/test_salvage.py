@@ -115,7 +115,8 @@ def test_the_printed_restore_command_brings_the_keys_back(folder: Folder) -> Non
         "has no valid meta page. Nothing is lost by that." in said
         and "1 certain, 0 doubtful" in said
     )
-    folder.run(*shlex.split(said.splitlines()[-1])[1:], "--yes", "--yes-i-mean", "local")
+    restore = next(line for line in said.splitlines() if "etcdpilot restore" in line)
+    folder.run(*shlex.split(restore)[1:], "--yes", "--yes-i-mean", "local")
     assert folder.run("kv", "get", "/kept").out.split()[-1] == "1"
 
 
