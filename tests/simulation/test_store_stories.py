@@ -66,3 +66,12 @@ def test_a_killed_restore_without_the_state_is_finished_by_the_same_command(life
     assert life.run(line, killed_at="configure").code == KILLED
     life.must(line)
     assert life.keys() == saved
+
+
+def test_the_state_of_a_lineage_is_taken_over_although_its_manifests_are_unreadable(life):
+    for file in list(life.stores.files.values()):
+        if file.kind == "manifest":
+            life.stores.damage(file, b"")
+    events.other_cluster(life)
+    losses.lose_state(life)
+    assert life.site.ca_key == life.site.cluster.ca_keys[-1]

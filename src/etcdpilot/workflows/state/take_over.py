@@ -84,7 +84,7 @@ async def fetch_state(
     copies = [each for store in stores for each in await stored_copies(store, wanted.name)]
     own: list[Manifest] = []
     if REQUESTED.get() or not trusted:
-        own, foreign = await split_by_lineage(stores, wanted.name, request.backup)
+        own, foreign = await split_by_lineage(stores, wanted.name, request.backup, bool(trusted))
         copies = [(name, copy) for name, copy in copies if not name.startswith(foreign)]
     if not copies:
         raise NoStateCopy(
@@ -158,7 +158,7 @@ def share_again(cluster: SelectedCluster, tell: Callable[[Advice], None]) -> Non
 
 
 async def split_by_lineage(
-    stores: Sequence[SnapshotStore], cluster: str, backup: str
+    stores: Sequence[SnapshotStore], cluster: str, backup: str, has_proof: bool
 ) -> tuple[list[Manifest], tuple[str, ...]]:
     """Return one cluster's backups, and the others' names. The state here may be outdated."""
     manifests: list[Manifest] = []
@@ -169,7 +169,8 @@ async def split_by_lineage(
     if named := [each for each in manifests if each.name.partition("/")[2] in backup]:
         attribution = replace(attribution, requested=timeline_of(named[0]))
     selected = {timeline_of(each) for each in manifests if attribution.selects_backup(each)}
-    attribution.require_one(selected, map(timeline_of, manifests))
+    if not has_proof:  # the hosts also recognize a copy whose manifest is unreadable
+        attribution.require_one(selected, map(timeline_of, manifests))
     foreign = tuple(each.name for each in manifests if timeline_of(each) not in selected)
     return [each for each in manifests if timeline_of(each) in selected], foreign
 
