@@ -75,3 +75,32 @@ def test_the_state_of_a_lineage_is_taken_over_although_its_manifests_are_unreada
     events.other_cluster(life)
     losses.lose_state(life)
     assert life.site.ca_key == life.site.cluster.ca_keys[-1]
+
+
+def test_an_accepted_loss_of_unknown_ownership_leaves_no_mark_in_the_store(life):
+    for file in list(life.stores.files.values()):
+        if file.kind == "manifest":
+            life.stores.damage(file, b"")
+    losses.start_empty(life)
+    events.save(life)
+    assert life.run("backup verify").code == 1
+    life.must("backup verify --repair")
+    life.must("backup verify")
+    assert not list(life.hosts.home.rglob("*.lost"))
+
+
+def test_a_site_that_returns_with_a_state_from_before_a_restore_owns_the_later_backups(life):
+    events.restore(life)
+    events.save(life)
+    *earlier, newest = life.stores.backups(life.site.cluster, *STORES)
+    for store in STORES:
+        first = min((life.hosts.home / store).rglob("*.state"))
+        for file in life.stores.files.values():
+            if (file.kind, file.store) == ("state", store) and not file.name.endswith(first.name):
+                life.stores.damage(file, b"")
+    life.hosts.wipe(life.site)
+    losses.forget_state(life)
+    lineage = life.site.cluster.lineage
+    life.must(f"restore latest --lineage {lineage} --trust-state-copy --yes-i-mean prod")
+    verified = life.run("backup verify -o json").document
+    assert {each.name for each in (*earlier, newest)} <= {each["name"] for each in verified}

@@ -132,6 +132,9 @@ def check_verify(life, stores):
                 has_damage |= not verdict.get("given_up")
             elif item.is_backup and life.site.trusts(item) and life.stores.is_untouched(item):
                 life.require("verify calls a sound backup sound", verdict.get("sound"), place)
+        if not life.has_faults and life.stores.backups(life.site.cluster, store):
+            # An outdated clone saves no state.
+            has_damage |= not life.stores.copies_of_ca_key(life.site.cluster, store)
     if has_damage:
         life.require("verify exits with 1 for a damaged copy", ended.code == 1)
     elif entries and not life.has_faults:

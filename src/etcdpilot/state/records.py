@@ -216,6 +216,10 @@ LAST_BACKUP = Note[LastBackup | None]("last-backup.json", LastBackup, None, if_d
 SAVED_CLUSTER = Note("saved-cluster.json", str, "", if_damaged=None)
 # What is wrong with copies of backups and chains, by their URL.
 DAMAGED_COPIES = Note[Mapping[str, str]]("damaged-copies.json", dict[str, str], {}, if_damaged=None)
+# The URLs of lost backups without a manifest. They may be another cluster's, so they get no mark.
+ACCEPTED_LOSSES = Note[tuple[str, ...]](
+    "accepted-losses.json", tuple[str, ...], (), if_damaged=None
+)
 LAST_COPY = Note[LastCopy | None]("last-copy.json", LastCopy, None, if_damaged=None)
 # Times in seconds since 1970 and the bytes in use, oldest first.
 SIZES = Note[tuple[tuple[float, int], ...]](

@@ -22,7 +22,7 @@ from etcdpilot.planning.commands.retention import kept
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.last_backup import forget_backup, note_damage
 from etcdpilot.state.record_types import file_record
-from etcdpilot.state.records import DAMAGED_COPIES, IDENTITY
+from etcdpilot.state.records import ACCEPTED_LOSSES, DAMAGED_COPIES, IDENTITY
 from etcdpilot.workflows.backup.backups import record_sound
 from etcdpilot.workflows.change.state_in_backups import read_copy
 from etcdpilot.workflows.context.recorded_changes import chains_in
@@ -60,6 +60,7 @@ class StoreCheck:
         if chains and chains[-1].stretches:  # the newest stretch is never pruned
             keep_since = min(keep_since, chains[-1].stretches[-1].last.until)
         copies: list[CheckedCopy] = []
+        accepted = StateFolder(self.root).read(ACCEPTED_LOSSES)
         for store in stored.by_store:
             segments = chains_in(store, cluster, self.root)
             await segments.look()
@@ -69,6 +70,10 @@ class StoreCheck:
             snapshots = [
                 await check_backup(store, stored, name, self.examine, is_named=True)
                 for name in sorted(self._expected(stored, store) | bases)
+            ]
+            snapshots = [
+                replace(each, given_up=True) if each.damaged and each.where in accepted else each
+                for each in snapshots
             ]
             copies += snapshots
             for chain in recorded:
@@ -124,8 +129,12 @@ class StoreCheck:
             return list(copies)
         states = [each for each in copies if each.kind == "state"]  # a new backup replaces them
         copies = [each for each in copies if each not in states]
-        for copy in copies:
-            for name in copy.damaged if copy.needs_repair else ():
+        lost = [each for each in copies if each.needs_repair]
+        unowned = [x.where for x in lost if x.kind == "snapshot" and not stored.manifest(x.name)]
+        if unowned:
+            StateFolder(self.root).amend(ACCEPTED_LOSSES, lambda earlier: (*earlier, *unowned))
+        for copy in lost:
+            for name in () if copy.where in unowned else copy.damaged:
                 assert copy.store is not None
                 with suppress(AlreadyThere):
                     await copy.store.put(name + GIVEN_UP, b"No store has a sound copy.\n")

@@ -11,6 +11,7 @@ from pathlib import Path
 from etcdpilot.backups.catalogue import list_backups
 from etcdpilot.backups.interface import NAME, SnapshotStore
 from etcdpilot.backups.lineage import REQUESTED, Attribution, Lineage, timeline_of
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
@@ -22,7 +23,7 @@ from etcdpilot.observing.generations import read_generations
 from etcdpilot.pki.certificate_parser import chain, key_matches, read_certificate
 from etcdpilot.planning.commands.open_operations import refusal_by
 from etcdpilot.state.controller import begin_generation
-from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.export import import_state
 from etcdpilot.state.lock import locked
 from etcdpilot.state.places import LAST_COPY_FILE, RecordPlaces
@@ -35,6 +36,7 @@ from etcdpilot.state.records import (
     IMPORTING,
     OPERATIONS,
 )
+from etcdpilot.state.restores import note_former
 from etcdpilot.state.sealed_copy import is_signed_copy, open_copy
 from etcdpilot.state.shared_problems import StateFault
 from etcdpilot.state.shared_store import RecordVault
@@ -101,7 +103,20 @@ async def fetch_state(
     with locked(StateFolder(cluster.state), COMMAND, SystemClock().now()) as state:
         then = CLAIM if wanted.abilities.has_shell and not is_site_lost else None
         import_state(state, wanted.name, found, name, tuple(map(str, request.again.words)), then)
+        if is_site_lost and REQUESTED.get():
+            record_later_timelines(state, own)
     return name
+
+
+def record_later_timelines(state: LockedState, manifests: Sequence[Manifest]) -> None:
+    """Add the restores that are newer than the imported copy, so that their backups are not taken
+    for another cluster's."""
+    later = Attribution(Lineage.of(state)).later_timelines(manifests)
+    for manifest in sorted(manifests, key=lambda each: each.taken_at):
+        if timeline_of(manifest) in later and (identity := state.identity()):
+            later.remove(timeline_of(manifest))
+            note_former(state, identity, manifest.taken_at.isoformat())
+            state.write(IDENTITY, replace(identity, cluster_id=as_hex(manifest.cluster_id or 0)))
 
 
 def present_signers(wanted: ClusterSpec, manifests: Sequence[Manifest]) -> tuple[str, ...]:
