@@ -198,3 +198,20 @@ def test_doctor_sees_the_members_although_the_cluster_cannot_be_opened(begin, ca
 def test_sequences_that_lacked_a_move_end_healthy(site, seed):
     run = live(site, draw(seed))
     assert run.ending == HEALTHY, run.transcript
+
+
+@pytest.mark.parametrize("is_stopped", [False, True])
+def test_a_restore_that_has_started_is_not_repeated_in_another_directory(begin, is_stopped):
+    user = begin()
+    interrupt(user, "restore latest", "enable etcd")
+    with user.site.editing() as document:
+        document.setdefault("hosts", {}).setdefault("paths", {})["data"] = "/srv/etcd0"
+    if is_stopped:
+        for number in range(3):
+            fault(user, "stop", number)
+        refused = user.type("restore")
+        assert refused.code == 3 and "paths.data" in refused.text
+        with user.site.editing() as document:
+            del document["hosts"]["paths"]
+    assert "unpack" not in must(user, "restore")
+    settle(user)

@@ -26,6 +26,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
@@ -255,6 +256,7 @@ def refused(inputs: RestoreInput) -> Iterator[Refusal]:
     yield from outdated_recovery_refusals(inputs)
     yield from running_member_refusals(inputs)
     yield from data_of_others(inputs)
+    yield from changed_place_refusals(inputs)
     yield from snapshot_refusals(inputs)
     yield from given_refusals(inputs)
 
@@ -319,6 +321,29 @@ def data_of_others(inputs: RestoreInput) -> Iterator[Refusal]:
             and host.data.cluster_id not in known
         ):
             yield of_somebody(inputs.wanted, inputs.wanted.member(name), host)
+
+
+def changed_place_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
+    """Refuse another data directory for a member that may have started with the restored data."""
+    platform = platform_of(inputs.wanted)
+    for member, host in inputs.observed.with_hosts(inputs.wanted.members):
+        if isinstance(host.marker, Known) and not inputs.restore.started:
+            is_configured = host.marker.value.cluster_id == inputs.restore.cluster_id
+            place = platform.present_data_place(member, host)
+            if is_configured and place not in ("", platform.data_place(member)):
+                yield Refusal(
+                    f"The unfinished restore has given {member.name} the data directory {place}.",
+                    "Restoring into another one would lose what was written since then.",
+                    Remedy(
+                        f"Set paths.data back to {place}, and change it after this:",
+                        Command.recorded(inputs.restore.verb).option(
+                            "--lost", *inputs.restore.lost
+                        ),
+                        edits=[SpecEdit("hosts.paths.data", place, is_guess=True)],
+                    ),
+                    "I7",
+                    facts={"present": {"paths.data": place}},
+                )
 
 
 def snapshot_refusals(inputs: RestoreInput) -> Iterator[Refusal]:

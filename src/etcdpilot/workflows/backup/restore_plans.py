@@ -41,6 +41,7 @@ from etcdpilot.observing.restore_source import (
     require_unchanged,
 )
 from etcdpilot.observing.starts.failed_starts import damage_of
+from etcdpilot.planning.checks.data import moved_data
 from etcdpilot.planning.commands.recover_quorum import (
     find_survivors,
     quorum_refusals,
@@ -143,7 +144,8 @@ async def assume_started_if_changed(context: ClusterContext) -> None:
     answering = {as_hex(status.cluster_id) for status in inputs.observed.etcd.answers.values()}
     own = set(dict(restore.member_ids).values())
     has_lost_host = bool(inputs.observed.unreachable.keys() & restore.members)
-    has_changed = listed and (listed != own or has_lost_host)
+    has_other_place = bool(moved_data(inputs.wanted, inputs.observed))
+    has_changed = listed and (listed != own or has_lost_host or has_other_place)
     if any(stored - own) or (answering == {restore.cluster_id} and has_changed):
         started = OpenOperation.of_restore(restore.moved_on())
         updated = (started if each.restore else each for each in context.state.operations())
