@@ -74,14 +74,17 @@ def test_a_damaged_database_without_a_published_port_is_repaired_over_ssh(site):
 def test_a_database_full_of_history_is_healed_and_one_full_of_keys_gets_a_diff(site):
     site.compose(CLOSED, "etcd")
     fill_up(site, "same")
+    repair = "repair --yes --delete-history"
+    assert repair in site.pilot("repair --yes", code=3).stderr
+    site.run("docker exec etcd etcdctl get same --rev 2")
     site.run(
-        "etcdpilot repair --yes >said & for _ in $(seq 3000); do grep -q 1/ said && break; sleep 0.02; done; kill -9 $!"
+        f"etcdpilot {repair} >said & for _ in $(seq 3000); do grep -q 1/ said && break; sleep 0.02; done; kill -9 $!"
     )
-    site.pilot("repair --yes")
+    site.pilot(repair)
     down_and_up(site, "etcd")
     site.run("docker exec etcd etcdctl put works again")
     fill_up(site, "other$n")
-    assert "+       - ETCD_QUOTA_BACKEND_BYTES=" in site.pilot("repair --yes", code=1).stderr
+    assert "+       - ETCD_QUOTA_BACKEND_BYTES=" in site.pilot(repair, code=1).stderr
     assert site.host.read(f"{APP}/docker-compose.yml") == CLOSED.strip()
 
 

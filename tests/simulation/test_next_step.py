@@ -72,9 +72,12 @@ def test_a_member_is_replaced_whose_pod_is_being_evicted_from_a_silent_node(begi
 
 
 def test_repair_asks_before_it_deletes_the_whole_history(begin):
-    error = repair(broken(begin(), "fill")).error
+    user = broken(begin(), "fill")
+    error = repair(user).error
     assert error["facts"]["topic"] == "consent"
-    assert error["commands"][0]["line"] == "etcdpilot recover nospace --keep-history 0"
+    assert error["commands"][0]["line"].endswith("--yes --delete-history")
+    assert user.type("repair --yes --delete-history").code == 0, user.transcript[-1]
+    assert not user.world.leader.store.is_full
 
 
 @only_long

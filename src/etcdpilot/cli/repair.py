@@ -23,6 +23,7 @@ PATH = click.Path(exists=True, resolve_path=True)
 @click.option("--rebuild", is_flag=True, help="Allow a new cluster from the data that is left.")
 @click.option("--accept-data-loss", is_flag=True, help="Allow a repair that loses writes.")
 @click.option("--accept-guess", is_flag=True, help="Allow corrections that are only likely.")
+@click.option("--delete-history", is_flag=True, help="Allow compacting all old revisions.")
 @click.option("--new-ca", is_flag=True, help="Allow a new CA. Clients then need new certificates.")
 @click.option("--backup", type=PATH, help="If data is lost, take the keys from this backup.")
 @click.option(

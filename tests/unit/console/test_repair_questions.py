@@ -8,12 +8,14 @@ from etcdpilot.model.edits import EditTarget, FileEdit, Rejoin
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.next_step import Question, Repair, Topic
+from etcdpilot.workflows.repair.candidates import question_about_history
 from etcdpilot.workflows.repair.external import question_about_guess
 
 TARGET = EditTarget("a", "", "etcd.service")
 AGAIN = Command("repair --yes")
 EVERY_OPTION = {("--lost", "a"), ("--lost", "b"), ("--member", "a"), ("--member", "b")}
 EVERY_OPTION |= {("--rebuild",), ("--accept-data-loss",), ("--accept-guess",), ("--new-ca",)}
+EVERY_OPTION |= {("--delete-history",)}
 
 
 def fault(*edits):
@@ -36,6 +38,7 @@ def about(topic, words):
         (about(Topic.DATA_LOSS, "recover data"), "--rebuild"),
         (about(Topic.DATA_LOSS, "recover data --accept-data-loss"), "--accept-data-loss"),
         (about(Topic.STATE, "pki rescue --new-ca"), "--new-ca"),
+        (question_about_history(fault()), "--delete-history"),
         (question_about_guess(fault(Rejoin(TARGET, True))), "--accept-data-loss"),
         (question_about_guess(fault(FileEdit(TARGET, "/f", "x", "y", True))), "--accept-guess"),
     ],

@@ -32,6 +32,8 @@ def options_for(question: Question, answer: Repair | ManualTask) -> list[Option]
         options += [("--member", name) for name in command.values_of("--member")]
     if "--new-ca" in command.words:
         options.append(("--new-ca",))
+    if "--keep-history" in command.words:
+        options.append(("--delete-history",))
     if command.verb in RECOVERIES:
         options = options or [("--rebuild",)]
     elif command.verb == "restore" or question.topic is Topic.DATA_LOSS:

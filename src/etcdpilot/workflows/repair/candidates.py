@@ -23,7 +23,7 @@ from etcdpilot.model.next_step import (
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.reports.certificate_rows import is_blocking
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.reports.room import COMPACT_ALL
+from etcdpilot.model.reports.room import COMPACT_ALL, DELETE_HISTORY
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import MemberState
@@ -216,8 +216,7 @@ class Situation:
             return Question(cause, Topic.DATA_LOSS, text, (repair,))
         is_waiver = any(str(word).startswith("--allow-") for word in command.words)
         if "--keep-history" in command.words:
-            text = "May the history of the keys be deleted? Their present values stay."
-            return Question(cause, Topic.CONSENT, text, (repair,))
+            return question_about_history(cause)
         if edits or is_waiver or command.verb in ("member remove", "pki rotate-ca", *RESTORES):
             text = "No smaller repair is possible now. Do you accept this one?"
             return Question(cause, Topic.CONSENT, text, (repair,))
@@ -237,6 +236,11 @@ class Situation:
             remedy = Remedy("Yes, and there is no other host:", remove)
             answers.append(Repair(step.cause, remedy, remove))
         return Question(step.cause, Topic.LOST_HOST, text, tuple(answers))
+
+
+def question_about_history(cause: Finding) -> Question:
+    text = "May the history of the keys be deleted? Their present values stay."
+    return Question(cause, Topic.CONSENT, text, (Repair(cause, DELETE_HISTORY, COMPACT_ALL),))
 
 
 def damaged_leaving(inputs: PlanningInput) -> Iterator[str]:

@@ -19,12 +19,12 @@ from etcdpilot.model.next_step import ManualTask, NextStep, Question, Repair, To
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.certificate_rows import is_blocking
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.reports.room import COMPACT_ALL, DELETE_HISTORY
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
 from etcdpilot.workflows.commands.table import open_change
 from etcdpilot.workflows.context.cluster_context import open_external
 from etcdpilot.workflows.members.in_place import preview_correction, unfinished_edits
+from etcdpilot.workflows.repair.candidates import question_about_history
 from etcdpilot.workflows.repair.containers import FULL, SEPARATE, larger_quota, rebuild_of
 
 REPAIR = Command(
@@ -106,11 +106,8 @@ def candidates(
         for command in Remedy(fault.remedy).commands[:1]:
             if command.verb in BY_API and not command.placeholders:
                 yield Repair(fault, Remedy("Repair it through etcd's API:", command), command)
-            if in_containers and fault.rule in FULL:
-                yield Repair(fault, DELETE_HISTORY, COMPACT_ALL)
-            elif command.verb == COMPACT_ALL.verb:
-                answer = Repair(fault, DELETE_HISTORY, COMPACT_ALL)
-                yield Question(fault, Topic.CONSENT, "May the history be deleted?", (answer,))
+        if fault.rule in FULL:
+            yield question_about_history(fault)
     if rebuild_of(config.installed) and needs_rebuild(diagnosis, faults):
         yield Repair(faults[0], Remedy("Rebuild it from the data that is left:", REPAIR), REPAIR)
     if has_hosts and not in_containers and needs_adoption(diagnosis, faults):
