@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 from functools import wraps
+from itertools import takewhile
 from typing import ClassVar, Concatenate, ParamSpec, TypeVar
 
 from etcdpilot.libs.values import dataclass
@@ -242,7 +243,8 @@ class Manager:
         if not self.owns_members:
             return advice
         steps = Remedy(advice).expanding(self.steps_for)
-        has_caveat = (self.notice,) in Remedy(advice).lines()
+        before_stop = takewhile(lambda line: self.stop not in line, Remedy(advice).lines())
+        has_caveat = (self.notice,) in before_stop
         if self.stop in Remedy(advice).commands and not has_caveat:
             return self.with_caveat(steps)
         return steps
