@@ -43,7 +43,7 @@ from etcdpilot.model.steps.member_steps import (
     StartLearner,
     UpdateMember,
 )
-from etcdpilot.model.steps.move_in_steps import CopyTokenKey, RetireOldPod, SwitchService
+from etcdpilot.model.steps.move_in_steps import CopyTokenKey, RetireOldPod, SwitchService, TryAlias
 from etcdpilot.model.steps.node_steps import RenewOnNodes, StartControlPlane, StopControlPlane
 from etcdpilot.model.steps.release_steps import (
     CancelDowngrade,
@@ -252,7 +252,7 @@ class SimulatedCluster(SimulatedMembers):
                 pass
             case StopControlPlane() | StartControlPlane() | RenewOnNodes():
                 raise AssertionError("static pods are not simulated")
-            case CopyTokenKey() | SwitchService() | RetireOldPod():
+            case TryAlias() | CopyTokenKey() | SwitchService() | RetireOldPod():
                 raise AssertionError("charts are not simulated")
             case _:
                 self.users = users_after(step, self.users)

@@ -9,11 +9,13 @@ from etcdpilot.applying import members
 from etcdpilot.applying.context import StepContext
 from etcdpilot.drivers.pod_facts import is_on_silent_node, is_ready
 from etcdpilot.hosts.cluster_hosts import kube_of
-from etcdpilot.kube.interface import ENDPOINT_SLICE, POD, SECRET, SERVICE, STATEFUL_SET, KubeObject
-from etcdpilot.kube.objects import items, part, selector_text, target_of
+from etcdpilot.kube import interface as kinds
+from etcdpilot.kube.interface import KubeKind, KubeObject
+from etcdpilot.kube.objects import items, name_of, part, selector_text, target_of
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed, StalePlanError
 from etcdpilot.model.spec.pods import CLIENT_PORT, CLUSTER_LABEL, client_service
+from etcdpilot.model.state.old_chart import KEEP_NAMES
 from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.move_in_steps import (
@@ -21,12 +23,15 @@ from etcdpilot.model.steps.move_in_steps import (
     MoveInStep,
     RetireOldPod,
     SwitchService,
+    TryAlias,
 )
 from etcdpilot.observing.clock import until
 from etcdpilot.observing.pods.old_charts import client_port, read_stateful_set, settings_of
+from etcdpilot.observing.pods.pod_groups import etcd_container
 from etcdpilot.rendering import pods
 
 PATIENCE = 180.0
+TRIAL = "etcdpilot-trial"
 PAUSE = 0.3
 WHY = "Find out why, then run the same command again:"
 SPREADING_SECONDS = 2.0  # until kube-proxy on every node, and DNS, know a change
@@ -39,7 +44,9 @@ class ChartChanges:
         self.api, self.namespace = kube_of(self.pods), self.pods.namespace
 
     async def carry_out(self, step: MoveInStep) -> None:
-        if isinstance(step, CopyTokenKey):
+        if isinstance(step, TryAlias):
+            await self.try_alias(step)
+        elif isinstance(step, CopyTokenKey):
             await self.copy_key(step)
         elif isinstance(step, SwitchService):
             await self.switch(step)
@@ -50,19 +57,47 @@ class ChartChanges:
         if self.context.hosts.before_change is not None:
             await self.context.hosts.before_change()
 
+    async def existing(self, kind: KubeKind, name: str) -> KubeObject:
+        if found := await self.api.get(kind, self.namespace, name):
+            return found
+        what = f"{kind.name.lower()}/{name} was deleted meanwhile."
+        raise StalePlanError(what, remedy="Run the same command again.")
+
+    async def try_alias(self, step: TryAlias) -> None:
+        """Give an old pod a second name. At a closed port, etcdctl prints the name's address."""
+        pod = await self.existing(kinds.POD, f"{step.stateful_set}-0")
+        headless, address = pod["spec"]["subdomain"], pod["status"]["podIP"]
+        container = (etcd_container(pod) or {}).get("name", "")
+        endpoint = f"--endpoints={TRIAL}.{headless}.{self.namespace}.svc:1"
+        lookup = ("etcdctl", endpoint, "--command-timeout=2s", "endpoint", "status")
+
+        async def unresolved() -> str:
+            await self.context.clock.sleep(SPREADING_SECONDS)
+            done = await self.api.exec(self.namespace, name_of(pod), lookup, container=container)
+            is_dialled = f"{address}:1:".encode() in done.stderr.replace(b"]", b"")
+            return "" if is_dialled else "waiting for DNS"
+
+        what = f"etcdctl in pod/{name_of(pod)} does not resolve a name from an EndpointSlice, as with kube-dns."
+        advice = "Make all clients use a Service instead of the pods' names. Confirm that, then run this again:"
+        annotate = self.pods.kubectl("annotate --overwrite statefulset/{}", step.stateful_set)
+        remedy = Remedy(advice, annotate.plus("{}=false", KEEP_NAMES))
+        alias = await self.add_alias(TRIAL, headless, address, pod)
+        try:
+            await self.wait(unresolved, HostFailed(name_of(pod), what, remedy=remedy))
+        finally:
+            await self.api.delete(kinds.ENDPOINT_SLICE, self.namespace, name_of(alias))
+
     async def copy_key(self, step: CopyTokenKey) -> None:
-        source = await self.api.get(SECRET, self.namespace, step.source)
-        there = await self.api.get(SECRET, self.namespace, step.target)
+        source = await self.existing(kinds.SECRET, step.source)
+        there = await self.api.get(kinds.SECRET, self.namespace, step.target)
         if there and part(there, "metadata", "labels").get(CLUSTER_LABEL) != self.wanted.name:
             raise HostFailed(
                 step.target,
                 f"secret/{step.target} exists, and does not belong to {self.wanted.name}.",
                 remedy="Rename that Secret. Then run the same command again.",
             )
-        if source is None:
-            raise gone(f"secret/{step.source}")
         await self.confirm_lock()
-        copy = pods.head(self.wanted, SECRET.name, step.target)
+        copy = pods.head(self.wanted, kinds.SECRET.name, step.target)
         await self.api.apply(copy | {"data": source["data"]})
 
     async def switch(self, step: SwitchService) -> None:
@@ -70,9 +105,7 @@ class ChartChanges:
         await self.until_ready()
         stateful_set = await read_stateful_set(self.api, self.namespace, step.stateful_set)
         old = settings_of(self.api, stateful_set)
-        service = await self.api.get(SERVICE, self.namespace, step.service)
-        if service is None:
-            raise gone(f"service/{step.service}")
+        service = await self.existing(kinds.SERVICE, step.service)
         service["spec"]["selector"] = pods.voters_of(self.wanted.name)
         for port in items(service, "spec", "ports"):
             if target_of(port, old.pod) == client_port(old):
@@ -84,7 +117,7 @@ class ChartChanges:
         selector = selector_text({"matchLabels": pods.voters_of(self.wanted.name)})
 
         async def unready() -> str:
-            found = await self.api.list(POD, self.namespace, labels=selector)
+            found = await self.api.list(kinds.POD, self.namespace, labels=selector)
             is_whole = sum(map(is_ready, found)) >= len(self.wanted.members)
             return "" if is_whole else "waiting until the pods of all new members are ready"
 
@@ -110,7 +143,8 @@ class ChartChanges:
     async def stop(self, step: RetireOldPod) -> None:
         await self.until_ready()
         if step.headless:
-            await self.keep_name(step)
+            service = await self.existing(kinds.SERVICE, client_service(self.wanted.name))
+            await self.add_alias(step.pod, step.headless, service["spec"]["clusterIP"], service)
         await self.context.clock.sleep(SPREADING_SECONDS)
         found = await read_stateful_set(self.api, self.namespace, step.stateful_set)
         if found["spec"]["replicas"] > step.ordinal + 1:
@@ -121,7 +155,7 @@ class ChartChanges:
             spec["persistentVolumeClaimRetentionPolicy"] = kept
         await self.confirm_lock()
         change = {"metadata": {"uid": found["metadata"]["uid"]}, "spec": spec}
-        await self.api.patch(STATEFUL_SET, self.namespace, step.stateful_set, change)
+        await self.api.patch(kinds.STATEFUL_SET, self.namespace, step.stateful_set, change)
         await self.until_gone(step)
 
     async def until_gone(self, step: RetireOldPod) -> None:
@@ -131,7 +165,7 @@ class ChartChanges:
             found = await read_stateful_set(self.api, self.namespace, step.stateful_set)
             if found["spec"]["replicas"] > step.ordinal:
                 raise self.scaled_up(step)
-            pod = await self.api.get(POD, self.namespace, step.pod)
+            pod = await self.api.get(kinds.POD, self.namespace, step.pod)
             is_gone = pod is None or is_on_silent_node(pod)
             return "" if is_gone else f"waiting until pod/{step.pod} has ended"
 
@@ -146,30 +180,21 @@ class ChartChanges:
             remedy="Suspend what manages it, such as Argo CD or Flux. Then run the same command again.",
         )
 
-    async def keep_name(self, step: RetireOldPod) -> None:
-        """Some clients name each pod. DNS answers from all EndpointSlices of a Service, so one of
-        ours gives the name the address of our Service, which stays when pods move."""
-        name = client_service(self.wanted.name)
-        service = await self.api.get(SERVICE, self.namespace, name)
-        if service is None:
-            raise gone(f"service/{name}")
-        address, kind = service["spec"]["clusterIP"], ENDPOINT_SLICE
-        alias = pods.head(self.wanted, kind.name, f"{step.pod}-{name}", api=kind.api_version)
+    async def add_alias(self, host: str, headless: str, ip: str, owner: KubeObject) -> KubeObject:
+        """Some clients name each pod. CoreDNS answers from all EndpointSlices of a Service, so one
+        of ours can give such a name the address of its `owner`."""
+        name, kind = name_of(owner), kinds.ENDPOINT_SLICE
+        alias = pods.head(self.wanted, kind.name, f"{host}-{name}", api=kind.api_version)
         alias["metadata"]["labels"] |= {
-            "kubernetes.io/service-name": step.headless,
+            "kubernetes.io/service-name": headless,
             "endpointslice.kubernetes.io/managed-by": "etcdpilot",
         }
-        owner = {"apiVersion": "v1", "kind": SERVICE.name, "name": name}
-        alias["metadata"]["ownerReferences"] = [owner | {"uid": service["metadata"]["uid"]}]
-        endpoint = {"addresses": [address], "hostname": step.pod, "conditions": {"ready": True}}
+        reference = {"apiVersion": "v1", "kind": owner["kind"], "name": name}
+        alias["metadata"]["ownerReferences"] = [reference | {"uid": owner["metadata"]["uid"]}]
         alias |= {
-            "addressType": f"IPv{ipaddress.ip_address(address).version}",
-            "endpoints": [endpoint],
+            "addressType": f"IPv{ipaddress.ip_address(ip).version}",
+            "endpoints": [{"addresses": [ip], "hostname": host, "conditions": {"ready": True}}],
             "ports": [{"name": "client", "port": CLIENT_PORT}],
         }
         await self.confirm_lock()
-        await self.api.apply(alias)
-
-
-def gone(what: str) -> StalePlanError:
-    return StalePlanError(f"{what} was deleted meanwhile.", remedy="Run the same command again.")
+        return await self.api.apply(alias)

@@ -49,7 +49,7 @@ from etcdpilot.model.steps.member_steps import (
     StartLearner,
     UpdateMember,
 )
-from etcdpilot.model.steps.move_in_steps import CopyTokenKey, RetireOldPod, SwitchService
+from etcdpilot.model.steps.move_in_steps import CopyTokenKey, RetireOldPod, SwitchService, TryAlias
 from etcdpilot.model.steps.node_steps import RenewOnNodes, StartControlPlane, StopControlPlane
 from etcdpilot.model.steps.release_steps import (
     CancelDowngrade,
@@ -211,7 +211,7 @@ class StepExecutor(StepContext):
                 from etcdpilot.applying.nodes import change_nodes
 
                 return change_nodes(step, self)
-            case CopyTokenKey() | SwitchService() | RetireOldPod():
+            case TryAlias() | CopyTokenKey() | SwitchService() | RetireOldPod():
                 from etcdpilot.applying.chart_migration import ChartChanges
 
                 return ChartChanges(self).carry_out(step)

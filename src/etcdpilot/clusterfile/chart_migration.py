@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import Any
 
 import yaml
 
@@ -17,9 +16,11 @@ from etcdpilot.kube.interface import KubeObject
 from etcdpilot.kube.objects import items, part
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.selection import PodsAsked
+from etcdpilot.rendering.pods import filled
 
 # They name files, addresses or the first start of the old pods.
 NOT_TAKEN = re.compile(r"-(file|dir|urls|outputs)$|^(discovery|initial-cluster|force-new|peer-)")
+DOMAIN = re.compile(r"\.svc\.([a-z0-9.-]+?)\.?:")
 HEAD = """\
 {schema}
 # Written from what was found in statefulset/{name}. You can edit it before the first step.
@@ -51,25 +52,28 @@ def moving_in_file(
         for side in ("requests", "limits")
         if (amounts := part(container, "resources", side))
     }
+    domain = DOMAIN.search(options.get("initial-advertise-peer-urls", ""))
     kubernetes = {
         "namespace": asked.namespace,
         "context": asked.context,
         "kubeconfig": asked.kubeconfig,
         "image": image,
         "pull-secrets": [each["name"] for each in items(pod, "imagePullSecrets")],
-        "storage": given(storage),
+        "storage": filled(storage),
         "resources": resources,
         "node-selector": pod.get("nodeSelector"),
         "tolerations": pod.get("tolerations"),
         "priority-class": pod.get("priorityClassName"),
         "one-per-node": None if len(set(nodes)) >= count else False,
+        "run-as": user_of(pod, container),
+        "cluster-domain": domain and domain[1],
     }
     secrets = {"server": f"{name}-server", "peer": f"{name}-peer", "operator": f"{name}-root"}
     document = {
         "name": name,
         "etcd": {"version": str(version), "options": taken_options(options, version)},
         "tls": {"secrets": secrets} if encrypted else {"mode": "off"},
-        "hosts": {"kind": "kubernetes", "kubernetes": given(kubernetes)},
+        "hosts": {"kind": "kubernetes", "kubernetes": filled(kubernetes)},
         "members": count,
     }
     body = yaml.safe_dump(document, sort_keys=False, width=1000)
@@ -78,8 +82,12 @@ def moving_in_file(
     return text
 
 
-def given(section: Mapping[str, Any]) -> dict[str, Any]:
-    return {key: value for key, value in section.items() if value or value is False}
+def user_of(template: KubeObject, running: KubeObject) -> int | str | None:
+    """A user that only the `running` container has was assigned, as OpenShift does it."""
+    planned = next((x for x in items(template, "containers") if x["name"] == running["name"]), {})
+    fixed = part(template, "securityContext") | part(planned, "securityContext")
+    assigned = "auto" if part(running, "securityContext").get("runAsUser") else None
+    return fixed.get("runAsUser") or assigned
 
 
 def taken_options(options: Mapping[str, str], version: Version) -> dict[str, str]:

@@ -216,6 +216,16 @@ class KubeApi:
             return False
         return True
 
+    async def allows(self, namespace: str, verb: str, resource: str) -> bool:
+        """Ask whether the user has this right. `resource` is PLURAL[.GROUP][/PART]."""
+        whole, _, part = resource.partition("/")
+        plural, _, group = whole.partition(".")
+        subject = {"namespace": namespace, "group": group, "resource": plural, "subresource": part}
+        review = {"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview"}
+        spec = {"resourceAttributes": subject | {"verb": verb}}
+        answer = await self.create({**review, "metadata": {}, "spec": spec})
+        return bool(answer["status"]["allowed"])
+
     def watch(
         self, kind: KubeKind, namespace: str, *, labels: str = "", fields: str = ""
     ) -> AsyncIterator[KubeChange]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from tests.kubernetes.pods import charts
 from tests.outside_ca import OutsideCa
 
 LOGIN = f"root:{charts.PASSWORD}"
+SLICES = "endpointslices.discovery.k8s.io"
 
 
 def install(namespace: Namespace, replicas: int, chart: str = "10.7.3") -> tuple[str, ...]:
@@ -26,6 +28,15 @@ def install(namespace: Namespace, replicas: int, chart: str = "10.7.3") -> tuple
     charts.enable_auth(namespace, "etcd-0")
     image = namespace.playground.etcd_image("3.5").rpartition(":")[0]
     return ("migrate", "--pods", f"{namespace.name}/etcd", "--image", image, "--yes")
+
+
+def kubeconfig_of_editor(namespace: Namespace) -> str:
+    """The built-in role `edit` allows all that a move needs, except EndpointSlices."""
+    namespace.kubectl("create", "rolebinding", "edit", "--clusterrole=edit", "--user=editor")
+    config = json.loads(namespace.kubectl("config", "view", "--raw", "-o", "json"))
+    config["users"][0]["user"]["as"] = "editor"
+    (namespace.laptop.folder / "editor").write_text(json.dumps(config))
+    return "editor"
 
 
 def service_of(namespace: Namespace) -> str:
@@ -55,8 +66,16 @@ def require_moved(namespace: Namespace, replicas: int) -> None:
 @pytest.mark.timeout(600)
 def test_a_single_member_moves_in_although_the_first_run_is_killed(namespace: Namespace) -> None:
     command, laptop = install(namespace, 1), namespace.laptop
+    command += ("--kubeconfig", kubeconfig_of_editor(namespace))
+    assert f"create {SLICES}" in " ".join(laptop.run(*command, code=5).stderr.split())
+    assert namespace.get("secret", "prod-state") is None
+    namespace.kubectl("create", "role", "a", "--verb=create,patch,delete", f"--resource={SLICES}")
+    namespace.kubectl("create", "rolebinding", "a", "--role=a", "--user=editor")
+
     with namespace.writer([service_of(namespace)], login=LOGIN):
-        assert laptop.run_and_kill("after:13", *command).returncode < 0
+        killed = laptop.run_and_kill("after:14", *command)
+        assert killed.returncode < 0, killed.stdout + killed.stderr
+        assert "1. check that DNS" in killed.stdout
         assert f"migrate --pods {namespace.name}/etcd" in laptop.apply(code=3)
         assert "takeover of prod is not finished" in laptop.run("doctor", code=1).stdout
         laptop.run(*command, timeout=400)
@@ -81,7 +100,7 @@ def test_the_move_is_finished_although_each_run_is_killed(namespace: Namespace) 
     """In turns, after a step that is not recorded yet, and within the next one."""
     command, laptop = install(namespace, 3), namespace.laptop
     with namespace.writer([service_of(namespace)], login=LOGIN):
-        laptop.run_and_kill("after:9", *command)  # until a member is added, each run begins anew
+        laptop.run_and_kill("after:10", *command)  # each run begins anew until a member is added
         for run in range(40):
             done = laptop.run_and_kill("after:1+2.3" if run % 2 else "before:2", *command)
             assert done.returncode <= 0, done.stdout + done.stderr
@@ -155,7 +174,7 @@ def test_a_chart_with_tls_moves_in_with_the_certificates_that_the_refusal_asks_f
     issue(namespace, ca, "prod-server", "server", *server)
     issue(namespace, ca, "client", "root")
     with namespace.writer([f"https://etcd.{domain}:2379"], secret="client"):
-        killed = laptop.run_and_kill("after:7", *command)
+        killed = laptop.run_and_kill("after:8", *command)
         assert killed.returncode < 0, killed.stdout + killed.stderr
         done = laptop.run(*command, timeout=900, code=None)
         print(done.stdout, done.stderr, flush=True)

@@ -19,10 +19,9 @@ from etcdpilot.observing.installed.installations import find_etcds
 from etcdpilot.observing.pods.old_charts import look_at_chart, synced_by
 from etcdpilot.observing.pods.pod_volumes import member_volumes
 from etcdpilot.workflows.members.external_members import with_comparison
-from tests.kubernetes.pods import charts
-from tests.unit.observing.sample_pods import Stored, settings
+from tests.unit.observing.sample_pods import settings
 from tests.unit.observing.sample_services import RANCHER, service
-from tests.unit.planning.chart_inputs import halfway, planned
+from tests.unit.planning.chart_inputs import InstalledChart, halfway, planned
 from tests.unit.pod_evidence import CRASHED, failing
 from tests.unit.rancher_servers import Server, follow
 
@@ -42,6 +41,7 @@ def all_steps(manager):
                 steps(("m2",) if name == "rejoining" else "m2") if callable(steps) else steps,
             )
     yield "of a rule", manager.corrected(Remedy(manager.stop, manager.resume))
+    yield "around a salvage", manager.corrected(Remedy(manager.stop, manager.after_repair))
 
 
 @pytest.mark.parametrize("manager", [K3s(), Rke2(), K0s(), CHART], ids=lambda each: each.name)
@@ -136,28 +136,6 @@ def test_a_plan_for_a_pod_without_a_script_warns_of_a_separate_history(tmp_path)
     warned = with_comparison(plan, replace(CHART, joins_itself=False), "m2")
     assert "backup show m2.db" in str(warned.warnings[-1])
     assert with_comparison(plan, PLAIN, "m2") == plan
-
-
-class InstalledChart(Stored):
-    """A release of Bitnami's chart, and the ConfigMap of a client with this endpoint."""
-
-    def __init__(self, release, endpoint, annotations):
-        container = {"env": [{"name": "ETCD_ON_K8S", "value": "yes"}]}
-        self.stateful_set = charts.stateful_set("etcd", {"app": "a"}, 3, container, [])
-        labels = {"helm.sh/chart": f"etcd-{release}"}
-        self.stateful_set["metadata"].update(
-            namespace="apps", labels=labels, annotations=annotations
-        )
-        self.others = [
-            charts.service("etcd-headless", {"app": "a"}, headless=True),
-            charts.document("ConfigMap", "client", data={"endpoint": endpoint}),
-        ]
-
-    async def get(self, kind, namespace, name):
-        return self.stateful_set
-
-    async def list(self, kind, namespace):
-        return [each for each in self.others if each["kind"] == kind.name]
 
 
 @pytest.mark.parametrize(

@@ -15,11 +15,35 @@ from etcdpilot.model.state.old_chart import OldChart
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.planning.commands.chart_migration import move_in_plan
 from etcdpilot.workflows.context.cluster_file import interpret
+from tests.kubernetes.pods import charts
 from tests.unit.clusters import planning_input
 from tests.unit.doctor_evidence import CLUSTER_ID, status
+from tests.unit.observing.sample_pods import Stored
 
 RELEASE = Version(3, 5, 35)
 CHART = OldChart("etcd", 3, ("etcd",), "etcd-headless")
+
+
+class InstalledChart(Stored):
+    """A release of Bitnami's chart, and the ConfigMap of a client with this endpoint."""
+
+    def __init__(self, release, endpoint, annotations):
+        container = {"env": [{"name": "ETCD_ON_K8S", "value": "yes"}]}
+        self.stateful_set = charts.stateful_set("etcd", {"app": "a"}, 3, container, [])
+        labels = {"helm.sh/chart": f"etcd-{release}"}
+        self.stateful_set["metadata"].update(
+            namespace="apps", labels=labels, annotations=annotations
+        )
+        self.others = [
+            charts.service("etcd-headless", {"app": "a"}, headless=True),
+            charts.document("ConfigMap", "client", data={"endpoint": endpoint}),
+        ]
+
+    async def get(self, kind, namespace, name):
+        return self.stateful_set
+
+    async def list(self, kind, namespace):
+        return [each for each in self.others if each["kind"] == kind.name]
 
 
 def file_for(nodes=("a", "b", "c"), container=None, template=None, **options) -> str:

@@ -29,6 +29,9 @@ class OldChart:
     synced_by: str = ""  # a program that would undo changes
     hook_needs_names: bool = False  # the names of its pods are given up, to keep its hook away
     naming_pods: tuple[str, ...] = ()  # objects of clients that would then be cut off
+    dropped: tuple[str, ...] = ()  # settings of its pods that the new ones lack
+    policies: tuple[str, ...] = ()
+    jobs: tuple[str, ...] = ()
 
     def pod(self, ordinal: int) -> str:
         return f"{self.name}-{ordinal}"

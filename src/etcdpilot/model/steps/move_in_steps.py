@@ -8,6 +8,18 @@ from etcdpilot.model.steps.step_facts import KeepsMembership, StepFacts, Trait, 
 
 
 @dataclass(frozen=True, slots=True)
+class TryAlias(KeepsMembership):
+    stateful_set: str
+
+    traits = Trait.HARMLESS
+    signs = False
+    hosts = ()
+
+    def __str__(self) -> str:
+        return "check that DNS can lead the names of the old pods to the new members"
+
+
+@dataclass(frozen=True, slots=True)
 class CopyTokenKey(KeepsMembership):
     """Old and new members then accept each other's tokens. The copy outlives the chart."""
 
@@ -70,4 +82,4 @@ class RetireOldPod(StepFacts):
         return f"stop pod/{self.pod}{removal}; its volume stays"
 
 
-MoveInStep = CopyTokenKey | SwitchService | RetireOldPod
+MoveInStep = TryAlias | CopyTokenKey | SwitchService | RetireOldPod

@@ -6,13 +6,15 @@ import posixpath
 import re
 
 from etcdpilot.etcd.endpoints import DEFAULT_PORT
+from etcdpilot.kube import interface as kinds
 from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.interface import CONFIG_MAP, POD, SECRET, SERVICE, STATEFUL_SET, KubeObject
+from etcdpilot.kube.interface import KubeObject
 from etcdpilot.kube.objects import items, name_of, part, selects, selects_pods, target_of
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.pods import CLUSTER_LABEL
 from etcdpilot.model.state.old_chart import KEEP_NAMES, OldChart
+from etcdpilot.observing.pods.chart_settings import CRON_JOB, dropped_settings, limits, names_of
 from etcdpilot.observing.pods.pod_access import endpoints_in
 from etcdpilot.observing.pods.pod_groups import planned_pod
 from etcdpilot.observing.pods.pod_settings import NamespaceValues, PodSettings, StoredValue
@@ -23,7 +25,7 @@ SYNCING = {"argocd": "Argo CD", ".toolkit.fluxcd.io/": "Flux"}
 
 
 async def read_stateful_set(api: KubeApi, namespace: str, name: str) -> KubeObject:
-    if found := await api.get(STATEFUL_SET, namespace, name):
+    if found := await api.get(kinds.STATEFUL_SET, namespace, name):
         return found
     raise SpecError(
         f"There is no StatefulSet {name} in the namespace {namespace}.",
@@ -48,7 +50,7 @@ def token_of(pod: PodSettings) -> tuple[str, str]:
     places: dict[str, StoredValue | None] = {
         name: pod.place_of(path) for name, path in settings.items() if name.endswith("-key")
     }
-    secrets = {each.name if each and each.kind is SECRET else "" for each in places.values()}
+    secrets = {each.name if each and each.kind is kinds.SECRET else "" for each in places.values()}
     if pod.values.refusals:
         raise pod.values.refusals[0]
     if "" in secrets or len(secrets) > 1:
@@ -67,7 +69,7 @@ async def look_at_chart(api: KubeApi, wanted: ClusterSpec, name: str) -> OldChar
     stateful_set = await read_stateful_set(api, namespace, name)
     spec, pod = stateful_set["spec"], settings_of(api, stateful_set)
     labels, port = part(spec, "template", "metadata", "labels"), client_port(pod)
-    around = [x for x in await api.list(SERVICE, namespace) if selects_pods(x, labels)]
+    around = [x for x in await api.list(kinds.SERVICE, namespace) if selects_pods(x, labels)]
     for_clients = [
         name_of(each)
         for each in around
@@ -81,20 +83,24 @@ async def look_at_chart(api: KubeApi, wanted: ClusterSpec, name: str) -> OldChar
     selecting = [f"service/{name_of(x)}" for x in around if selects_pods(x, ours)]
     selecting += [f"statefulset/{name}"] * selects(spec["selector"], ours)
     token, source = token_of(pod)
-    copy = pod.values.content(SECRET, token_secret(wanted.name)) if source else None
-    keeps_names = part(stateful_set, "metadata", "annotations").get(KEEP_NAMES) == "true"
-    hook_needs_names = is_headless and has_upgrade_hook(stateful_set, pod) and not keeps_names
+    copy = pod.values.content(kinds.SECRET, token_secret(wanted.name)) if source else None
+    keeps_names = part(stateful_set, "metadata", "annotations").get(KEEP_NAMES)
+    has_names = is_headless and keeps_names != "false"
+    hook_needs_names = has_names and has_upgrade_hook(stateful_set, pod) and keeps_names != "true"
     return OldChart(
         name,
         spec.get("replicas", 1),
         tuple(each for each in for_clients if each != governing or not is_headless),
-        governing if is_headless and port == DEFAULT_PORT and not hook_needs_names else "",
+        governing if has_names and port == DEFAULT_PORT and not hook_needs_names else "",
         token,
-        source if source and copy != pod.values.content(SECRET, source) else "",
+        source if source and copy != pod.values.content(kinds.SECRET, source) else "",
         tuple(selecting),
         synced_by(stateful_set),
         hook_needs_names,
         await clients_of_pods(api, wanted, stateful_set) if hook_needs_names else (),
+        tuple(dropped_settings(spec, pod.container["name"], pods_of(wanted))),
+        await names_of(api, kinds.NETWORK_POLICY, namespace, lambda each: limits(each, labels)),
+        await names_of(api, CRON_JOB, namespace, lambda job: (governing or name) in str(job)),
     )
 
 
@@ -114,7 +120,7 @@ async def clients_of_pods(
     program = part(stateful_set, "spec", "template", "metadata", "labels").get(
         PROGRAM_LABEL, "etcd"
     )
-    for kind in (POD, CONFIG_MAP):
+    for kind in (kinds.POD, kinds.CONFIG_MAP):
         for each in await api.list(kind, pods_of(wanted).namespace):
             labels = part(each, "metadata", "labels")
             is_of_etcd = labels.get(PROGRAM_LABEL) == program or CLUSTER_LABEL in labels

@@ -39,7 +39,7 @@ from etcdpilot.rendering.pods import voters_of
 
 NO_IMAGE = {"ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName"}
 BLOCKED = {"CreateContainerConfigError", "CreateContainerError", "RunContainerError"}
-LEAVES = re.compile(r"member\W+remove|/etcd/prestop")
+LEAVES = re.compile(r"member\W+remove")
 STRANGER = re.compile(r"member not found|cluster ID (mismatch|is different)")
 WITHOUT_QUORUM = re.compile(r"^/(livez|metrics|version)|serializable=true")
 SCRIPT_ERROR = re.compile(r"^(?:[^\s{]+ +){0,3}\[?(?:ERROR|FATAL|Error)\b")
@@ -130,8 +130,15 @@ def report_of(pod: KubeObject, member: str, warnings: Sequence[KubeObject]) -> P
         bytes_in(str(part(container, "resources", "limits").get("memory"))),
         liveness=liveness_of(part(container, "livenessProbe"), own),
         has_readiness=bool(container.get("readinessProbe")),
-        leaves_on_stop=bool(LEAVES.search(str(part(container, "lifecycle", "preStop")))),
+        leaves_on_stop=leaves_on_stop(container),
     )
+
+
+def leaves_on_stop(container: KubeObject) -> bool:
+    """Milvus's image has the script of Bitnami's hook, but it is empty."""
+    hook = str(part(container, "lifecycle", "preStop"))
+    has_script = "/etcd/prestop" in hook and "milvusdb/etcd" not in container.get("image", "")
+    return has_script or bool(LEAVES.search(hook))
 
 
 def bytes_in(quantity: str) -> int:

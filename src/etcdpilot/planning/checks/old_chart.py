@@ -7,11 +7,12 @@ from collections.abc import Iterator
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.spec.pod_manager import Kubectl
 from etcdpilot.model.spec.pods import PodsSpec
 from etcdpilot.model.state.old_chart import OLD
 
 
-def in_chart(command: Command, pods: PodsSpec, stateful_set: str) -> Command:
+def in_chart(command: Command, pods: PodsSpec | Kubectl, stateful_set: str) -> Command:
     command = command.plus("--pods {}/{}", pods.namespace, stateful_set)
     return command.option("--context", pods.context).option("--kubeconfig", pods.kubeconfig)
 

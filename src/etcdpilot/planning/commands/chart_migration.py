@@ -11,10 +11,11 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.pods import CLUSTER_LABEL
 from etcdpilot.model.state.member_state import described
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.old_chart import KEEP_NAMES, UPGRADE_HOOK, OldChart
-from etcdpilot.model.steps.move_in_steps import CopyTokenKey, RetireOldPod, SwitchService
+from etcdpilot.model.steps.move_in_steps import CopyTokenKey, RetireOldPod, SwitchService, TryAlias
 from etcdpilot.model.steps.steps import SaveSnapshot, Step
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.checks.given import given_refusals
@@ -38,6 +39,8 @@ def steps(inputs: PlanningInput, chart: OldChart) -> Iterator[Step]:
     """
     wanted = inputs.wanted
     if not wanted.names & inputs.entries.keys():
+        if chart.headless:
+            yield TryAlias(chart.name)
         yield SaveSnapshot(because="the members change")
     if chart.token_secret:
         yield CopyTokenKey(chart.token_secret, token_secret(wanted.name))
@@ -68,18 +71,12 @@ def last_ordinal(inputs: PlanningInput, chart: OldChart) -> int:
 def file_refusals(inputs: PlanningInput, chart: OldChart) -> Iterator[Refusal]:
     wanted = inputs.wanted
     schemes = {each.advertise_client_urls[0].partition(":")[0] for each in wanted.former}
-    if wanted.encrypted and "http" in schemes:
+    if other := schemes - {"https" if wanted.encrypted else "http"}:
+        setting = "tls: {mode: off}" if wanted.encrypted else "tls.secrets"
         yield Refusal(
-            f"The members of statefulset/{chart.name} use http, so the new ones must too.",
-            "Its clients have no certificates. You can change to TLS afterwards.",
-            "Write `tls: {mode: off}` into the cluster file.",
-            "REF-037",
-        )
-    if not wanted.encrypted and "https" in schemes:
-        yield Refusal(
-            f"The members of statefulset/{chart.name} use TLS, so the new ones must too.",
-            "Its clients would be cut off.",
-            "Write `tls.secrets` into the cluster file again.",
+            f"The members of statefulset/{chart.name} use {min(other)}, so the new ones must too.",
+            "Its clients would be cut off. You can change the TLS settings afterwards.",
+            f"Write `{setting}` into the cluster file.",
             "REF-037",
         )
     yield from given_refusals(inputs)
@@ -160,6 +157,18 @@ def warnings(inputs: PlanningInput, chart: OldChart) -> Iterator[Advice]:
         yield "The names of the old pods will not work any more. Clients must use a Service."
     if chart.hook_needs_names:
         yield keeping_names(inputs, chart)
+    if chart.dropped:
+        yield f"The new pods do not get these settings of the old ones: {listed(chart.dropped)}."
+    if chart.policies:
+        yield (
+            f"The old pods are limited by {listed(chart.policies)}. First let them and the new pods, which have the label "
+            f"{CLUSTER_LABEL}={inputs.wanted.name}, reach each other. Without a policy, all pods can reach the new ones."
+        )
+    if chart.jobs:
+        yield (
+            f"Jobs of the chart end with it: {listed(chart.jobs)}. For backups and defragmentation, write `backup` into "
+            "the cluster file, and run after the move: " + Command("upkeep install")
+        )
 
 
 def keeping_names(inputs: PlanningInput, chart: OldChart) -> Remedy:

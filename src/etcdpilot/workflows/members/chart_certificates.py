@@ -62,10 +62,8 @@ def why_not_movable(pod: PodSettings) -> str:
     old = ChartCertificates.of(pod)
     if pod.options.get("client-cert-auth") not in TRUE:
         return "Its clients need no certificate, and the new members would demand one."
-    if option := next(
-        (x for x, value in pod.options.items() if value and x.endswith(NARROWING)), ""
-    ):
-        return f"It has the option {option}, which the new members would not follow."
+    if narrowing := [x for x, value in pod.options.items() if value and x.endswith(NARROWING)]:
+        return f"It has the option {narrowing[0]}, which the new members would not follow."
     if not (old.server and old.client_ca and old.issuer and chain(old.server, old.issuer)):
         return "Its certificate and its CAs are not in Secrets that can be read."
     if uses_tls(pod, "peer") and not (old.peer and old.peer_ca):

@@ -14,8 +14,9 @@ from urllib.parse import urlsplit
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.hosts.cluster_hosts import kube_of
 from etcdpilot.kube import api_factory
+from etcdpilot.kube.errors import KubeForbidden
 from etcdpilot.kube.interface import KubeObject
-from etcdpilot.kube.objects import part
+from etcdpilot.kube.objects import name_of, part
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
@@ -31,6 +32,7 @@ from etcdpilot.model.state.old_chart import OLD, UPGRADE_HOOK
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.observing.pods.old_charts import look_at_chart, read_stateful_set, token_of
 from etcdpilot.observing.pods.pod_access import dns_name
+from etcdpilot.planning.checks.old_chart import in_chart
 from etcdpilot.planning.commands.chart_migration import move_in_plan
 from etcdpilot.rendering.pods import pods_of
 from etcdpilot.state.adopted_login import given_password
@@ -56,6 +58,15 @@ from etcdpilot.workflows.members.chart_certificates import (
 
 COMMAND = "migrate"
 LOOKS = 3  # on a busy API server, a forward can be too slow for a member that works
+# The steps need these rights. The plan itself needs those for reading, and for the lock.
+RIGHTS = {
+    **dict.fromkeys(("statefulsets.apps", "poddisruptionbudgets.policy"), "create patch"),
+    **dict.fromkeys(("configmaps", "persistentvolumeclaims"), "create patch"),
+    **dict.fromkeys(("secrets", "services"), "create patch update"),
+    "pods": "patch delete",
+    "pods/eviction": "create",
+}
+FOR_ALIASES = {"endpointslices.discovery.k8s.io": "create patch delete", "pods/exec": "get create"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,28 +107,21 @@ async def look_at_running(asked: PodsAsked) -> RunningChart:
 
 
 def require_movable(pods: FoundPods, stateful_set: KubeObject) -> None:
-    name = f"statefulset/{stateful_set['metadata']['name']}"
     why = next(filter(None, map(why_not_movable, pods.pods)), "")
     if part(stateful_set, "spec", "ordinals").get("start"):
         why = "Its ordinals do not begin with 0."
     if not why:
         return
     raise Refused(
-        f"{name} cannot be taken over while it runs.",
+        f"statefulset/{name_of(stateful_set)} cannot be taken over while it runs.",
         why=why,
         remedy=Remedy(
             "Stop its clients, and save a backup:",
-            selecting(Command("backup save etcd.db"), pods, stateful_set["metadata"]["name"]),
+            in_chart(Command("backup save etcd.db"), pods.kubectl, name_of(stateful_set)),
             InPods(kubectl=pods.kubectl).restoring,
         ),
         code="REF-035",
     )
-
-
-def selecting(command: Command, pods: FoundPods, name: str) -> Command:
-    kubectl = pods.kubectl
-    command = command.plus("--pods {}/{}", kubectl.namespace, name)
-    return command.option("--context", kubectl.context).option("--kubeconfig", kubectl.kubeconfig)
 
 
 def members_by_pod(pods: FoundPods, roster: Roster, asked: PodsAsked) -> dict[str, RosterEntry]:
@@ -136,7 +140,7 @@ def members_by_pod(pods: FoundPods, roster: Roster, asked: PodsAsked) -> dict[st
         f"The members of the cluster do not match the pods of statefulset/{asked.name}.",
         why=f"The pods are {listed(tuple(names))}, and the members are {listed(roster.names)}. Each pod must be "
         "a voter, with its own name in its peer URL.",
-        remedy=Remedy("To see what is wrong:", selecting(Command("doctor"), pods, asked.name)),
+        remedy=Remedy("To see the cause:", in_chart(Command("doctor"), pods.kubectl, asked.name)),
         code="REF-034",
     )
 
@@ -204,6 +208,7 @@ def taking_over(given: PodsAsked, *, encrypted: bool) -> Change:
             return await operations.plan(context)
         api = kube_of(pods_of(context.wanted))
         chart = await look_at_chart(api, context.wanted, given.name)
+        await require_rights(context.wanted, RIGHTS | FOR_ALIASES if chart.headless else RIGHTS)
         for _ in range(LOOKS):
             found = move_in_plan(await look_at_whole_cluster(context), chart)
             if not any(each.invariant == "I8" for each in found.refusals):
@@ -217,6 +222,14 @@ def taking_over(given: PodsAsked, *, encrypted: bool) -> Change:
     if encrypted:
         return Change(COMMAND, plan=plan, edit=begin, goal=Goal.KEEP_HEALTHY, then=settle)
     return Change(COMMAND, plan=plan, edit=begin)
+
+
+async def require_rights(wanted: ClusterSpec, needs: dict[str, str]) -> None:
+    api, namespace = kube_of(pods_of(wanted)), pods_of(wanted).namespace
+    asked = [(verb, resource) for resource, verbs in needs.items() for verb in verbs.split()]
+    if missing := [" ".join(each) for each in asked if not await api.allows(namespace, *each)]:
+        what = f"The move needs more rights in the namespace {namespace}: {', '.join(missing)}."
+        raise KubeForbidden(api.server, what, remedy="Get them, and run the same command again.")
 
 
 def assume_cluster(
