@@ -5,7 +5,7 @@ BIN    := $(VENV)/bin
 STAMP  := $(VENV)/.installed
 
 .DEFAULT_GOAL := help
-.PHONY: help up down test test-unit test-all test-latest lab docs release image check format lock proto bench faults clean
+.PHONY: help up down test test-unit test-all test-latest lab docs dist release image check format lock proto bench faults clean
 
 help:                   ## list these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | while IFS="$$(printf '\t')" read -r name text; do \
@@ -84,7 +84,7 @@ $(VENV)/.browser-test: $(STAMP) requirements/browser-test.txt
 # Each part is also a target, so that several machines can share the work (.github/workflows/long.yml). SEED selects the random
 # moments and sequences. With SHARE=2/3, faults-changes runs the second third of its runs.
 FAULTS := faults-tests faults-tests-hosts faults-kubernetes faults-changes faults-locks faults-simulation faults-sequences faults-sequences-hosts
-FAULTS += faults-parsers faults-salvage faults-stores faults-defects faults-power faults-installations
+FAULTS += faults-parsers faults-salvage faults-stores faults-defects faults-power faults-installations faults-release
 SEED   ?= 1
 SHARE  ?= 1/1
 .PHONY: $(FAULTS)
@@ -120,6 +120,9 @@ faults-installations: $(STAMP) lab
 
 faults-power: $(STAMP) lab
 	@$(BIN)/python lab/power-cuts --seed $(SEED)
+
+faults-release: lab
+	@$(MAKE) --no-print-directory release
 
 faults-defects: $(STAMP) lab-releases
 	@$(BIN)/python lab/defects
@@ -157,10 +160,14 @@ $(VENV)/.docs: $(STAMP) requirements/docs.txt
 	@$(BIN)/python $(INSTALL) --require-hashes -r requirements/docs.txt
 	@touch $@
 
-release: $(STAMP)       ## build the wheels and the source archive in dist/, and test them
+dist: $(STAMP)          ## build the wheels, the source archive and the executable in dist/; needs micromamba
 	@rm -rf dist
 	@$(BIN)/hatchling build
 	@$(BIN)/python release/split.py dist
+	@$(BIN)/python release/executable.py dist
+	@cd dist && sha256sum etcdpilot* >SHA256SUMS
+
+release: dist           ## build them, and test them; after `make lab` also on real hosts
 	@ETCDPILOT_RELEASE=1 $(BIN)/python -m pytest -q tests/release
 
 IMAGE  ?= etcdpilot:latest
@@ -225,6 +232,7 @@ lock:                   ## write the lock files; UPGRADE=yes takes the newest re
 	@$(COMPILE) --group browser-test --constraint requirements/dev.txt -o requirements/browser-test.txt
 	@$(COMPILE) --group docs --constraint requirements/dev.txt -o requirements/docs.txt
 	@$(COMPILE) --group bench --constraint requirements/dev.txt -o requirements/bench.txt
+	@$(COMPILE) --group executable -o requirements/executable.txt
 	@$(COMPILE) --group proto -o requirements/proto.txt
 	@rm -rf $(LOCK_VENV)
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import hashlib
 import shutil
-import tempfile
 from pathlib import Path
 
 from lab import cgroups
@@ -13,6 +12,7 @@ from lab.base import base_folder, cache_folder
 from lab.commands import LabError, run
 from lab.etcd_binaries import beside
 from lab.kubernetes.node_image import FILES
+from lab.packages import download_packages
 from lab.readiness import why_not
 
 PACKAGES = ("docker.io", "docker-compose", "podman", "iptables")
@@ -80,21 +80,6 @@ def build() -> Path:
     with beside(engine_folder()) as root:
         run(["cp", "-a", f"{base_folder()}/.", str(root)], timeout=600)
         shutil.copytree(FILES, root, dirs_exist_ok=True, copy_function=shutil.copy)
-        _download_packages(root)
+        download_packages(root, PACKAGES)
         run(["unshare", "--net", "chroot", str(root), "/bin/sh"], stdin=SETUP, timeout=900)
     return engine_folder()
-
-
-def _download_packages(root: Path) -> None:
-    """With the package lists of this machine, get what the image lacks into its /packages."""
-    (root / "packages").mkdir()
-    with tempfile.TemporaryDirectory() as scratch:
-        options = (
-            f"Dir::State::status={root}/var/lib/dpkg/status",
-            f"Dir::State::extended_states={scratch}/states",
-            f"Dir::Cache={scratch}",
-            f"Dir::Cache::archives={root}/packages",
-            "Debug::NoLocking=true",
-        )
-        download = ["apt-get", "install", "--yes", "--download-only", "--no-install-recommends"]
-        run([*download, *(f"--option={each}" for each in options), *PACKAGES], timeout=600)

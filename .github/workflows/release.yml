@@ -12,6 +12,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
         with: {python-version: "3.13"}
+      - uses: mamba-org/setup-micromamba@v2
       - run: make release
       - uses: actions/upload-artifact@v4
         with: {name: dist, path: dist}

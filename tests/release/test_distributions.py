@@ -3,7 +3,6 @@ builds and tests them."""
 
 from __future__ import annotations
 
-import os
 import subprocess
 import sys
 import tarfile
@@ -18,19 +17,14 @@ from tests.local.commands import Folder
 ROOT = Path(__file__).parents[2]
 DIST = ROOT / "dist"
 
-pytestmark = [
-    pytest.mark.skipif(
-        os.environ.get("ETCDPILOT_RELEASE") != "1", reason="`make release` runs these tests"
-    ),
-    pytest.mark.timeout(1200),
-]
+pytestmark = pytest.mark.timeout(1200)
 
 
 @pytest.fixture(scope="module")
 def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Folder]:
     """The unpacked source archive, with pipx and uv, and a home directory of its own."""
     home = tmp_path_factory.mktemp("home")
-    (archive,) = DIST.glob("*.tar.gz")
+    (archive,) = (each for each in DIST.glob("*.tar.gz") if "-linux-" not in each.name)
     with tarfile.open(archive) as packed:
         packed.extractall(home, filter="data")
     tools = home / "tools"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import sys
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
@@ -50,6 +51,8 @@ def place(text: str, folder: Path) -> Path:
 def this_code() -> str:
     """Changes with every edit or installation of the code that checks. The version is not enough:
     all commits between two releases have the same."""
+    if hasattr(sys, "frozen"):  # the executable of a release has no source files
+        return f"{__version__} {sys.executable} {Path(sys.executable).stat().st_ctime_ns}"
     found = [__version__]
     for folder, folders, names in os.walk(PACKAGE):
         folders[:] = CHECKING if folder == str(PACKAGE) else sorted(set(folders) - {"__pycache__"})

@@ -27,7 +27,8 @@ def selection(call: dict[str, Any] | None = None) -> Selection:
     """That of the running command, or of `call`, the object of its contexts."""
     ctx = click.get_current_context(silent=True)
     found: Selection = (call or (ctx and ctx.obj) or {}).get("selection", Selection())
-    return found
+    is_packed = hasattr(sys, "frozen")  # the executable of a release is often not on PATH
+    return replace(found, program=sys.argv[0]) if is_packed else found
 
 
 def select(cluster: Selection) -> None:
@@ -79,7 +80,7 @@ def as_called(command: Command) -> str:
     """With the path of etcdpilot if the shell does not find it, as after `make up`."""
     import shutil  # most commands end without it
 
-    called, program = Path(sys.argv[0]), "etcdpilot"
+    called, program = Path(sys.argv[0]), selection().program
     if not shutil.which(program) and called.name == program and called.exists():
         path, here = called.absolute(), Path.cwd()
         program = str(path.relative_to(here) if path.is_relative_to(here) else path)

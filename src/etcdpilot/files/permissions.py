@@ -223,7 +223,8 @@ def places_on_the_way(path: Path) -> Iterator[tuple[str, os.stat_result, bool]]:
 def own_code() -> dict[str, int]:
     """The directories that contain etcdpilot and its Python, with their owners. A user who can
     change them can change etcdpilot itself, so refusing their files would not help."""
-    starts = (Path(__file__).parent, Path(sys.executable).parent)
+    program = Path(sys.executable)
+    starts = [program] if hasattr(sys, "frozen") else [Path(__file__).parent, program.parent]
     return {
         place: status.st_uid for start in starts for place, status, _ in places_on_the_way(start)
     }

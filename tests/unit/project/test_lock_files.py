@@ -23,6 +23,7 @@ DECLARED = {
     ],
     "s3-test.txt": GROUPS["s3-test"],
     "browser-test.txt": GROUPS["browser-test"],
+    "executable.txt": GROUPS["executable"],
     "proto.txt": GROUPS["proto"],
 }
 

@@ -62,6 +62,8 @@ def run(*words: str, seconds: int = SECONDS, cwd: str | None = None) -> Complete
 
 def own_command() -> str:
     """The path of the command etcdpilot. SpecError if it is missing, or another version."""
+    if hasattr(sys, "frozen"):  # the executable of a release, which may have any name
+        return sys.executable
     beside = Path(sys.executable).with_name("etcdpilot")
     others = filter(is_trusted, programs_on_path("etcdpilot"))
     found = str(beside if os.access(beside, os.X_OK) else next(others, ""))

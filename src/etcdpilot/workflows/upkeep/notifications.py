@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.files.permissions import is_trusted, require_private, require_trusted
 from etcdpilot.model.advice import Command, Remedy, remedy_fields, rendered
-from etcdpilot.model.errors import EtcdpilotError, SpecError
+from etcdpilot.model.errors import EtcdpilotError, MissingExtra, SpecError
 from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult
 from etcdpilot.model.sentences import clean
 from etcdpilot.planning.commands.notices import new_notices
@@ -129,13 +129,7 @@ def send_with_apprise(file: str, notice: Notice, cluster: MaintainedCluster) -> 
     try:
         import apprise
     except ImportError:
-        raise SpecError(
-            "apprise is not installed, so no message was sent.",
-            remedy=Remedy(
-                "Install it next to etcdpilot:",
-                Command.shell("pip install {}", "etcdpilot[notify]"),
-            ),
-        ) from None
+        raise MissingExtra("No message was sent: it needs more libraries.", "notify") from None
     try:
         require_private(Path(file), "the addresses")  # they contain passwords
     except OSError as error:
