@@ -16,11 +16,12 @@ from dataclasses import replace
 from etcdpilot.drivers import pod_facts
 from etcdpilot.drivers.host_facts import is_read_again
 from etcdpilot.drivers.log_readers import ContainerLog, LogReader
+from etcdpilot.drivers.pod_admission import require_admission
 from etcdpilot.drivers.pod_claims import Claim, claims_in
 from etcdpilot.drivers.pod_data import PodData
 from etcdpilot.drivers.pod_delays import delay_of
 from etcdpilot.drivers.pod_images import require_image
-from etcdpilot.drivers.pod_objects import SETTINGS_ANNOTATION, MemberObjects, data_of, has_labels
+from etcdpilot.drivers.pod_objects import MemberObjects, data_of, has_labels
 from etcdpilot.drivers.pod_services import SharedObjects
 from etcdpilot.hosts.interface import STACK
 from etcdpilot.hosts.stand_in import StandIn
@@ -52,7 +53,7 @@ from etcdpilot.model.spec.pods import (
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
+from etcdpilot.model.state.restore_record import DEFAULT_QUOTA, RestoreSource
 from etcdpilot.rendering import pods
 
 PAUSE_SECONDS = 0.2
@@ -174,6 +175,7 @@ class KubernetesDriver(PodData):
         keys = {key_of(x.path): x.data for x in files if found.is_secret(x.path)}
         texts = {key_of(x.path): x.data.decode() for x in files if not found.is_secret(x.path)}
         if text := texts.get(pods.STATEFUL_SET_FILE):
+            await require_admission(self.api, replace(found, settings={"data": texts}))
             await require_image(self.api, found, json.loads(text)["spec"]["template"])
             found = await self.objects_to_change()
         if found.claim is not None and (text := texts.get(pods.CLAIM_FILE)):
@@ -262,6 +264,7 @@ class KubernetesDriver(PodData):
             await self._wait_for_end(pod)
 
     async def restart(self) -> None:
+        await require_admission(self.api, await self.objects())
         found = await self._write_stateful_set(await self.objects_to_change())
         if (pod := found.pod) is None:
             return
@@ -278,14 +281,7 @@ class KubernetesDriver(PodData):
         marked = len(found.marker.member_ids) if found.marker and not found.stateful_set else 0
         await self.shared.write(at_least=marked, coming=self.own_name)
         await self._write_settings(found)
-        document = found.document(pods.STATEFUL_SET_FILE)
-        template = document["spec"]["template"]
-        template["metadata"]["labels"][VOTER_LABEL] = str(found.must_have_data).lower()
-        template["metadata"]["annotations"][SETTINGS_ANNOTATION] = found.digest
-        template["spec"]["volumes"].append(pods.data_volume(claim.name))
-        pod_facts.container_of(template)["volumeMounts"].append(pods.data_mount(claim.directory))
-        document["spec"]["replicas"] = 1
-        written: KubeObject | None = await self.api.apply(document)
+        written: KubeObject | None = await self.api.apply(found.next_stateful_set())
         for _ in range(int(END_SECONDS / PAUSE_SECONDS) if found.pod else 0):
             if written is None or is_observed(written):
                 break
@@ -385,6 +381,7 @@ class KubernetesDriver(PodData):
     async def standing_in(self, stand_in: StandIn) -> AsyncIterator[str]:
         if (pod := await self.own_pod()) is None:
             raise HostFailed(self.name, f"The pod of {self.name} has just ended.")
+        await require_admission(self.api, await self.objects())
         await self.stop()
         try:
             async with self._stand_in_pod(stand_in, pod) as host:
@@ -393,6 +390,10 @@ class KubernetesDriver(PodData):
             await self.start()
 
     # Its data.
+
+    async def restore_data(self, source: RestoreSource, flags: tuple[str, ...], mark: str) -> None:
+        await require_admission(self.api, await self.objects())
+        await super().restore_data(source, flags, mark)
 
     async def set_aside(self, place: str, suffix: str) -> str:
         await self.objects_to_change()

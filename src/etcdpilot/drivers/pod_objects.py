@@ -27,7 +27,7 @@ from etcdpilot.model.spec.pods import (
 )
 from etcdpilot.model.state.observation import Marker
 from etcdpilot.rendering.marker import read_marker
-from etcdpilot.rendering.pods import STATEFUL_SET_FILE, pods_of
+from etcdpilot.rendering.pods import STATEFUL_SET_FILE, data_mount, data_volume, pods_of
 
 SETTINGS_ANNOTATION = f"{GROUP}/settings"  # of a pod: the digest of what it was made from
 
@@ -86,6 +86,18 @@ class MemberObjects:
             raise HostFailed(
                 self.member.name, f"{name} in configmap/{place} is missing or damaged."
             ) from None
+        return document
+
+    def next_stateful_set(self) -> KubeObject:
+        """Make its StatefulSet from its files and its current claim."""
+        assert self.claim is not None
+        document = self.document(STATEFUL_SET_FILE)
+        template = document["spec"]["template"]
+        template["metadata"]["labels"][VOTER_LABEL] = str(self.must_have_data).lower()
+        template["metadata"]["annotations"][SETTINGS_ANNOTATION] = self.digest
+        template["spec"]["volumes"].append(data_volume(self.claim.name))
+        template["spec"]["containers"][0]["volumeMounts"].append(data_mount(self.claim.directory))
+        document["spec"]["replicas"] = 1
         return document
 
     @property

@@ -143,10 +143,11 @@ class KubeApi:
             if not (position := metadata.get("continue", "")):
                 return items, metadata.get("resourceVersion", "")
 
-    async def create(self, document: KubeObject) -> KubeObject:
+    async def create(self, document: KubeObject, *, dry_run: bool = False) -> KubeObject:
         """KubeConflict if it exists."""
         kind, namespace, name = address_of(document)
         doing, query = described("create", kind, namespace, name), {"fieldManager": "etcdpilot"}
+        query["dryRun"] = "All" if dry_run else ""
         return await self._call(doing, "POST", path_of(kind, namespace), query, body=document)
 
     async def replace(self, document: KubeObject) -> KubeObject:

@@ -3,9 +3,10 @@
 import asyncio
 from contextlib import closing, contextmanager
 
-from etcdpilot.kube.errors import KubeRejected, KubeUnreachable
+from etcdpilot.kube.errors import KubeConflict, KubeForbidden, KubeRejected, KubeUnreachable
 from etcdpilot.kube.interface import ExecOutcome
 from tests.simulation.world.host import NotSimulated, restored_data
+from tests.simulation.world.kubernetes.admission import why_refused
 from tests.simulation.world.kubernetes.objects import (
     NAMESPACE,
     SERVER,
@@ -75,8 +76,17 @@ class MemoryKube:
         with self.changing(verb, document["kind"], document["metadata"]["name"]) as objects:
             return copied(getattr(objects, verb)(document))
 
-    async def create(self, document):
-        return self.write("create", document)
+    def admit(self, pod):
+        objects, name = self.kubernetes.objects, pod["metadata"]["name"]
+        if why := why_refused(objects, pod):
+            raise KubeForbidden(SERVER, f"Cannot create pods {name}.", why=why)
+        if objects.get("Pod", name):
+            raise KubeConflict(SERVER, f"pod/{name} exists.")
+
+    async def create(self, document, *, dry_run=False):
+        if document["kind"] == "Pod":
+            self.admit(document)
+        return copied(document) if dry_run else self.write("create", document)
 
     async def replace(self, document):
         return self.write("replace", document)

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from tests.simulation.world.kubernetes.admission import note_refusal, why_refused
 from tests.simulation.world.kubernetes.kubelet import Sandbox, claims_in
 from tests.simulation.world.kubernetes.objects import (
     NAMESPACE,
@@ -152,15 +153,16 @@ class Kubernetes:
             return
         owner = {"kind": "StatefulSet", "name": about["name"], "uid": about["uid"]}
         own = {"name": name, "namespace": NAMESPACE, "ownerReferences": [owner]}
-        self.objects.create(
-            {
-                "apiVersion": "v1",
-                "kind": "Pod",
-                "metadata": spec["template"]["metadata"] | own,
-                "spec": spec["template"]["spec"]
-                | {"hostname": name, "subdomain": spec["serviceName"]},
-            }
-        )
+        pod = {
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "metadata": spec["template"]["metadata"] | own,
+            "spec": spec["template"]["spec"] | {"hostname": name, "subdomain": spec["serviceName"]},
+        }
+        if why := why_refused(self.objects, pod):
+            note_refusal(self.objects, stateful_set, why)
+        else:
+            self.objects.create(pod)
 
     def schedule(self, pod):
         """On the first node that fits. Preferences are ignored, as a full cluster would."""
