@@ -21,7 +21,6 @@ class MoveIntoService(OfMember, KeepsMembership, HasReason):
         | Trait.STARTS
         | Trait.RESTARTS
     )
-    signs = False
 
     @property
     def action(self) -> str:

@@ -49,8 +49,7 @@ class IssueOperatorCertificate(KeepsMembership, HasReason):
 
     because: str
 
-    traits = Trait.PART_OF_RENEWAL
-    signs = True
+    traits = Trait.PART_OF_RENEWAL | Trait.SIGNS
     hosts = ()
 
     @property
@@ -66,8 +65,7 @@ class AdvanceCaRotation(KeepsMembership):
     names: tuple[str, ...]
     to: RotationPhase
 
-    traits = Trait.NONE
-    signs = True
+    traits = Trait.SIGNS
     hosts = ()
 
     def __str__(self) -> str:

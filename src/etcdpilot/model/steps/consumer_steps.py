@@ -50,7 +50,6 @@ class UpdateKubeadm(KeepsMembership):
     paths: tuple[str, ...]  # CA, certificate, key
 
     traits = Trait.HARMLESS | Trait.PART_OF_RENEWAL | Trait.PART_OF_ROTATION
-    signs = False
     hosts = ()
 
     def __str__(self) -> str:
@@ -64,8 +63,7 @@ class RenewClients(KeepsMembership):
 
     clients: tuple[tuple[str, str], ...]
 
-    traits = Trait.NONE
-    signs = True
+    traits = Trait.SIGNS
     hosts = ()
 
     def __str__(self) -> str:
@@ -81,7 +79,6 @@ class PauseFailover(KeepsMembership, HasReason):
 
     because = "members of etcd stop, or Patroni restarts"
     traits = Trait.HARMLESS | Trait.SWITCHES_FAILOVER | Trait.PART_OF_ROTATION
-    signs = False
     hosts = ()
 
     @property
@@ -102,7 +99,6 @@ class ResumeFailover(KeepsMembership):
         | Trait.HOUSEKEEPING
         | Trait.PART_OF_RENEWAL
     )
-    signs = False
     hosts = ()
 
     def __str__(self) -> str:

@@ -22,7 +22,6 @@ class RecordCorrections(OfMembers, KeepsMembership):
     corrections: tuple[MemberCorrection, ...] = field(default=(), compare=False)
 
     traits = Trait.HARMLESS
-    signs = False
 
     def __str__(self) -> str:
         return f"prepare {listed(self.members)}, and keep a copy of each file that changes"
@@ -36,7 +35,6 @@ class EmptyMembers(OfMembers, KeepsMembership):
     corrections: tuple[MemberCorrection, ...] = field(default=(), compare=False)
 
     traits = Trait.NONE
-    signs = False
 
     def __str__(self) -> str:
         return f"stop {listed(self.members)}, and set any data of it aside"
@@ -50,7 +48,6 @@ class CorrectMembers(OfMembers):
     corrections: tuple[MemberCorrection, ...] = field(default=(), compare=False)
 
     traits = Trait.PAUSES_MEMBER | Trait.STARTS
-    signs = False
 
     def __str__(self) -> str:
         return f"correct and restart {listed(self.members)}"

@@ -17,7 +17,6 @@ class MoveLeader(KeepsMembership):
     to: str
 
     traits = Trait.HARMLESS | Trait.ONLY_REQUESTS | Trait.PART_OF_ROTATION
-    signs = False
     hosts = ()
 
     def __str__(self) -> str:
@@ -34,7 +33,6 @@ class ProbePeer(OfMember, KeepsMembership):
     voters: tuple[tuple[str, tuple[str, ...]], ...]  # name, peer URLs
 
     traits = Trait.HARMLESS
-    signs = False
 
     def __str__(self) -> str:
         names = tuple(name for name, _ in self.voters)
@@ -51,7 +49,6 @@ class AddLearner(StepFacts):
     peer_urls: tuple[str, ...]
 
     traits = Trait.NEEDS_MAJORITY | Trait.BLOCKED_BY_ALARM | Trait.MEETS_PEERS_AGAIN
-    signs = False
     hosts = ()
 
     def after(self, before: Membership) -> Membership:
@@ -68,7 +65,6 @@ class StartLearner(OfMember):
     member: str
 
     traits = Trait.STARTS
-    signs = False
 
     def after(self, before: Membership) -> Membership:
         return before.with_state(self.member, MemberState.LEARNING)
@@ -82,7 +78,6 @@ class PromoteLearner(StepFacts):
     member: str
 
     traits = Trait.NEEDS_MAJORITY | Trait.BLOCKED_BY_ALARM | Trait.MEETS_PEERS_AGAIN
-    signs = False
     hosts = ()
 
     def after(self, before: Membership) -> Membership:
@@ -100,7 +95,6 @@ class RemoveMember(HasReason):
 
     # Possible during an alarm: a dead or damaged member may prevent its repair.
     traits = Trait.NEEDS_MAJORITY | Trait.MEETS_PEERS_AGAIN | Trait.INTERRUPTS_CLIENTS
-    signs = False
     hosts = ()
 
     def after(self, before: Membership) -> Membership:
@@ -121,7 +115,6 @@ class UpdateMember(KeepsMembership):
     peer_urls: tuple[str, ...]
 
     traits = Trait.NEEDS_MAJORITY | Trait.BLOCKED_BY_ALARM
-    signs = False
     hosts = ()
 
     def __str__(self) -> str:

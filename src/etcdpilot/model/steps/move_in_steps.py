@@ -12,7 +12,6 @@ class TryAlias(KeepsMembership):
     stateful_set: str
 
     traits = Trait.HARMLESS
-    signs = False
     hosts = ()
 
     def __str__(self) -> str:
@@ -27,7 +26,6 @@ class CopyTokenKey(KeepsMembership):
     target: str
 
     traits = Trait.HARMLESS
-    signs = False
     hosts = ()
 
     def __str__(self) -> str:
@@ -42,7 +40,6 @@ class SwitchService(KeepsMembership):
     stateful_set: str
 
     traits = Trait.NEEDS_MAJORITY
-    signs = False
     hosts = ()
 
     def __str__(self) -> str:
@@ -64,7 +61,6 @@ class RetireOldPod(StepFacts):
     headless: str
 
     traits = Trait.NEEDS_MAJORITY | Trait.INTERRUPTS_CLIENTS
-    signs = False
     hosts = ()
 
     @property

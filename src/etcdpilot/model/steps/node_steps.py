@@ -14,7 +14,6 @@ class StopControlPlane(OfMembers, KeepsMembership):
     members: tuple[str, ...]
 
     traits = Trait.NEEDS_NO_MEMBERS
-    signs = False
 
     def __str__(self) -> str:
         return f"stop kube-apiserver, controller manager and scheduler on {listed(self.members)}"
@@ -28,7 +27,6 @@ class StartControlPlane(OfMembers, KeepsMembership):
     ends_restore: bool = False
 
     traits = Trait.HARMLESS | Trait.NEEDS_NO_MEMBERS | Trait.AFTER_FAILURE
-    signs = False
 
     def __str__(self) -> str:
         return f"start the control plane on {listed(self.members)}, and wait for kube-apiserver"
@@ -43,7 +41,6 @@ class RenewOnNodes(KeepsMembership, HasReason):
     because: str
 
     traits = Trait.HARMLESS | Trait.PART_OF_RENEWAL
-    signs = False
 
     @property
     def hosts(self) -> tuple[str, ...]:

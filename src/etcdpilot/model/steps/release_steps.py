@@ -13,7 +13,6 @@ class CancelDowngrade(KeepsMembership):
     version."""
 
     traits = Trait.HARMLESS
-    signs = False
     hosts = ()
 
     def __str__(self) -> str:
@@ -27,7 +26,6 @@ class CheckOldRelease(KeepsMembership):
     release: str
 
     traits = Trait.HARMLESS
-    signs = False
     hosts = ()
 
     def __str__(self) -> str:
@@ -43,7 +41,6 @@ class DropV2Store(KeepsMembership):
     digest: str
 
     traits = Trait.NEEDS_MAJORITY | Trait.ONLY_REQUESTS | Trait.TAKES_ACCESS
-    signs = False
     hosts = ()
 
     def __str__(self) -> str:
@@ -59,7 +56,6 @@ class SaveRaftSnapshots(KeepsMembership, HasReason):
     because: str = "etcd 3.7 cannot read the log of 3.5"
 
     traits = Trait.HARMLESS
-    signs = False
     hosts = ()
 
     @property
@@ -72,7 +68,6 @@ class EnableDowngrade(KeepsMembership):
     version: str
 
     traits = Trait.BLOCKED_BY_ALARM
-    signs = False
     hosts = ()
 
     def __str__(self) -> str:
@@ -88,7 +83,6 @@ class CheckStoredMembership(KeepsMembership):
     members: tuple[str, ...]
 
     traits = Trait.HARMLESS
-    signs = False
     hosts = ()
 
     def __str__(self) -> str:

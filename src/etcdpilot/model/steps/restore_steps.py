@@ -16,7 +16,6 @@ class PrepareData(OfMembers, KeepsMembership):
     source: str
 
     traits = Trait.NEEDS_NO_MEMBERS
-    signs = False
 
     def __str__(self) -> str:
         return f"copy {self.source} to {listed(self.members)}, check it there, and unpack it next to the old data"
@@ -36,7 +35,6 @@ class SwitchToRestoredCluster(HasReason):
     because: str
 
     traits = Trait.MAY_COST_QUORUM | Trait.NEEDS_NO_MEMBERS | Trait.ENDS_CLUSTER
-    signs = False
 
     @property
     def hosts(self) -> tuple[str, ...]:
@@ -66,7 +64,6 @@ class ActivateRestoredData(OfMembers, KeepsMembership):
     members: tuple[str, ...]
 
     traits = Trait.NONE
-    signs = False
 
     def __str__(self) -> str:
         return f"activate the restored data of {listed(self.members)}"
@@ -81,7 +78,6 @@ class ProveRestored(KeepsMembership):
     is_last: bool = True  # otherwise a later step completes the restore
 
     traits = Trait.HARMLESS
-    signs = False
     hosts = ()
 
     def __str__(self) -> str:

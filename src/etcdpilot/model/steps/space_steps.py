@@ -15,7 +15,6 @@ class CompactHistory(KeepsMembership, HasReason):
     because: str
 
     traits = Trait.ONLY_REQUESTS
-    signs = False
     hosts = ()
 
     @property
@@ -31,7 +30,6 @@ class DefragmentMember(OfMember, KeepsMembership, HasReason):
     because: str
 
     traits = Trait.PAUSES_MEMBER | Trait.HARMLESS | Trait.ONLY_REQUESTS
-    signs = False
 
     @property
     def action(self) -> str:
@@ -46,7 +44,6 @@ class DisarmNoSpace(KeepsMembership):
     members: tuple[str, ...]  # names; of members that are gone, the ID
 
     traits = Trait.ONLY_REQUESTS
-    signs = False
     hosts = ()
 
     def __str__(self) -> str:
@@ -58,7 +55,6 @@ class ProveWrite(KeepsMembership):
     """Verifies that all members answer reads, that a write works, and that no alarm is raised."""
 
     traits = Trait.HARMLESS | Trait.ONLY_REQUESTS
-    signs = False
     hosts = ()
 
     def __str__(self) -> str:

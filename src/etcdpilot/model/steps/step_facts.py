@@ -25,6 +25,7 @@ class Trait(Flag):
     AFTER_FAILURE = auto()  # undoes an earlier step, so it is also needed if another one fails
     HARMLESS = auto()  # keeps the cluster running as agreed, so the user is not asked again for it
     ONLY_REQUESTS = auto()  # it asks the members that answer, and needs no access to their hosts
+    SIGNS = auto()  # always needs the key of a CA
     INSTALLS = auto()  # puts files or binaries on the hosts of members
     STARTS = auto()  # a new etcd process runs afterwards
     RESTARTS = auto()  # a running member ends, and must come back with its data
@@ -48,9 +49,9 @@ class StepFacts(ABC):
     def traits(self) -> Trait: ...
 
     @property
-    @abstractmethod
     def signs(self) -> bool:
-        """Whether the key of an authority is needed."""
+        """Tell whether the key of a CA is needed. For some steps, their files decide."""
+        return Trait.SIGNS in self.traits
 
     @property
     @abstractmethod

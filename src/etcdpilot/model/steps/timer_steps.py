@@ -16,7 +16,6 @@ class StartTimers(OfMembers, KeepsMembership):
     timer: str
 
     traits = Trait.HARMLESS | Trait.HOUSEKEEPING
-    signs = False
 
     def __str__(self) -> str:
         return f"start {self.timer} on {listed(self.members)}"
@@ -30,7 +29,6 @@ class StopTimers(OfMembers, KeepsMembership):
     timer: str
 
     traits = Trait.NONE
-    signs = False
 
     def __str__(self) -> str:
         return f"stop {self.timer} on {listed(self.members)} permanently"

@@ -22,7 +22,6 @@ class SaveRole(KeepsMembership):
     revokes: tuple[Grant, ...]
     ends: tuple[str, ...]
 
-    signs = False
     hosts = ()
 
     @property
@@ -50,7 +49,6 @@ class SaveUser(KeepsMembership):
     grants: tuple[str, ...]
     revokes: tuple[str, ...]
 
-    signs = False
     hosts = ()
 
     @property
@@ -85,7 +83,6 @@ class RemoveUser(KeepsMembership):
     ends: tuple[str, ...]
 
     traits = Trait.NEEDS_MAJORITY | Trait.TAKES_ACCESS
-    signs = False
     hosts = ()
 
     def __str__(self) -> str:
@@ -101,7 +98,6 @@ class RemoveRole(KeepsMembership):
     ends: tuple[str, ...]
 
     traits = Trait.NEEDS_MAJORITY | Trait.TAKES_ACCESS
-    signs = False
     hosts = ()
 
     def __str__(self) -> str:
@@ -117,7 +113,6 @@ class EnableAuthentication(KeepsMembership):
     programs: tuple[str, ...]  # titles of consumers
 
     traits = Trait.NEEDS_MAJORITY | Trait.INTERRUPTS_CLIENTS | Trait.TAKES_ACCESS
-    signs = False
     hosts = ()
 
     def __str__(self) -> str:
@@ -128,7 +123,6 @@ class EnableAuthentication(KeepsMembership):
 @dataclass(frozen=True, slots=True)
 class DisableAuthentication(KeepsMembership):
     traits = Trait.NEEDS_MAJORITY
-    signs = False
     hosts = ()
 
     def __str__(self) -> str:
@@ -140,8 +134,6 @@ class SetRootPassword(KeepsMembership):
     """`through`: the member that restarts for it, if etcdpilot cannot log in."""
 
     through: str = ""
-
-    signs = False
 
     @property
     def hosts(self) -> tuple[str, ...]:
@@ -164,7 +156,6 @@ class StartWithoutLogin(OfMembers):
     members: tuple[str, ...]
 
     traits = Trait.HARMLESS | Trait.STARTS
-    signs = False
 
     def after(self, before: Membership) -> Membership:
         for member in self.members:
