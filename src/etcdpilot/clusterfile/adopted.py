@@ -15,7 +15,6 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.etcd_options import available
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.sentences import quoted
-from etcdpilot.model.spec.cluster import CERTIFICATE_ROLES
 from etcdpilot.model.state.found import AdoptedCluster, FoundMember
 
 DEFAULT_TOKEN = "etcd-cluster"
@@ -148,8 +147,7 @@ def nested(settings: Mapping[str, str]) -> dict[str, dict[str, str]]:
 def files_of(member: FoundMember) -> dict[str, str]:
     """Its certificates. Peers without their own use those of the server."""
     found = {}
-    for role in CERTIFICATE_ROLES:
-        name = FILE_OPTIONS[role]
+    for role, name in FILE_OPTIONS.items():
         options = {**member.options, "trusted-ca-file": member.authority}
         path = options.get(name) or options.get(name.removeprefix("peer-"), "")
         if path:

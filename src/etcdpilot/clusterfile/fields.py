@@ -19,7 +19,7 @@ from etcdpilot.files.misplaced_secrets import NOT_A_PATH, is_secret
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import mention
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.backups import LONGEST, duration_of, plain_schedule
+from etcdpilot.model.spec.backups import LONGEST, duration_of
 
 NAME = re.compile(r"[a-z0-9]([a-z0-9._-]{0,61}[a-z0-9])?")
 LABEL = re.compile(r"[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?")
@@ -344,10 +344,6 @@ def store(text: str) -> str:
     text = f"file://{text}" if text.startswith("/") else text
     rule = "write /path, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix; credentials are not allowed here"
     return matched(STORE, no_secret(text), "a store", rule)
-
-
-def schedule(text: str) -> str:
-    return plain_schedule(text)
 
 
 def recipient(text: str) -> str:

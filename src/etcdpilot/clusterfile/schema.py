@@ -61,6 +61,7 @@ from etcdpilot.clusterfile.sections import hyphened as hyphened
 from etcdpilot.clusterfile.shared_state import StateSection
 from etcdpilot.clusterfile.signers import SignerSection
 from etcdpilot.clusterfile.upkeep import UpkeepSection
+from etcdpilot.model.spec.backups import plain_schedule
 from etcdpilot.model.spec.watch import parse_watch
 
 AS_MAP = from_text(lambda digest: {"": digest})  # one for every version and architecture
@@ -368,7 +369,7 @@ class OnMembersSection(Section):
     directory: OwnDirectory | None = optional(
         "Directory on the hosts. Default: /var/backups/etcd/NAME."
     )
-    schedule: Annotated[str, AfterValidator(fields.schedule)] | None = optional(
+    schedule: Annotated[str, AfterValidator(plain_schedule)] | None = optional(
         "Default: the value of `backup.schedule`."
     )
     keep: Count | None = optional(
@@ -404,7 +405,7 @@ class BackupSection(StoreSection):
     signed_by: Signers | None = optional(
         "Public keys of the machines whose backups are trusted. The first encrypted backup prints that of this machine."
     )
-    schedule: Annotated[str, AfterValidator(fields.schedule)] | None = optional(
+    schedule: Annotated[str, AfterValidator(plain_schedule)] | None = optional(
         "hourly, daily, weekly, or an interval such as 6h. To install the timer, run `etcdpilot backup schedule`."
     )
     keep: KeepSection | None = None

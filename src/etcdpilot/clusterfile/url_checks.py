@@ -7,9 +7,8 @@ from collections.abc import Callable
 from etcdpilot.clusterfile.draft import ClusterDraft
 from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.model.addresses import MemberUrl, is_address
+from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS
 from etcdpilot.model.spec.cluster import UNREAD_ADDRESS, HostKind, MemberSpec
-
-EVERY_ADDRESS = ("0.0.0.0", "::")
 
 
 def check_urls(draft: ClusterDraft, path: Path, member: MemberSpec, report: Report) -> None:

@@ -75,13 +75,13 @@ class _Walker:
         self.nodes = 0
 
     def document(self) -> YamlTree:
-        self._next(yaml.StreamStartEvent)
+        next(self.events)  # the start of the stream
         if isinstance(next(self.events), yaml.StreamEndEvent):
             return self.tree
         first = next(self.events)
         self.tree.marks[()] = _mark(first)
         self.tree.value = self._node(first, self.events, (), 0)
-        self._next(yaml.DocumentEndEvent)
+        next(self.events)  # the end of the document
         while isinstance(another := next(self.events), yaml.DocumentStartEvent):
             content = next(self.events)  # nothing, after a last line `---`
             if not isinstance(content, yaml.ScalarEvent) or content.value or content.style:
@@ -89,13 +89,8 @@ class _Walker:
                     "a second document begins here, but a cluster file must contain only one",
                     _mark(another),
                 )
-            self._next(yaml.DocumentEndEvent)
+            next(self.events)  # the end of the document
         return self.tree
-
-    def _next(self, kind: type) -> None:
-        event = next(self.events)
-        if not isinstance(event, kind):
-            raise NotYaml("this cannot be read as YAML", _mark(event))
 
     def _node(self, event: Any, events: Iterator[Any], path: Path, depth: int) -> Value:
         self.nodes += 1

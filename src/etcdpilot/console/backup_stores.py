@@ -272,9 +272,7 @@ def opened_snapshot(snapshot: BackupInput) -> Iterator[BoltFile]:
     except Corrupt as error:
         remedy = Remedy(
             "To see everything that is wrong with it, run:",
-            Command("backup verify {}", name, selects=False)
-            if is_path(name)
-            else Command("backup verify {}", name),
+            Command("backup verify {}", name, selects=not is_path(name)),
         )
         raise Refused(
             f"{name} is not a snapshot of etcd, or it is damaged.",

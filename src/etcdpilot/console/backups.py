@@ -259,9 +259,7 @@ def verdict_document(name: str, verdict: Verdict) -> dict[str, Any]:
     snapshot, keys = verdict.snapshot, verdict.hash_of_keys
     return {
         "name": name,
-        "sound": verdict.sound,
-        "intact": verdict.intact,
-        "was_read": verdict.was_read,
+        **fields_of(verdict, "sound", "intact", "was_read"),
         "faults": [{"kind": fault.kind.value, "what": fault.what} for fault in verdict.faults],
         **fields_of(verdict, "notes", "size", "sha256", "v2_keys"),
         "revision": snapshot and snapshot.current_revision,
@@ -272,8 +270,7 @@ def verdict_document(name: str, verdict: Verdict) -> dict[str, Any]:
         "storage_version": snapshot and snapshot.storage_version,
         "hash_of_keys": keys
         and {"hash": keys.hash, "revision": keys.revision, "compacted": keys.compact_revision},
-        "same_cluster": verdict.same_cluster,
-        "keys_compared": verdict.keys_compared.value,
+        **fields_of(verdict, "same_cluster", "keys_compared"),
     }
 
 
@@ -452,13 +449,7 @@ class Difference:
             states = {"before": change.before, "after": change.after}
             yield line({"change": change.kind.value, **_bytes_fields("key", change.key), **states})
         counts = {kind.value: count for kind, count in self.counts.items()}
-        yield line(
-            {
-                "counts": counts,
-                "only_before": self.tables.only_before,
-                "only_after": self.tables.only_after,
-            }
-        )
+        yield line({"counts": counts, **fields_of(self.tables, "only_before", "only_after")})
 
     def _counted(self) -> Iterator[KeyChange]:
         for change in self.changes:

@@ -85,13 +85,8 @@ def headline(diagnosis: Diagnosis) -> str:
 def counted(diagnosis: Diagnosis) -> str:
     """`1 critical finding, 2 warnings`, or that there is nothing."""
     times = Counter(each.severity for each in diagnosis.findings)
-    words = {
-        Severity.CRITICAL: ("critical finding", ""),
-        Severity.ERROR: ("error", ""),
-        Severity.WARNING: ("warning", ""),
-        Severity.INFO: ("note", ""),
-    }
-    found = [plural(times[each], *words[each]) for each in Severity if times[each]]
+    words = {Severity.CRITICAL: "critical finding", Severity.INFO: "note"}
+    found = [plural(times[each], words.get(each, each.value)) for each in Severity if times[each]]
     return ", ".join(found) or "nothing is wrong"
 
 

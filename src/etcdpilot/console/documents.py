@@ -144,10 +144,10 @@ def plan_document(plan: Plan) -> dict[str, Any]:
     }
 
 
-def refusal_document(refusal: Refusal, cluster: Selection | None = None) -> dict[str, Any]:
+def refusal_document(refusal: Refusal) -> dict[str, Any]:
     return {
         **fields_of(refusal, "what", "why", "code", "invariant", "members", "facts"),
-        **remedy_fields(refusal.remedy, cluster or selection()),
+        **remedy_fields(refusal.remedy, selection()),
     }
 
 
@@ -181,7 +181,7 @@ def event_line(event: Event) -> str:
             found.update(step_document(value))
         else:
             found[name] = membership_document(value) if isinstance(value, Membership) else value
-    return json.dumps(found, default=plain)
+    return line(found)
 
 
 def plain(value: object) -> object:

@@ -29,7 +29,7 @@ def salvaged_file_text(saved: SalvagedFile) -> str:
         lines += [f"  {printable(key)}" for key in saved.first_doubtful]
         more = result.doubtful - len(saved.first_doubtful)
         lines += [f"  … and {more:,} more"] if more else []
-    lines += ["", *note_lines(result)]
+    lines += ["", *(wrapped("! ", each) for each in notes_of(result))]
     if saved.keys:
         lines.append(
             wrapped("", f"{clean(str(saved.keys))} lists every key as certain or doubtful.")
@@ -95,10 +95,6 @@ def lost_text(lost: LostRevisions) -> str:
     if lost.is_compacted:
         return f"{span}: keys that were last written then may be missing"
     return f"{span}: changes of any key may be missing"
-
-
-def note_lines(result: Salvage) -> Iterator[str]:
-    return (wrapped("! ", each) for each in notes_of(result))
 
 
 def notes_of(result: Salvage) -> Iterator[str]:

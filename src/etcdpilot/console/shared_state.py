@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from etcdpilot.console.advice import shown
+from etcdpilot.console.documents import fields_of
 from etcdpilot.console.text import clean, columns
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.reports.shared_state import RevertPlan, SharedFrom, SharingPlan, StateVersion
@@ -60,11 +61,7 @@ def sharing_document(plan: SharingPlan) -> dict[str, Any]:
     return {
         "store": plan.store,
         "changed": not plan.changes_nothing,
-        "source": plan.source.value,
-        "records": plan.records,
-        "keys": list(plan.keys),
-        "added": list(plan.added),
-        "removed": list(plan.removed),
+        **fields_of(plan, "source", "records", "keys", "added", "removed"),
         "versions_encrypted_again": plan.older,
         "cluster_file_edited": plan.edits_file,
         "secrets_to_replace": [
@@ -78,9 +75,7 @@ def version_document(version: StateVersion) -> dict[str, Any]:
     return {
         "version": version.number,
         "at": version.at.isoformat(timespec="seconds"),
-        "by": version.by,
-        "command": version.command,
-        "key": version.key,
+        **fields_of(version, "by", "command", "key"),
         "kept_for_good": version.is_pinned,
     }
 

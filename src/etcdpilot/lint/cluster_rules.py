@@ -12,9 +12,9 @@ from etcdpilot.lint.releases import Releases, failing, named
 from etcdpilot.lint.settings import EtcdStart, Setting, SettingSource
 from etcdpilot.lint.texts import Edit, LintFinding
 from etcdpilot.model.addresses import bracketed
+from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS
 from etcdpilot.model.findings import Severity
 
-EVERYWHERE = ("0.0.0.0", "::")
 LOOPBACK = ("127.0.0.1", "::1", "localhost")
 WAYS = ("initial-cluster", "discovery", "discovery-srv", "discovery-endpoints")
 
@@ -26,7 +26,7 @@ def advertised_clients(start: EtcdStart, releases: Releases) -> Iterator[LintFin
         return
     urls = [reachable(url, start) for url in start.urls("listen-client-urls")]
     chosen = [url for url in urls if host(url) not in LOOPBACK] or urls[:1]
-    is_usable = not any(host(url) in EVERYWHERE for url in chosen)
+    is_usable = not any(host(url) in EVERY_ADDRESS for url in chosen)
     value = ",".join(dict.fromkeys(chosen)) if is_usable else ""
     severity = Severity.ERROR
     why = stops_with("no-advertised-url")
@@ -49,9 +49,9 @@ def unusable_addresses(start: EtcdStart, releases: Releases) -> Iterator[LintFin
     for name in ("advertise-client-urls", "initial-advertise-peer-urls"):
         setting = start.find(name)
         urls = start.urls(name)
-        if setting and any(host(url) in EVERYWHERE for url in urls):
+        if setting and any(host(url) in EVERY_ADDRESS for url in urls):
             better = ",".join(reachable(url, start) for url in urls)
-            works = not any(host(url) in EVERYWHERE for url in better.split(","))
+            works = not any(host(url) in EVERY_ADDRESS for url in better.split(","))
             yield setting.finding(
                 "LINT-004",
                 f"is {setting.value}, to which others cannot connect",
@@ -63,11 +63,11 @@ def unusable_addresses(start: EtcdStart, releases: Releases) -> Iterator[LintFin
 
 def reachable(url: str, start: EtcdStart) -> str:
     """The URL with this member's own address in place of 0.0.0.0, if another option has it."""
-    if host(url) not in EVERYWHERE:
+    if host(url) not in EVERY_ADDRESS:
         return url
     own = [each for name, each in start.peers if name == start.value("name")]
     known = [*start.urls("initial-advertise-peer-urls"), *start.urls("advertise-client-urls"), *own]
-    address = next((host(each) for each in known if host(each) not in EVERYWHERE), "")
+    address = next((host(each) for each in known if host(each) not in EVERY_ADDRESS), "")
     written = "[::]" if host(url) == "::" else host(url)
     return url.replace(written, bracketed(address), 1) if address else url
 
@@ -152,7 +152,7 @@ def missing_members(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
     advertised, name = start.find("initial-advertise-peer-urls"), start.find("name")
     if name and name.value != "default":
         return
-    ways = [each for each in WAYS if start.value(each) or start.find(each)]
+    ways = [each for each in WAYS if start.find(each)]
     if not advertised or advertised.value is None or ways or not start.is_complete:
         return
     value = ",".join(f"default={url}" for url in start.urls("initial-advertise-peer-urls"))
@@ -169,10 +169,8 @@ def several_ways(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
     given = [found for name in WAYS if (found := start.find(name)) and found.value != ""]
     if len(given) > 1:
         names = " and ".join(each.written for each in given)
-        yield LintFinding(
+        yield given[1].finding(
             "LINT-004",
-            given[1].place,
-            given[1].written,
             f"{names} are set together",
             stops_with("bootstrap-options"),
             f"Keep {given[0].written}.",
@@ -259,11 +257,9 @@ def plain_srv_records(start: EtcdStart, releases: Releases) -> Iterator[LintFind
 def data_directory(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
     """Without a fixed path, etcd finds its data only if it is started in the same directory."""
     setting, value = start.find("data-dir"), start.value("data-dir")
-    if value and value.startswith(("/tmp/", "/var/tmp/", "/run/")) and start.is_service:
-        yield LintFinding(
+    if setting and value and value.startswith(("/tmp/", "/var/tmp/", "/run/")) and start.is_service:
+        yield setting.finding(
             "LINT-006",
-            setting.place if setting else start.place,
-            setting.written if setting else "data-dir",
             f"is {value}, which is emptied when the host starts",
             "The member would lose its data.",
             "Use a directory such as /var/lib/etcd.",

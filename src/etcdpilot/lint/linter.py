@@ -15,7 +15,7 @@ from etcdpilot.lint.releases import Releases
 from etcdpilot.lint.shell_rules import shell_findings
 from etcdpilot.lint.start_rules import documents_of, releases_for, service_findings
 from etcdpilot.lint.starts import Texts, read
-from etcdpilot.lint.texts import Document, LintFinding, compatible, corrected
+from etcdpilot.lint.texts import Document, LintFinding, compatible, edited
 from etcdpilot.model.findings import Severity
 
 # Their errors are about lines that the rules read as they are meant, and etcd does not.
@@ -93,7 +93,8 @@ def correct_texts(
     kinds = texts.kinds
     for _ in range(10):
         made = compatible(each for each in found if each.correction or with_guesses)
-        changed = tuple(corrected(each, made) for each in texts.documents)
+        edits = [edit for finding in made for edit in finding.edits]
+        changed = tuple(edited(each, edits) for each in texts.documents)
         if changed == texts.documents:
             break
         after = read(changed, kinds)

@@ -24,6 +24,7 @@ from etcdpilot.model.etcd.etcd_options import (
 )
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Severity
+from etcdpilot.rendering.options import variable
 
 # A correction never turns these on.
 DESTRUCTIVE = {
@@ -269,7 +270,7 @@ def spelled(setting: Setting, name: str) -> str:
         case SettingSource.FLAG:
             return f"--{name}"
         case SettingSource.VARIABLE:
-            return "ETCD_" + name.upper().replace("-", "_")
+            return variable(name)
         case SettingSource.CONFIG:
             return name.removeprefix("peer-") if setting.section.startswith("peer-") else name
 

@@ -16,6 +16,7 @@ from etcdpilot.model.etcd.etcd_option_table import OptionKind
 from etcdpilot.model.etcd.etcd_options import option
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Severity
+from etcdpilot.rendering.options import variable
 
 # $VARIABLE, $(command), {{ template }}, %H of systemd, <your address>, ##ADDRESS##, {address}
 PLACEHOLDER = re.compile(r"[$`#{}<>…]|%[A-Za-z]|\.\.\.")
@@ -149,8 +150,7 @@ class EtcdStart:
             return (Edit(lines.behind, f"{item[0]}--{name}={value}\n"),) if item else ()
         if self.fragment.kind is not FragmentKind.ENVIRONMENT:
             return ()
-        variable = "ETCD_" + name.upper().replace("-", "_")
-        return (Edit(lines.behind, f'{variable}="{value}"\n'),)
+        return (Edit(lines.behind, f'{variable(name)}="{value}"\n'),)
 
 
 def _added_flag(last: Place, flag: str) -> Edit:

@@ -90,8 +90,8 @@ def _moved(start: EtcdStart, setting: Setting, section: str, name: str) -> tuple
     value = setting.value_place.text
     if any(each.section == section and each.option == setting.option for each in start.settings):
         return ()  # the section has a value, which is the one that works
-    if any(each.section == section for each in start.settings):
-        last = [each for each in start.settings if each.section == section][-1].whole
+    if inside := [each for each in start.settings if each.section == section]:
+        last = inside[-1].whole
         text = last.text
         indent = text[: len(text) - len(text.lstrip())]
         if not indent:
@@ -115,7 +115,7 @@ def version_variable(start: EtcdStart, releases: Releases) -> Iterator[LintFindi
     if not start.is_service and start.last_word is None:
         return  # most often a variable of a script
     for setting in start.settings:
-        if setting.written.split()[-1] == "ETCD_VERSION" and bad:
+        if setting.name == "ETCD_VERSION" and bad:
             yield setting.finding(
                 "LINT-003",
                 "is read by etcd as its option --version, which is true or false",
@@ -129,7 +129,7 @@ def exported_lines(start: EtcdStart, releases: Releases) -> Iterator[LintFinding
     """systemd does not understand `export` in an environment file."""
     for setting in start.settings:
         if start.is_service and setting.written.split()[0] == "export":
-            name = setting.written.split()[-1]
+            name = setting.name
             at = setting.place.start
             word = Place(setting.place.document, at, at + len(setting.written))
             yield LintFinding(

@@ -316,8 +316,7 @@ def start_of(
 ) -> EtcdStart:
     variables = {each.name: each.value for each in settings if each.value is not None}
     flags, strays, seen_all = flags_in(fragment, words, variables)
-    release = RELEASE.search(words[0].text)
-    return EtcdStart(
+    start = EtcdStart(
         fragment,
         fragment.place(words[0].start, words[0].end),
         (*(x for x in settings if x.name.startswith("ETCD_") and not holds_flags(x)), *flags),
@@ -325,8 +324,8 @@ def start_of(
         is_complete and seen_all and not fragment.document.is_template,
         is_service,
         fragment.place(words[-1].start, words[-1].end),
-        Version.parse(release[1]) if release else None,
     )
+    return with_release(start, words[0].text)
 
 
 def shell_commands(fragment: Fragment, commands: Iterable[ScriptCommand]) -> Iterator[ShellCommand]:

@@ -209,12 +209,8 @@ def compatible(findings: Iterable[LintFinding]) -> list[LintFinding]:
     return chosen
 
 
-def corrected(document: Document, findings: Iterable[LintFinding]) -> Document:
-    """The document with the corrections of these findings, which must be `compatible`."""
-    return edited(document, (edit for each in findings for edit in each.edits))
-
-
 def edited(document: Document, all_edits: Iterable[Edit]) -> Document:
+    """Return the document with those edits that are for it. They must not overlap."""
     edits = [edit for edit in all_edits if edit.place.document == document]
     counts = Counter(edit.statement for edit in edits)
     emptied = [each for each, count in counts.items() if each and count == each.assignments]

@@ -216,9 +216,10 @@ def given_files(
     files: dict[str, FileSpec] = {}
     for role, path in wanted:
         content = ProvidedFile(given.of(role, member.name), role)
-        files.setdefault(
-            path, FileSpec(path, mode_of(content), owner_of(content, member, owner), content)
-        )
+        mode = 0o600 if content.is_key else 0o644
+        # etcd's user owns the keys of members, root those of clients.
+        user = member.service.user if role in ("server_key", "peer_key") else owner
+        files.setdefault(path, FileSpec(path, mode, user, content))
     return tuple(files.values())
 
 
@@ -235,15 +236,6 @@ def installed_files(spec: ClusterSpec, member: MemberSpec) -> tuple[FileSpec, ..
             files[f"{directory}/{file}"] = f"{role}_cert"
             files[f"{directory}/{file.removesuffix('.crt')}.key"] = f"{role}_key"
     return tuple(FileSpec(path, 0, "", InstalledFile(role)) for path, role in files.items())
-
-
-def mode_of(content: ProvidedFile) -> int:
-    return 0o600 if content.is_key else 0o644
-
-
-def owner_of(content: ProvidedFile, member: MemberSpec, owner: str) -> str:
-    """etcd's user owns the keys of members, root those of clients."""
-    return member.service.user if content.role in ("server_key", "peer_key") else owner
 
 
 def wanted_requests(spec: ClusterSpec) -> Iterator[tuple[str, str, CertificateSpec]]:

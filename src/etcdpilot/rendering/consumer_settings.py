@@ -305,17 +305,13 @@ def with_coredns(text: str, wanted: ConsumerAccess) -> str:
     new = [f"endpoint {' '.join(wanted.urls)}"]
     if wanted.ca:
         new.append(f"tls {wanted.certificate} {wanted.key} {wanted.ca}")
-    replaced = ("endpoint", "tls") if wanted.ca else ("endpoint",)
+    replaced = [line.split()[:1] for line in new]
     for start, end in reversed(blocks):
-        kept = [line for line in lines[start + 1 : end] if line.split()[:1] not in words(replaced)]
+        kept = [line for line in lines[start + 1 : end] if line.split()[:1] not in replaced]
         indent = lines[start][: len(lines[start]) - len(lines[start].lstrip())] + "    "
         lines[start + 1 : end] = [*kept, *(indent + each for each in new)]
     newline = "\r\n" if "\r\n" in text else "\n"
     return newline.join(lines) + newline
-
-
-def words(names: Iterable[str]) -> list[list[str]]:
-    return [[name] for name in names]
 
 
 # Templates

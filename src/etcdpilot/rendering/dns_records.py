@@ -45,11 +45,8 @@ def records(spec: ClusterSpec, domain: str, suffix: str = "") -> tuple[Record, .
     found: list[Record] = []
     for role in ("server", "client"):
         for member in spec.members:
-            url = MemberUrl.parse(
-                (member.advertise_peer_urls if role == "server" else member.advertise_client_urls)[
-                    0
-                ]
-            )
+            urls = member.advertise_peer_urls if role == "server" else member.advertise_client_urls
+            url = MemberUrl.parse(urls[0])
             target = target_of(member, url.host, domain)
             name = service_name(role, domain, suffix, secure=url.scheme == "https")
             found.append(Srv(name, target, url.port))

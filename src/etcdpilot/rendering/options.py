@@ -37,15 +37,6 @@ BOOTSTRAP_ONLY_PREFIX = "discovery"
 # With these values, a program can register in place of a member. All users of a host see flags.
 DISCOVERY_TOKEN = ("discovery", "discovery-token")
 
-MEMBERS_OWN = (
-    "name",
-    "data-dir",
-    "listen-peer-urls",
-    "listen-client-urls",
-    "advertise-client-urls",
-    "initial-advertise-peer-urls",
-)
-
 
 @dataclass(frozen=True, slots=True)
 class InitialCluster:
@@ -134,7 +125,7 @@ def split(options: Options, style: ServiceStyle) -> tuple[Options, Options]:
 def is_of_the_cluster(option: str) -> bool:
     """Options for certificates and for finding the cluster, which the mixed style writes into the
     unit."""
-    if option in MEMBERS_OWN or option in DISCOVERY_TOKEN:
+    if option == "initial-advertise-peer-urls" or option in DISCOVERY_TOKEN:
         return False
     return is_bootstrap_only(option) or option.endswith(
         ("cert-file", "key-file", "-ca-file", "cert-auth")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from etcdpilot.libs.snapshot.values import KeysHash
-from etcdpilot.model.state.restore_record import Restore, Restored, RestoreSource, identity_of
+from etcdpilot.model.state.restore_record import Restore, RestoreSource, identity_of
 from tests.doubles.simulated_cluster import SimulatedCluster
 
 SOURCE = RestoreSource("/s.db", "s.db", 1 << 20, "ab" * 32, 7, KeysHash(1, 7, -1), etcd="3.5.0")
@@ -12,10 +12,6 @@ SOURCE = RestoreSource("/s.db", "s.db", 1 << 20, "ab" * 32, 7, KeysHash(1, 7, -1
 def restore_of(
     cluster: SimulatedCluster, *lost: str, token: str = "new", source: RestoreSource = SOURCE
 ) -> Restore:
-    members = tuple(
-        Restored(each.name, each.advertise_peer_urls)
-        for each in cluster.wanted.members
-        if each.name not in lost
-    )
+    members = {x.name: x.advertise_peer_urls for x in cluster.wanted.members if x.name not in lost}
     cluster_id, ids = identity_of(members, token)
     return Restore("restore", source, token, cluster_id, ids, 0, lost)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from statistics import pstdev
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.reports.hardware import Load
@@ -31,7 +31,7 @@ class Times:
 
     @property
     def deviation(self) -> float:
-        return deviation(self.values)
+        return pstdev(self.values) if self.values else 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,11 +69,3 @@ class Performance:
                 f"The times of writes vary by {took}; {DEVIATION * 1000:.0f} ms is the limit."
             )
         return tuple(found)
-
-
-def deviation(values: Sequence[float]) -> float:
-    """The standard deviation; 0 for a single value."""
-    if len(values) < 2:
-        return 0.0
-    mean = sum(values) / len(values)
-    return math.sqrt(sum((each - mean) ** 2 for each in values) / len(values))

@@ -13,7 +13,7 @@ from enum import Enum
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.libs.values import dataclass
+from etcdpilot.libs.values import dataclass, field_names
 from etcdpilot.model.addresses import MemberUrl, bracketed, host_part
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.v2_api import serves_v2
@@ -218,14 +218,7 @@ class CertificateFiles:
         )
 
 
-CERTIFICATE_ROLES = (
-    "server_cert",
-    "server_key",
-    "peer_cert",
-    "peer_key",
-    "client_ca",
-    "peer_ca",
-)
+CERTIFICATE_ROLES = field_names(CertificateFiles)
 
 
 @dataclass(frozen=True, slots=True)

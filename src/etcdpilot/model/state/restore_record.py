@@ -6,6 +6,7 @@ join it nor be mistaken for one of its members.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import replace
 
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
@@ -165,19 +166,11 @@ class Former:
     until: str  # ISO 8601
 
 
-@dataclass(frozen=True, slots=True)
-class Restored:
-    """The identity of a restored member."""
-
-    name: str
-    peer_urls: tuple[str, ...]
-
-
 def identity_of(
-    members: tuple[Restored, ...], token: str
+    peer_urls: Mapping[str, tuple[str, ...]], token: str
 ) -> tuple[str, tuple[tuple[str, str], ...]]:
     """The cluster's ID, and each member's, that a restore with this token gives; hex."""
-    ids = {each.name: member_id(each.peer_urls, token) for each in members}
+    ids = {name: member_id(urls, token) for name, urls in peer_urls.items()}
     return as_hex(cluster_id(ids.values())), tuple(
         (name, as_hex(value)) for name, value in sorted(ids.items())
     )
@@ -215,8 +208,6 @@ def identity_in_flags(flags: tuple[str, ...]) -> tuple[str, str]:
     """The IDs of the cluster and of the member that `restore_flags` lead to."""
     given = dict(flag.removeprefix("--").split("=", 1) for flag in flags)
     pairs = [each.split("=", 1) for each in given["initial-cluster"].split(",")]
-    members = tuple(
-        Restored(name, tuple(url for own, url in pairs if own == name)) for name in dict(pairs)
-    )
+    members = {name: tuple(url for own, url in pairs if own == name) for name in dict(pairs)}
     cluster, ids = identity_of(members, given["initial-cluster-token"])
     return cluster, dict(ids)[given["name"]]

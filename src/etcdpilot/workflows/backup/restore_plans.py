@@ -25,7 +25,6 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.restore_record import (
     DEFAULT_QUOTA,
     Restore,
-    Restored,
     RestoreSource,
     identity_of,
 )
@@ -213,12 +212,8 @@ def new_restore(
     return replace(new, kept=before.kept, v2_before=before.v2_before) if before else new
 
 
-def staying(wanted: ClusterSpec, lost: tuple[str, ...]) -> tuple[Restored, ...]:
-    found = tuple(
-        Restored(each.name, each.advertise_peer_urls)
-        for each in wanted.members
-        if each.name not in lost
-    )
+def staying(wanted: ClusterSpec, lost: tuple[str, ...]) -> dict[str, tuple[str, ...]]:
+    found = {x.name: x.advertise_peer_urls for x in wanted.members if x.name not in lost}
     if not found:
         raise SpecError(
             "No member would be left to restore.",
