@@ -55,7 +55,7 @@ def arguments_of(user, command, pick):
             return name
         case "member add":
             return f"{new_name(user)} {spare[0]}"
-        case "member remove" | "member move-leader":
+        case "member remove" | "member move-leader" | "member stop" | "member start":
             return name
         case "member replace":
             return f"{name} {spare[0]}" if option % 2 else name

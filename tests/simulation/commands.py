@@ -40,6 +40,7 @@ OF_EXTERNAL_CLUSTERS = (
     *(name for name in CHANGING if name.startswith("member")),
     *("defrag", "recover nospace", "backup save"),
 )
+MAINTAINING = ("member stop", "member start")  # see `with_maintenance` in drawing.py
 # `sharing.py` draws them.
 WHEN_SHARED = ("state share", "state revert", "state remove")
 # These announce that they stop the cluster.

@@ -4,7 +4,7 @@ import random
 from dataclasses import dataclass, replace
 
 from tests.simulation import in_pods
-from tests.simulation.commands import CHANGING, LOOKING, OF_EXTERNAL_CLUSTERS
+from tests.simulation.commands import CHANGING, LOOKING, MAINTAINING, OF_EXTERNAL_CLUSTERS
 from tests.simulation.second_machine import COPIES
 from tests.simulation.sharing import with_sharing
 from tests.simulation.variants import Variant, draw_variant, perhaps_in_pods, perhaps_with_signer
@@ -33,6 +33,7 @@ FAULTS = {
 }
 DAYS = (0.05, 1, 300, 400)  # of `wait`; certificates last a year
 PICKS = 60
+MAINTAINED = 1 / 6
 # At how many moments long commands can be killed, roughly.
 MOMENTS = {
     "pki rotate-ca": 120,
@@ -109,8 +110,25 @@ def draw(seed, *, only_pods=False, second=False):
         actions.insert(0, draw_command("fatal change", fatal))
     elif fatal.random() < 0.05 and all(each.name != "adopt" for each in actions):
         actions.insert(0, Action("disaster", fatal.randrange(PICKS)))
+    if variant.origin != "external":
+        actions = with_maintenance(actions, random.Random(f"maintenance {seed}"))
     actions += final_repair(faults, random.Random(f"repair {seed}"))
     return Sequence(variant, tuple(actions), chance.random() < 0.7)
+
+
+def with_maintenance(actions, chance):
+    """In one of six sequences, a member is stopped. In half of those, it is started later."""
+    if chance.random() > MAINTAINED:
+        return actions
+    actions = list(actions)
+    openings = ("adopt", "fatal change", "disaster")
+    first = max((at + 1 for at, each in enumerate(actions) if each.name in openings), default=0)
+    place = chance.randint(first, len(actions) - 1)
+    stop, start = (draw_command(name, chance) for name in MAINTAINING)
+    actions.insert(place, stop)
+    if chance.random() < 0.5:
+        actions.insert(chance.randint(place + 1, len(actions)), replace(start, pick=stop.pick))
+    return actions
 
 
 def final_repair(faults, chance):

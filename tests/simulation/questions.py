@@ -15,6 +15,8 @@ def is_question(user, result):
         return True
     match code_of(result.error):
         case "I18":  # Is this host lost too?
+            if result.words[:2] == ("member", "start"):  # Does it still reboot?
+                return bool(lost_hosts(user))
             return any(each["name"] not in result.words for each in lost_hosts(user))
         case "REF-003":  # Was this member left out of the cluster file on purpose?
             return result.words[0] == "apply" and "--allow-removal" not in result.words
@@ -43,6 +45,8 @@ def is_task_for_person(user, result):
         return True
     if asks_for_key(user, result.error):  # Where is the recovery key?
         return True
+    if is_about_maintenance(user, result.error):  # Is it over?
+        return True
     if cause == "BAK-001":  # The cluster is healthy. Is its data worth becoming `latest`?
         return not any(faults(user))
     if cause == "TLS-001" and has_outside_ca(user):  # Have the certificates signed.
@@ -57,6 +61,13 @@ def is_task_for_person(user, result):
     if user.site.variant.origin == "external":  # Start a member, or give access to its host.
         return bool({"there is no quorum", "a member is down"} & set(faults(user)))
     return False
+
+
+def is_about_maintenance(user, error):
+    """Tell whether the first advice is to start or replace a member that the user has stopped."""
+    stopped = {each.words[2] for each in user.results if each.words[:2] == ("member", "stop")}
+    first = next((each["argv"][1:] for each in error["commands"] if each["argv"]), [])
+    return first[:2] in (["member", "start"], ["member", "replace"]) and first[2] in stopped
 
 
 def has_run(user, command):

@@ -8,7 +8,7 @@ from functools import partial
 
 from tests.simulation import actions, advice, fatal_changes, second_machine
 from tests.simulation.adopting import adopt_broken
-from tests.simulation.commands import CHANGING, LOOKING, WHEN_SHARED
+from tests.simulation.commands import CHANGING, LOOKING, MAINTAINING, WHEN_SHARED
 from tests.simulation.drawing import simpler
 from tests.simulation.editing import edit_as_advised, edit_for
 from tests.simulation.endings import EXCLUSIONS, QUESTIONS, lost_hosts
@@ -138,7 +138,7 @@ def followable(user, result):
     return [
         words
         for words in complete
-        if advice.parse(words)[0] in (*CHANGING, *LOOKING, *WHEN_SHARED, "repair")
+        if advice.parse(words)[0] in (*CHANGING, *LOOKING, *MAINTAINING, *WHEN_SHARED, "repair")
         or advice.removed_by_etcdctl(words)
     ]
 

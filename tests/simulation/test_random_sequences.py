@@ -59,6 +59,6 @@ def test_every_command_is_drawn_or_left_out_for_a_reason():
     left_out = [name for names in commands.LEFT_OUT.values() for name in names]
     left_out += (*commands.PROTECTING, *commands.REPAIRING)
     known = {*commands.CHANGING, *commands.LOOKING, *commands.BEFORE_THE_FIRST_ACTION, *left_out}
-    known |= {*commands.WHEN_SHARED, *commands.LOOKING_WHEN_SHARED}
+    known |= {*commands.MAINTAINING, *commands.WHEN_SHARED, *commands.LOOKING_WHEN_SHARED}
     real = {name if name in known else name.split()[0] for name in advice.all_commands()}
     assert real == known

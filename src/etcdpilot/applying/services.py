@@ -26,6 +26,7 @@ from etcdpilot.model.steps.steps import (
     RestartMember,
     StartMembers,
     StopAndDisable,
+    StopForMaintenance,
     StopMembers,
 )
 from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
@@ -216,6 +217,9 @@ def leaders(observed: EtcdObservation) -> Iterator[str]:
 
 
 async def disable(step: DisableService, context: StepContext) -> None:
+    if isinstance(step, StopForMaintenance):
+        await hand_over_first(step.member, context)
+        expect_end(step.hosts, context)
     await context.driver(step.member).stop(stay_down=True)
 
 

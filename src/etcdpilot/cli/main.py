@@ -44,7 +44,7 @@ SECTIONS: dict[str, dict[str, tuple[str, str]]] = {
         "init": ("cli.init", "Print a cluster file for your hosts."),
         "adopt": ("cli.adopt", "Print the cluster file of a cluster that you have."),
         "plan": ("cli.plan", "Show what `apply` would do."),
-        "member": ("cli.member", "Add, remove, replace, move and list members."),
+        "member": ("cli.member", "Add, remove, replace, stop, start and list members."),
         "migrate": ("cli.migrate", "Move a running cluster to other hosts."),
         "restart": ("cli.restart", "Restart the members one at a time, the leader last."),
         "upgrade": ("cli.upgrade", "Move all members to another release of etcd."),

@@ -1,5 +1,4 @@
-"""`member …`: each command edits the cluster file, keeping its comments, and carries the change
-out."""
+"""`member …`: changes single members. Edits of the cluster file keep its comments."""
 
 from __future__ import annotations
 
@@ -47,7 +46,7 @@ UNKNOWN = "The members of this cluster are not known here."
 
 @click.group(cls=Verbs)
 def member() -> None:
-    """Add, remove, replace, move and list members."""
+    """Add, remove, replace, stop, start and list members."""
 
 
 @member.command("list")
@@ -236,6 +235,31 @@ def move_leader(call: Invocation, name: str | None) -> None:
 
     terminal = Terminal(confirm_steps(yes=True), call.format, f"{name} is the leader already.")
     asyncio.run(execute_on(call.choose_cluster(), changes.member_move_leader(name), terminal))
+
+
+@member.command()
+@click.argument("name", shell_complete=complete_members)
+@shared(FILE, CHANGES)
+def stop(call: Invocation, name: str) -> None:
+    """Stop a member for maintenance, unless the quorum needs it. A leader hands over first. It
+    stays down until `member start`, also after a reboot."""
+    from etcdpilot.workflows.commands import changes
+
+    maintain(call, call.select_cluster(), changes.member_stop(name), f"{name} is stopped already.")
+    if call.prints_text:
+        say(Remedy(f"{name} stays down until you run:", Command("member start {}", name)))
+
+
+@member.command()
+@click.argument(
+    "names", metavar="NAME...", nargs=-1, required=True, shell_complete=complete_members
+)
+@shared(FILE, CHANGES)
+def start(call: Invocation, names: tuple[str, ...]) -> None:
+    """Start a stopped member, and wait until it has caught up."""
+    from etcdpilot.workflows.commands import changes
+
+    maintain(call, call.select_cluster(), changes.member_start(*names))
 
 
 def choose_member(call: Invocation, name: str) -> tuple[SelectedCluster | ExternalCluster, str]:

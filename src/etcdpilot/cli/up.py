@@ -151,8 +151,8 @@ def require_no_member(name: str) -> None:
             raise SpecError(
                 f"{name} is a member of {cluster.name}, not a cluster.",
                 remedy=Remedy(
-                    "To start the stopped members:",
-                    Command("up -f {}", file, selects=False),
+                    "To start it:",
+                    Command("member start {} -f {}", name, file, selects=False),
                     "To build another cluster with this name:",
                     Command("up --dir {}", LOCAL_FOLDER / name, selects=False),
                 ),
@@ -228,6 +228,8 @@ def what_next(chosen: SelectedCluster, outcome: ChangeOutcome) -> str:
         return "\n".join(plans.refusal_lines(plans.advised_refusals(outcome.remaining)[0]))
     if outcome.remaining is not None and outcome.remaining.steps:
         return f"The cluster file contains more changes. To see them and carry them out:  {as_called(Command('apply'))}"
+    if outcome.status is not None and outcome.status.stopped:
+        return f"To end the maintenance:  {as_called(Command('member start {}', outcome.status.stopped))}"
     rows = outcome.status.members if outcome.status is not None else ()
     if down := [row.name for row in rows if row.state in ("down", "unreachable")]:
         return (

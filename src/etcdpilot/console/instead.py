@@ -31,6 +31,10 @@ def instead_of(command: str, manager: Manager, *, has_file: bool) -> Remedy:
         "down": manager.with_caveat(
             Remedy("Stop etcd on its hosts, for example with:", manager.stop)
         ),
+        "member stop": manager.with_caveat(
+            Remedy(manager.before_reboot, "To stop only etcd, on its host:", manager.stop)
+        ),
+        "member start": Remedy("Start etcd on its host, for example with:", manager.resume),
         "restart": Remedy("To restart etcd:", manager.rolling_restart),
         "upgrade": manager.upgrade,
         "restore": manager.restoring,

@@ -26,7 +26,7 @@ from etcdpilot.model.steps.steps import StartMembers
 from etcdpilot.model.units import time_text
 
 # Promises that a plan breaks only because something else is wrong.
-FOLLOWING = ("I2", "I5", "I7", "I8", "I9", "I18", "I22")
+FOLLOWING = ("I2", "I5", "I7", "I8", "I9", "I18", "I22", "REF-060")
 
 
 def not_built(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -90,7 +90,7 @@ def refused(evidence: ClusterEvidence) -> Iterator[Finding]:
     )
     is_explained = bool(set(ailing).difference(absent) or raised(evidence))
     for refusal in evidence.desired.plan.refusals:
-        if refusal in obstacles or (refusal.invariant in FOLLOWING and is_explained):
+        if refusal in obstacles or (refusal.code in FOLLOWING and is_explained):
             continue
         yield refusal_finding(refusal)
 

@@ -43,5 +43,6 @@ def at_a_glance(status: Status, now: datetime, **known: Any) -> Status:
     if status.quorum.holds and isinstance(evidence.entries, Known):
         rules += OF_MEMBER_LIST
     found = [each for rule in rules for each in rule(evidence)]
+    found = membership.with_stops(found, evidence)
     found = with_workable_advice(with_histories(found, evidence), evidence)
     return status.judged_by(sorted(found, key=lambda finding: finding.severity.rank))

@@ -21,7 +21,7 @@ from etcdpilot.diagnosing.option_edits import installed_as, target_of, with_plac
 from etcdpilot.diagnosing.thresholds import LAGGING, LEARNER_MINUTES
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_own_machine
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.edits import ServiceEdit
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
@@ -29,6 +29,7 @@ from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberE
 from etcdpilot.model.reports.handshakes import NOT_FOR_US, HandshakeOutcome
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import Port, Standing, described
+from etcdpilot.model.units import time_text
 from etcdpilot.model.unreachable import NoAnswer
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
@@ -63,6 +64,31 @@ def down(evidence: ClusterEvidence) -> Iterator[Finding]:
             after,
             todo,
         )
+
+
+def with_stops(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """Tell of `member stop` in place of its symptoms. That comes first if there is no quorum."""
+    gone = {each.name for each in evidence.members if standing(each, evidence) in GONE}
+    lost = dict(evidence.desired.lost) if evidence.desired else {}
+    for name, since in evidence.stops:
+        if name not in gone or name in lost:
+            continue
+        found = [each for each in found if each.where != name]
+        what = f"The member was stopped with {mention('member stop')} at {time_text(since)}."
+        remedy = "When its maintenance is over, start it: " + Command("member start {}", name)
+        if quorum_of(evidence).holds:
+            why = "Nothing starts or replaces it, and the cluster tolerates one failure less."
+            host = evidence.host(name)
+            if evidence.wanted and host and isinstance(host.observed, Unknown):
+                place = "HOST" if evidence.wanted.abilities.needs_host else ""
+                replace = Command("member replace {}", name).plus(place)
+                remedy = Remedy(remedy, "If its machine is gone for good: " + replace)
+            found.append(Finding.error("CLU-060", name, what, why, remedy))
+        else:
+            remedy = "Start it now: " + Command("member start {}", name)
+            why = "The cluster has lost its quorum since."
+            found.insert(0, Finding.critical("CLU-060", name, what, why, remedy))
+    return found
 
 
 def without_majority(evidence: ClusterEvidence) -> Iterator[Finding]:

@@ -60,6 +60,7 @@ def remember(state: StateFolder, identity: Identity) -> RecordedState:
     from etcdpilot.state.clients import issued_clients  # `status` needs none of these
     from etcdpilot.state.paused import paused_programs
     from etcdpilot.state.restores import begun
+    from etcdpilot.state.stopped_members import recorded_stops
 
     facts = operator(state)
     rollout = state.read(ROLLOUT)
@@ -82,6 +83,7 @@ def remember(state: StateFolder, identity: Identity) -> RecordedState:
         last_runs=tuple(sorted(state.read(LAST_RUNS).items())),
         has_root_password=bool(root_passwords(state)),
         members_back_up=state.read(SCHEDULES).members,
+        stops=recorded_stops(state),
         paused=paused_programs(state),
         all_authorities=all_authorities(state),
         is_between_clusters=begun(state) is not None,

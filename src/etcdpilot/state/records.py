@@ -150,6 +150,8 @@ LAST_RUNS = Record[Mapping[str, LastRun]]("last-runs.json", dict[str, LastRun], 
 ADDRESSES = Record[Mapping[str, tuple[str, str]]](
     "addresses.json", dict[str, tuple[str, str]], {}, if_damaged=None
 )
+# When `member stop` has stopped them. By ID, so that a replacement or a restore ends that.
+STOPPED = Record[Mapping[str, datetime]]("stopped.json", dict[str, datetime], {}, if_damaged=None)
 KEPT_DATA = Record[tuple[KeptData, ...]](
     "kept-data.json", tuple[KeptData, ...], (), if_damaged=None
 )

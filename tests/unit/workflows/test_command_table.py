@@ -48,6 +48,8 @@ VARIANTS = {
     "apply": ["--new-password a", "--allow-revert", "--allow-reduced-redundancy"],
     "defrag": ["--member etcd-1", "--min-share 20", "--min-free 3", "--all"],
     "down": [],
+    "member start etcd-1": ["etcd-2"],
+    "member stop etcd-1": [],
     "member add new": [
         "https://127.0.0.2:2390",
         "--client-port 2500",

@@ -53,6 +53,12 @@ DIAGNOSES: dict[str, Explanation] = {
         + Command("member replace NAME HOST")
         + ".",
     ),
+    "CLU-060": Explanation(
+        "A member is stopped for maintenance",
+        "Somebody has stopped it on purpose, so it is neither started nor replaced automatically.",
+        "The cluster tolerates one failure less, and rolling changes are refused.",
+        "Start it: " + Command("member start NAME"),
+    ),
     "CLU-005": Explanation(
         "The number of voting members is not a good one",
         "The cluster has a single voting member, or an even number of them.",

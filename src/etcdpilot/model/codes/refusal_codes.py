@@ -310,6 +310,12 @@ REFUSALS: dict[str, Explanation] = {
         "The member could start with other options than you meant.",
         "Correct the findings by hand.",
     ),
+    "REF-060": Explanation(
+        "A member is stopped for maintenance",
+        "The change restarts or adds members, or needs that member for a quorum.",
+        "It could not be completed.",
+        "Start the member first: " + Command("member start NAME"),
+    ),
     # Keys and measurements
     "REF-050": Explanation(
         "The dashboard is read-only",

@@ -307,6 +307,7 @@ class ClusterEvidence:
     shown_manager: Manager | None = None  # what the command lines of members point to
     pods: PodsEvidence | None = None  # if the members run in pods
     copies: tuple[DataCopy, ...] = ()  # only if their histories were compared
+    stops: tuple[tuple[str, datetime], ...] = ()  # by `member stop`
     elections: Elections | None = None  # only if logs were searched for them
     client_names: tuple[tuple[MemberUrl, Obstacle | None], ...] = ()
 

@@ -94,6 +94,7 @@ class Status:
     installed: tuple[InstalledMember, ...] = ()  # likewise
     diagnosis: Diagnosis | None = None  # if the answers gave cause for one
     next_step: NextStep | None = None
+    stopped: tuple[str, ...] = ()  # by `member stop`
 
     def judged_by(self, findings: Iterable[Finding]) -> Status:
         problems = tuple(each for each in findings if each.severity is not Severity.INFO)

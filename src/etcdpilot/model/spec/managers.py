@@ -128,6 +128,15 @@ class Manager:
         return Command.shell("systemctl stop {}", self.unit)
 
     @property
+    def before_reboot(self) -> Remedy:
+        return Remedy(
+            "Before you reboot its host, check that the cluster tolerates a failure:",
+            Command("status"),
+            "If the member is the leader, hand over first:",
+            Command("member move-leader"),
+        )
+
+    @property
     def resume(self) -> Command:
         """Undoes `stop`."""
         return self.start

@@ -91,6 +91,7 @@ class RecordedState:
     has_root_password: bool = False  # of etcd's user root
     members_back_up: bool = False  # with timers on their hosts
     paused: tuple[str, ...] = ()  # consumers whose automatic failover etcdpilot has paused
+    stops: tuple[tuple[str, datetime], ...] = ()  # by `member stop`
     is_between_clusters: bool = False  # a restore has stopped the old one, the new one is not up
     all_authorities: tuple[tuple[str, str], ...] = ()  # name, PEM; also next and retired ones
     rollout: Rollout | None = None  # a rolling change that is unfinished, or has failed

@@ -200,6 +200,15 @@ class DisableService(OfMember, HasReason):
 
 
 @dataclass(frozen=True, slots=True)
+class StopForMaintenance(DisableService):
+    traits = Trait.INTERRUPTS_CLIENTS
+
+    @property
+    def action(self) -> str:
+        return f"stop {self.member} and keep it down"
+
+
+@dataclass(frozen=True, slots=True)
 class StopAndDisable(OfMembers, HasReason):
     """All at once. They stay stopped after a reboot. Timers that take backups there stop, too."""
 
@@ -334,6 +343,7 @@ Step = (
     | CorrectMembers
     | StopMembers
     | DisableService
+    | StopForMaintenance
     | StopAndDisable
     | RenameData
     | FreeHosts

@@ -40,6 +40,7 @@ from etcdpilot.planning.checks.proof import (
     stopped_majority_refusals,
 )
 from etcdpilot.planning.checks.scattered import separate_cluster_refusals
+from etcdpilot.planning.checks.stopped import stopped_refusals, stopped_warnings
 from etcdpilot.planning.checks.suspects import suspect_refusals
 from etcdpilot.planning.checks.systems import NEEDING, system_refusals
 from etcdpilot.planning.checks.versions import processor_refusals
@@ -51,6 +52,7 @@ CheckName = Literal[
     "login",
     "proxy",
     "hosts",
+    "stopped members",
     "cluster ID",
     "learners",
     "processors",
@@ -89,6 +91,7 @@ PREMISES = (
     GeneralCheck("hosts", EVERY_PLAN, unreachable_host_refusals),
 )
 CHECKS = (
+    GeneralCheck("stopped members", EVERY_PLAN, stopped_refusals),
     GeneralCheck(
         "cluster ID", Trait.NEEDS_MAJORITY | Trait.ONLY_REQUESTS, foreign_cluster_refusals
     ),
@@ -139,6 +142,7 @@ def plan_of(
     if steps or not found:
         steps = with_failover_paused(inputs, with_control_plane(inputs, steps))
     general = (*reload_warnings(inputs, steps), *program_warnings(inputs, steps))
+    general += () if found else tuple(stopped_warnings(inputs, steps))
     warnings = tuple(corrected(workable(each, first)) for each in (*warnings, *general))
     planned = tuple(planned_steps(with_running_members(inputs, steps), start))
     return Plan(name, start, planned, with_workable_advice(found), warnings)

@@ -1,13 +1,19 @@
-"""Plans the stop of all members."""
+"""Plans the stop of all members, or of one."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
-from etcdpilot.model.steps.steps import StopAndDisable, StopMembers
+from etcdpilot.model.steps.steps import StopAndDisable, StopForMaintenance, StopMembers
 from etcdpilot.planning.checks.adopted import not_taken_over
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
 from etcdpilot.planning.checks.ownership import runs_for_another
-from etcdpilot.planning.converge.destroy import is_started, not_reached
+from etcdpilot.planning.checks.proof import START_FIRST, short_of
+from etcdpilot.planning.checks.stopped import is_started, stopped_members
+from etcdpilot.planning.converge.destroy import not_reached
+from etcdpilot.planning.converge.members import hand_over
 from etcdpilot.platforms.registry import platform_of
 
 
@@ -23,13 +29,8 @@ def stop_plan(inputs: PlanningInput, because: str) -> Plan:
         if is_started(wanted, host)
         and not runs_for_another(wanted, wanted.machine(name), host, inputs.recorded)
     )
-    refusals: list[Refusal] = []
-    for member in wanted.members:
-        if member.name in hosts and member.name not in running:
-            refusals += platform_of(wanted).stop_refusals(inputs, member, hosts[member.name])
-            if platform_of(wanted).started_by_hand(hosts[member.name]):
-                why = "It was started by hand, so systemd cannot stop it."
-                refusals.append(not_taken_over(member.name, why))
+    others = (each.name for each in wanted.members if each.name not in running)
+    refusals = [each for name in others for each in foreign_process_refusals(inputs, name)]
     stop = StopAndDisable if wanted.abilities.starts_at_boot else StopMembers
     steps = [stop(running, because)] if running else []
     without: OptOuts = {
@@ -40,3 +41,27 @@ def stop_plan(inputs: PlanningInput, because: str) -> Plan:
     }
     unseen = not_reached(inputs.observed, frozenset())
     return plan_of(inputs, steps, refusals, unseen, without=without)
+
+
+def foreign_process_refusals(inputs: PlanningInput, name: str) -> Iterator[Refusal]:
+    platform = platform_of(inputs.wanted)
+    if host := inputs.observed.reachable.get(name):
+        yield from platform.stop_refusals(inputs, inputs.wanted.member(name), host)
+        if platform.started_by_hand(host):
+            yield not_taken_over(name, "It was started by hand, so systemd cannot stop it.")
+
+
+def member_stop_plan(inputs: PlanningInput, name: str) -> Plan:
+    """Stop one voter, after it has handed over. The others must have a quorum without it."""
+    if name in stopped_members(inputs):
+        return plan_of(inputs)
+    stop = StopForMaintenance(name, because="it was requested")
+    refusals = list(foreign_process_refusals(inputs, name))
+    left = stop.after(inputs.observed.membership).quorum
+    if not left.holds:
+        what = f"Cannot stop {name}: the quorum needs it."
+        whole = Remedy("That takes three members. To stop the whole cluster:", Command("down"))
+        remedy = whole if left.voters < 3 else START_FIRST
+        refusals.append(Refusal(what, f"Without it, {short_of(left)}.", remedy, "I2"))
+    steps = () if refusals else (*hand_over(name, inputs), stop)
+    return plan_of(inputs, steps, refusals)

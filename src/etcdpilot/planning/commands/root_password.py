@@ -17,7 +17,10 @@ from etcdpilot.planning.checks.general_checks import NOTHING_TO_DO, OptOuts, pla
 from etcdpilot.planning.converge.services import start_steps
 
 ANYWAY = "interruption"
-WITHOUT_LOGIN: OptOuts = {"login": "A member that refuses the login has a quorum."}
+WITHOUT_LOGIN: OptOuts = {
+    "stopped members": "`member start` needs the login.",
+    "login": "A member that refuses the login has a quorum.",
+}
 
 
 def root_password_plan(

@@ -17,14 +17,15 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
 from etcdpilot.model.steps.step_facts import Trait
-from etcdpilot.model.steps.steps import InstallBinaries, Step, WriteFiles
+from etcdpilot.model.steps.steps import InstallBinaries, StartMembers, Step, WriteFiles
 from etcdpilot.planning.checks.adopted import is_as_found
 from etcdpilot.planning.checks.certificates import operator_due
-from etcdpilot.planning.checks.data import data_refusals, lost_warnings
+from etcdpilot.planning.checks.data import data_refusals, lost_data, lost_refusal, lost_warnings
 from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import NOTHING_TO_DO, OptOuts, plan_of
 from etcdpilot.planning.checks.last_runs import behind, files_as_they_were, missing_release_refusals
 from etcdpilot.planning.checks.lifetimes import renewals_of_leaving
+from etcdpilot.planning.checks.ownership import unreachable_refusals
 from etcdpilot.planning.checks.versions import install_steps
 from etcdpilot.planning.converge.services import enable_steps, installs_of_leaving, start_steps
 from etcdpilot.platforms.member_files import all_files
@@ -46,6 +47,25 @@ def start_plan(inputs: PlanningInput) -> Plan:
         *missing_release_refusals(inputs),
     )
     return plan_of(inputs, steps, refusals, lost_warnings(inputs))
+
+
+def member_start_plan(inputs: PlanningInput, names: tuple[str, ...]) -> Plan:
+    """Start these members. Others that are down start too only if a quorum needs them."""
+    wanted, observed = inputs.wanted, inputs.observed
+    stops = tuple((name, at) for name, at in inputs.recorded.stops if name not in names)
+    inputs = replace(inputs, recorded=replace(inputs.recorded, stops=stops))
+    refusals = list(unreachable_refusals(frozenset(names), observed))
+    for name, why in lost_data(inputs).items():
+        if name in names:
+            refusals.append(lost_refusal(wanted, wanted.member(name), why, observed))
+    start = StartMembers(tuple(name for name in names if name in observed.membership.unusable))
+    if refusals or not start.members:
+        return plan_of(inputs, () if refusals else enable_steps(inputs), refusals)
+    whole = start_plan(inputs)
+    if whole.refusals or not start.after(observed.membership).quorum.holds:
+        return whole
+    steps = (start if isinstance(x, StartMembers) else x for x in starting_steps(inputs))
+    return plan_of(inputs, steps)
 
 
 STARTS_FIRST = (
@@ -139,7 +159,7 @@ def starting_steps(inputs: PlanningInput) -> Iterator[Step]:
     lacking = files_needed_to_start(inputs, had) | renewals_of_leaving(inputs)
     if lacking:
         yield WriteFiles(tuple(lacking.items()), because="the members cannot start without them")
-    yield from enable_steps(wanted, observed)
+    yield from enable_steps(inputs)
     yield from start
 
 

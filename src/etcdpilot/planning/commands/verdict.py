@@ -25,6 +25,7 @@ def verdict(status: Status, plan: Plan, done: Sequence[Step]) -> ClusterFailed |
     """
     expected = plan.steps[-1].leaves if plan.steps else plan.start
     rows = tuple(row for row in status.members if not is_next_task(row, expected, done))
+    rows = tuple(row for row in rows if row.name not in status.stopped)
     if replace(status, members=rows).healthy:
         return None
     ill = [row for row in rows if not row.is_fine]

@@ -22,6 +22,7 @@ from etcdpilot.planning.checks.adopted import is_untouched, not_taken_over
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
 from etcdpilot.planning.checks.old_chart import takeover_refusals
 from etcdpilot.planning.checks.ownership import unreadable_marker
+from etcdpilot.planning.checks.stopped import is_started
 from etcdpilot.platforms.ownership import is_a_strangers
 from etcdpilot.platforms.registry import platform_of
 
@@ -110,12 +111,6 @@ def free(
         yield RenameData(data, suffix, platform.wording)
     if ours:
         yield free_hosts(inputs, ours)
-
-
-def is_started(wanted: ClusterSpec, host: HostObservation) -> bool:
-    """Whether it runs, or will without etcdpilot."""
-    has_process = host.runs or host.is_starting or host.is_stopping
-    return has_process or (wanted.abilities.starts_at_boot and host.is_enabled)
 
 
 def free_hosts(inputs: PlanningInput, machines: list[MemberSpec]) -> FreeHosts:

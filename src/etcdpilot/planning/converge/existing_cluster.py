@@ -104,7 +104,7 @@ def change_steps(before: PlanningInput) -> Iterator[Step]:
     # 4. Do what needs no restart.
     yield from writes_without_restart(changes, reasons, observed)
     yield from installs_without_restart(wanted, reasons, observed)
-    yield from enable_steps(wanted, observed)
+    yield from enable_steps(inputs)
     yield from (step for step in prepared if step not in joins_and_leaves)
 
     # 5. Restart members.

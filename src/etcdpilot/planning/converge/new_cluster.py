@@ -47,7 +47,7 @@ def first_start_steps(inputs: PlanningInput) -> Iterator[Step]:
     changes = all_changes(inputs, files)
     if changes:
         yield WriteFiles(tuple(changes.items()), because="the cluster is new")
-    yield from enable_steps(wanted, observed)
+    yield from enable_steps(inputs)
     # Starting a member that already runs changes nothing.
     yield StartMembers(tuple(member.name for member in wanted.members))
     # `existing` keeps a member that has lost its data from forming a new cluster.

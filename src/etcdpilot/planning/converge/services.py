@@ -9,7 +9,7 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.files import AuthorityBundle, Files, FileSpec, ProvidedFile
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation, Observation
@@ -34,6 +34,7 @@ from etcdpilot.planning.checks.data import (
     once_others_run,
 )
 from etcdpilot.planning.checks.last_runs import last_run_of
+from etcdpilot.planning.checks.stopped import stopped_members
 from etcdpilot.planning.converge.members import hand_over, leader_last, needs_binary
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.options import initial_cluster, member_options
@@ -44,9 +45,10 @@ def start_steps(inputs: PlanningInput) -> Iterator[StartMembers]:
     """Start all members that do not answer together, because none gets ready alone.
 
     This includes members that run but do not answer: starting them again changes nothing, but the
-    step waits for them, and restarts those that hang. A member without its data never starts.
+    step waits for them, and restarts those that hang. A member without its data never starts, nor
+    does one that `member stop` keeps down.
     """
-    lost = lost_data(inputs)
+    lost = {*lost_data(inputs), *stopped_members(inputs)}
     silent = tuple(
         member.name
         for member in inputs.wanted.members
@@ -93,13 +95,14 @@ def is_silent(member: MemberSpec, observed: Observation) -> bool:
     return is_down and member.name in observed.reachable
 
 
-def enable_steps(wanted: ClusterSpec, observed: Observation) -> Iterator[EnableServices]:
+def enable_steps(inputs: PlanningInput) -> Iterator[EnableServices]:
+    wanted, observed = inputs.wanted, inputs.observed
     if not wanted.abilities.starts_at_boot or wanted.abilities.stays_stopped:
         return
     disabled = tuple(
         name
         for name, host in observed.reachable.items()
-        if name in wanted.names
+        if name in wanted.names.difference(stopped_members(inputs))
         and not host.is_enabled
         and is_voter_or_unknown(name, observed)
         and not platform_of(wanted).started_by_hand(host)

@@ -60,7 +60,8 @@ def require_complete(outcome: ChangeOutcome) -> None:
     It is HostFailed if members are still down because their hosts cannot be reached, Refused if
     they are down for another reason, and StalePlanError if more steps have become necessary.
     """
-    if down := unfinished(outcome.wanted, outcome.last):
+    stopped = outcome.status.stopped if outcome.status else ()
+    if down := tuple(x for x in unfinished(outcome.wanted, outcome.last) if x not in stopped):
         if outcome.remaining is not None:
             require_no_refusals(outcome.remaining)  # such as a member that has lost its data
         verb = "does" if len(down) == 1 else "do"

@@ -9,9 +9,11 @@ from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.cluster import FileText
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
+from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.planning.commands.apply import unfinished
 from etcdpilot.planning.commands.up import is_housekeeping
 from etcdpilot.state.records import ROLLOUT
+from etcdpilot.state.stopped_members import forget_stops
 from etcdpilot.state.users import keep_root_password
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change.cluster_lock import keep_findings
@@ -105,6 +107,12 @@ async def write_agreed(context: LockedContext, file: EditedFile, plan: Plan) -> 
     keep_findings(context)  # first: some of them cannot be found again with the edited file
     replace_text(file.path, file.before, file.text)
     abandon_destruction(context, plan)
+    # Before the start, so that a member which fails to start is repaired like any other.
+    starting = (
+        x for each in plan.steps if Trait.STARTS in each.step.traits for x in each.step.hosts
+    )
+    running = plan.start.voters.difference(plan.start.unusable)
+    forget_stops(context.state, running.union(starting))
 
 
 async def finish_housekeeping(stage: Stage, first: Plan) -> Plan | None:

@@ -33,6 +33,7 @@ from etcdpilot.state.records import (
     RECORDING,
 )
 from etcdpilot.state.schedules import missing_schedules, only_members_back_up
+from etcdpilot.state.stopped_members import recorded_stops
 from etcdpilot.workflows.change.returned_members import HOST_SECONDS, answering_on_left_hosts
 
 if TYPE_CHECKING:
@@ -56,8 +57,10 @@ async def status_of_cluster(context: ClusterContext, *, with_hosts: bool = False
     if with_hosts and (stopped := to_look_up(found, context)):
         found = await with_hosts_of(stopped, found, context)
     found = replace(with_quotas_of_file(found, context), backups=known_backups(context))
+    stops = () if found.healthy else recorded_stops(context.state)
+    found = replace(found, stopped=tuple(dict(stops)))
     return at_a_glance(
-        found, context.clock.now(), managed=True, shown_manager=context.wanted.manager
+        found, context.clock.now(), managed=True, stops=stops, shown_manager=context.wanted.manager
     )
 
 

@@ -65,6 +65,18 @@ def restart(*, member: Sequence[str] = ()) -> Change:
     return restart(frozenset(member))
 
 
+def member_stop(name: str) -> Change:
+    from etcdpilot.workflows.members.restart import stop
+
+    return stop(name)
+
+
+def member_start(*names: str) -> Change:
+    from etcdpilot.workflows.members.restart import start
+
+    return start(tuple(dict.fromkeys(names)))
+
+
 def defrag(
     *,
     member: Sequence[str] = (),

@@ -37,6 +37,8 @@ TABLE: dict[str, Builder] = {
     **WITHOUT_HOSTS,
     "apply": changes.apply,
     "down": changes.down,
+    "member start": changes.member_start,
+    "member stop": changes.member_stop,
     "pki renew": changes.pki_renew,
     "pki rescue": changes.pki_rescue,
     "pki rotate-ca": changes.pki_rotate_ca,

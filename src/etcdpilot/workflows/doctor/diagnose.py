@@ -48,6 +48,7 @@ from etcdpilot.observing.members.signs import with_own_signs, with_reported_sign
 from etcdpilot.observing.probes.served_certificates import ports_of
 from etcdpilot.rendering.process_options import command_line_options
 from etcdpilot.state.records import IMPORTING
+from etcdpilot.state.stopped_members import recorded_stops
 from etcdpilot.workflows.change.failed_starts import with_installed_starts, with_managed_starts
 from etcdpilot.workflows.change.returned_members import (
     HOST_SECONDS,
@@ -226,6 +227,7 @@ async def diagnose_members(context: ClusterContext, *, effort: Effort = Effort.N
     evidence = await ask_members(context.connection, context.wanted.roster, effort=effort)
     recorded = remember_identity(context.identity)
     evidence = with_recorded_members(evidence, context.wanted.roster, recorded)
+    evidence = replace(evidence, stops=recorded_stops(context.state))
     return diagnosis_of(replace(evidence, managed=True, shown_manager=context.wanted.manager))
 
 
@@ -254,6 +256,7 @@ async def diagnose_cluster(
     from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.observing.certificates.member_hosts import look_at_hosts
     from etcdpilot.observing.recorded_state import remember
+    from etcdpilot.planning.checks.stopped import stopped_members
     from etcdpilot.planning.commands.open_operations import refusal_by
     from etcdpilot.platforms.member_files import all_files
     from etcdpilot.rendering.schedule import kept_schedules
@@ -298,6 +301,7 @@ async def diagnose_cluster(
     evidence = replace(
         with_recorded_members(evidence, context.wanted.roster, recorded),
         managed=True,
+        stops=tuple((name, at) for name, at in recorded.stops if name in stopped_members(inputs)),
         wanted=context.wanted,
         shown_manager=context.wanted.manager,
         hosts=tuple(with_log(context.wanted, with_cause(name, host)) for name, host in hosts),

@@ -60,6 +60,7 @@ class Situation:
         self.faults = [each for each in diagnosis.findings if each.severity.is_bad]
         self.failed = [x for x in failed_members(diagnosis.evidence) if x.faults]
         self.members = inputs.observed.membership
+        self.stopped = {name for name, _ in diagnosis.evidence.stops}
         self.is_full = any(x.type is AlarmType.NOSPACE for x in inputs.observed.etcd.alarms)
         # The alarm forbids moving data, and cannot be cleared while a member is down.
         unmovable = data.data_elsewhere(inputs.wanted, inputs.observed) if self.is_full else {}

@@ -8,12 +8,14 @@ person must remove the obstacle. There is no search over several steps: each beg
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.edits import SpecEdit, spec_edits
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.next_step import (
+    DISCARDING,
     ON_NEW_MEMBERS,
     REPAIR,
     RESTORES,
@@ -77,6 +79,8 @@ async def next_step(
         return replace(question, wording=wording)
     tried = (*tried, *failed_for_good(context, inputs))
     choice = Choice(situation, Trials(cluster, context, inputs, situation.damaged), tried)
+    if waiting := await choice.about_stopped():
+        return waiting
     step = await choice.best_of(situation.first_choices())
     if step is None or (isinstance(step, Question) and situation.gone and diagnosis.quorum.holds):
         step = await choice.best_of(situation.last_resorts(), asks_at_once=True) or step
@@ -183,6 +187,8 @@ class Choice:
         self, command: Command, edits: tuple[SpecEdit, ...]
     ) -> Repair | Question | None:
         """Return None if the command would not help. Raises its refusal."""
+        if command.verb in DISCARDING and self.situation.stopped.intersection(command.arguments):
+            return None
         plan = await self.trials.plan(command, edits)
         require_no_refusals(plan)
         is_cured_by_edit = bool(edits) and self.situation.can_have_quorum
@@ -195,6 +201,20 @@ class Choice:
         if command.verb == "apply":
             command = command.option("--allow-removal", *leaving)
         return self.situation.step_for(command, edits)
+
+    async def about_stopped(self) -> ManualTask | None:
+        """Let a person end a maintenance, if only that is left or the quorum needs it."""
+        situation = self.situation
+        cause = situation.faults[0]
+        if situation.members.quorum.holds:
+            is_all = all(each.where in situation.stopped for each in situation.faults)
+            return ManualTask(cause, Remedy(cause.remedy)) if is_all else None
+        ready = sorted(situation.stopped - {*situation.gone, *situation.spoiled})
+        start = Command("member start {}", ready)
+        with suppress(EtcdpilotError):
+            if ready and situation.can_have_quorum and not (await self.trials.plan(start)).refusals:
+                return ManualTask(cause, Remedy("To get the quorum back, without a loss:", start))
+        return None
 
     def blocked_recovery(self) -> Question | None:
         """If missing hosts block all else, ask about them, and say what a recovery needs first."""

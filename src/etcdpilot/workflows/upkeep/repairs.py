@@ -11,6 +11,7 @@ from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange, ChangeHi
 from etcdpilot.observing.members.evidence import others_reach
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.commands.repairs import changes_to_make, find_problems, free_spares
+from etcdpilot.state.stopped_members import recorded_stops
 from etcdpilot.state.upkeep import HISTORY, drop_proposal, read_proposals
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.context.cluster_context import with_retired
@@ -58,6 +59,7 @@ async def look_for_problems(cluster: MaintainedCluster) -> ChangeHistory:
         found = [
             problem
             for problem in find_problems(inputs)
+            if problem.member not in dict(recorded_stops(context.state))
             if problem.action is not Action.REPLACE
             or not await others_reach(context.connection, problem.member, problem.member_id)
         ]

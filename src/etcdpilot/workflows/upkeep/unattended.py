@@ -34,6 +34,7 @@ from etcdpilot.planning.commands.repairs import (
     remove_learner_plan,
 )
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.stopped_members import recorded_stops
 from etcdpilot.state.upkeep import HISTORY, drop_proposal, save_proposal
 from etcdpilot.workflows.change import operations, planning_input
 from etcdpilot.workflows.change.interface import Change, CurrentFile, Goal, Origin
@@ -284,4 +285,6 @@ async def defragment_if_possible(context: ClusterContext) -> Plan:
     from etcdpilot.workflows.members import space
 
     found = await space.defragment(context, Worth())
+    if found.steps and found.start.unusable.keys() & dict(recorded_stops(context.state)):
+        raise Postponed("A member is stopped for maintenance.")
     return found if found.steps else replace(found, refusals=())
