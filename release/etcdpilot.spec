@@ -2,6 +2,8 @@
 import sys
 from pathlib import Path
 
+from PyInstaller.archive.writers import ZlibArchiveWriter
+
 SITE = Path("site").resolve()
 CODE = (".py", ".so")
 NOT_FOR_RUNNING = (".pyc", ".pyi", ".pyx", ".pxd", ".typed", ".h", ".c", ".cc", ".proto")
@@ -35,7 +37,7 @@ for name, source, kind in analysis.binaries:
 # These hooks import their modules at each start, for features that etcdpilot does not use.
 SLOW_HOOKS = ("pyi_rth_inspect", "pyi_rth_multiprocessing")
 scripts = [each for each in analysis.scripts if each[0] not in SLOW_HOOKS]
-code = PYZ(analysis.pure)
-EXE(code, scripts, analysis.binaries, analysis.datas, name="single", strip=True)
-launcher = EXE(code, scripts, exclude_binaries=True, name="etcdpilot")
+EXE(PYZ(analysis.pure), scripts, analysis.binaries, analysis.datas, name="single", strip=True)
+ZlibArchiveWriter._COMPRESSION_LEVEL = 0  # decompressing modules takes a tenth of a start
+launcher = EXE(PYZ(analysis.pure), scripts, exclude_binaries=True, name="etcdpilot")
 COLLECT(launcher, analysis.binaries, analysis.datas, name="etcdpilot", strip=True)

@@ -25,6 +25,7 @@ jobs:
           - faults-installations
           - faults-parsers
           - faults-power
+          - faults-release
           - faults-stores
           - faults-simulation
           - faults-sequences

@@ -56,6 +56,15 @@ def fill_up(site, key):
     assert "space exceeded" in site.run(f"for n in $(seq 30); do {put} || break; done").stderr
 
 
+def fill_until_unhealed(site, key, repair):
+    """Large values leave free pages, so a defragmentation may be enough at first."""
+    for _ in range(6):
+        fill_up(site, key)
+        if (done := site.pilot(repair, code=None)).returncode:
+            break
+    return done.stderr
+
+
 def test_a_damaged_database_without_a_published_port_is_repaired_over_ssh(site):
     site.compose(CLOSED, "etcd")
     site.damage("etcd")
@@ -73,9 +82,8 @@ def test_a_damaged_database_without_a_published_port_is_repaired_over_ssh(site):
 @only_long
 def test_a_database_full_of_history_is_healed_and_one_full_of_keys_gets_a_diff(site):
     site.compose(CLOSED, "etcd")
-    fill_up(site, "same")
     repair = "repair --yes --delete-history"
-    assert repair in site.pilot("repair --yes", code=3).stderr
+    assert repair in fill_until_unhealed(site, "same", "repair --yes")
     site.run("docker exec etcd etcdctl get same --rev 2")
     site.run(
         f"etcdpilot {repair} >said & for _ in $(seq 3000); do grep -q 1/ said && break; sleep 0.02; done; kill -9 $!"
@@ -83,8 +91,7 @@ def test_a_database_full_of_history_is_healed_and_one_full_of_keys_gets_a_diff(s
     site.pilot(repair)
     down_and_up(site, "etcd")
     site.run("docker exec etcd etcdctl put works again")
-    fill_up(site, "other$n")
-    assert "+       - ETCD_QUOTA_BACKEND_BYTES=" in site.pilot(repair, code=1).stderr
+    assert "+       - ETCD_QUOTA_BACKEND_BYTES=" in fill_until_unhealed(site, "$$-$n", repair)
     assert site.host.read(f"{APP}/docker-compose.yml") == CLOSED.strip()
 
 

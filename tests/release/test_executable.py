@@ -105,8 +105,9 @@ def test_it_runs_with_nothing_but_the_oldest_glibc_and_zlib(single, unpacked, tm
     create = ("micromamba", "create", "--yes", "--channel", "conda-forge", "--prefix")
     run(*create, tmp_path / "glibc", f"sysroot_linux-{processor}=2.{GLIBC}", check=True)
     (root,) = tmp_path.glob("glibc/*/sysroot")
-    for name in ("proc", "tmp"):
+    for name in ("dev", "proc", "tmp"):
         (root / name).mkdir()
+    (root / "dev/urandom").write_bytes(os.urandom(4096))
     shutil.copy(single, root / "etcdpilot")
     shutil.copy(unpacked.parent / "_internal/libz.so.1", root / "lib64")
     inside = ("unshare", "--net", "--pid", "--fork", "--mount-proc", f"--root={root}")

@@ -41,7 +41,7 @@ def typed(host, line, code=0):
 
 @pytest.mark.parametrize("program", [SINGLE, DIRECTORY])
 def test_a_stopped_member_is_diagnosed_repaired_and_saved(host, program):
-    host.run("systemctl stop etcd; rm -f /root/saved.db*")
+    host.run("systemctl stop etcd; rm -f /root/saved.*")
     assert f"{program} repair" in typed(host, f"{program} doctor", 1)
     typed(host, f"{program} repair --yes")
     assert "1 key" in typed(host, f"{program} backup save saved.db")
