@@ -140,7 +140,10 @@ def pods_asked(given: dict[str, Any]) -> PodsAsked:
 
 def checked_pods(pods: str | None, context: str | None, kubeconfig: str | None) -> PodsAsked:
     if not pods:
-        raise click.UsageError("The pods are missing. Name them: --pods NAMESPACE/NAME")
+        raise click.UsageError(
+            "The pods are missing. Name them: --pods NAMESPACE/NAME. "
+            "A cluster file has `context` and `kubeconfig` in `hosts.kubernetes` instead."
+        )
     if not re.fullmatch(r"([a-z0-9][a-z0-9-]*/)?[a-z0-9][a-z0-9.-]*", pods):
         raise click.UsageError(
             f"--pods takes the NAMESPACE/NAME of a StatefulSet or a Service, not {pods!r}."

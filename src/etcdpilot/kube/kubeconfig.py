@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import field
 from pathlib import Path
 from typing import Any
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlsplit
 
 import yaml
 
@@ -19,13 +19,14 @@ from etcdpilot.files.misplaced_secrets import require_path, require_paths_in
 from etcdpilot.files.pem_files import clean_pem, read_pem
 from etcdpilot.files.user_files import read_text
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import KUBECONFIG, SECRET
 from etcdpilot.model.sentences import listed
 
 SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 SECTIONS = ("cluster", "context", "user")
+TLS = ("certificate-authority", "certificate-authority-data", "insecure-skip-tls-verify")
+BEFORE_EXEC = ("token", "tokenFile", "username", "client-certificate", "client-certificate-data")
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +129,7 @@ def find_access(
     raise SpecError(
         "There is no kubeconfig.",
         why=f"Looked for {listed(tuple(map(str, candidates)))}.",
-        remedy="Name the file that you use with kubectl, with --kubeconfig or $KUBECONFIG.",
+        remedy="Name the file that you use with kubectl in $KUBECONFIG.",
     )
 
 
@@ -143,7 +144,7 @@ def from_account(account: Path, environment: Mapping[str, str]) -> KubeAccess:
     if not (account / "token").exists():
         raise SpecError(
             "There is no kubeconfig, and this pod has no token of a service account.",
-            remedy="Set `automountServiceAccountToken: true` in the pod, or pass --kubeconfig.",
+            remedy="Set `automountServiceAccountToken: true` in the pod, or set $KUBECONFIG.",
         )
     host = environment["KUBERNETES_SERVICE_HOST"]
     port = environment.get("KUBERNETES_SERVICE_PORT", "443")
@@ -159,9 +160,17 @@ def from_account(account: Path, environment: Mapping[str, str]) -> KubeAccess:
     )
 
 
+def first_document(text: str) -> Any:
+    """Read YAML or JSON as kubectl does, which takes tabs between words."""
+    try:
+        return next(yaml.safe_load_all(text), None)
+    except yaml.scanner.ScannerError:
+        return next(yaml.safe_load_all(text.replace("\t", " ")), None)
+
+
 def read_config(file: Path) -> ConfigEntry:
     try:
-        document = yaml.load(read_text(file, KUBECONFIG), Loader=yaml.SafeLoader)
+        document = first_document(read_text(file, KUBECONFIG))
     except yaml.MarkedYAMLError as error:  # its own text quotes the line, which may have a token
         place = f"Line {error.problem_mark.line + 1}: " if error.problem_mark else ""
         raise SpecError(f"{file} is not valid YAML.", why=f"{place}{error.problem}.") from None
@@ -186,19 +195,22 @@ def from_files(files: Sequence[Path], context: str, environment: Mapping[str, st
                 entries.setdefault((section, name), entry)
     where = listed(tuple(map(str, files)))
     if ("context", context) not in entries:
-        raise no_such_context(context, where, [x for kind, x in entries if kind == "context"])
+        known = sorted(name for kind, name in entries if kind == "context")
+        what = f"There is no context {context}" if context else "No context is current"
+        raise SpecError(
+            f"{what} in {where}.",
+            why=f"Its contexts: {', '.join(known[:20]) or 'none'}.",
+            remedy="Name one: as `hosts.kubernetes.context` in a cluster file, with --context beside --pods, "
+            "or as etcdcluster/NAMESPACE/NAME@CONTEXT.",
+        )
     chosen = entries["context", context]
-
-    def linked(section: str) -> ConfigEntry:
-        name = chosen.text(section)
-        if section == "user" and not name:
-            return ConfigEntry(chosen.file, "user", {})
-        if (section, name) not in entries:
-            raise chosen.wrong(f"Its {section} `{name}` is not in {where}.")
-        return entries[section, name]
-
-    cluster, user = linked("cluster"), linked("user")
+    cluster = entries.get(("cluster", chosen.text("cluster")))
+    if cluster is None:
+        raise chosen.wrong(f"Its cluster `{chosen.text('cluster')}` is not in {where}.")
     server = server_of(cluster)
+    anonymous = ConfigEntry(chosen.file, "user", {})
+    user = entries.get(("user", chosen.text("user")), anonymous)
+    login = user if server.lower().startswith("https:") else anonymous
     return KubeAccess(
         server,
         f"the context {context} of {chosen.file}",
@@ -208,34 +220,19 @@ def from_files(files: Sequence[Path], context: str, environment: Mapping[str, st
         verifies=cluster.values.get("insecure-skip-tls-verify") is not True,
         server_name=cluster.text("tls-server-name"),
         proxy=cluster.text("proxy-url") or proxy_for(server, environment),
-        credentials=credentials_of(user),
-        token_file=user.path("tokenFile"),
-        program=program_of(user, cluster),
+        credentials=credentials_of(login),
+        token_file=login.path("tokenFile"),
+        program=program_of(login, cluster),
         headers=impersonation_of(user),
         file=chosen.file,
     )
 
 
-def no_such_context(context: str, where: str, known: Sequence[str]) -> SpecError:
-    what = (
-        f"There is no context {context} in {where}."
-        if context
-        else f"No context is current in {where}."
-    )
-    if not known:
-        return SpecError(what, why="It has no contexts.", remedy="Pass another with --kubeconfig.")
-    return SpecError(
-        what,
-        remedy=Remedy(
-            "Choose one, with one more option:",
-            *(Command.shell("--context {}", each) for each in sorted(known)[:20]),
-        ),
-    )
-
-
 def server_of(cluster: ConfigEntry) -> str:
     server = cluster.text("server").rstrip("/")
-    server = server if "://" in server else f"https://{server}"
+    if "://" not in server:
+        has_tls = server.endswith("443") or ":" not in server or any(map(cluster.values.get, TLS))
+        server = f"{'https' if has_tls else 'http'}://{server}"
     try:
         parts = urlsplit(server)
         is_url = parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0
@@ -268,7 +265,7 @@ def credentials_of(user: ConfigEntry) -> KubeCredentials:
 
 def program_of(user: ConfigEntry, cluster: ConfigEntry) -> LoginProgram | None:
     plugin = user.part("exec")
-    if not plugin.values:
+    if not plugin.values or any(map(user.text, BEFORE_EXEC)):
         return None
     command = plugin.text("command")
     if not command:
@@ -298,7 +295,8 @@ def impersonation_of(user: ConfigEntry) -> tuple[tuple[str, str], ...]:
     headers = [("Impersonate-User", user.text("as")), ("Impersonate-Uid", user.text("as-uid"))]
     headers += [("Impersonate-Group", str(each)) for each in user.items("as-groups")]
     extra = user.part("as-user-extra")
-    headers += [(f"Impersonate-Extra-{k}", str(x)) for k in extra.values for x in extra.items(k)]
+    for key in extra.values:
+        headers += [(f"Impersonate-Extra-{quote(str(key), '')}", str(x)) for x in extra.items(key)]
     return tuple(each for each in headers if each[1])
 
 

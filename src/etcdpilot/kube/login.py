@@ -12,9 +12,11 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 
+import yaml
+
 from etcdpilot.files.user_files import read_secret
 from etcdpilot.kube.errors import KubeUnauthorized
-from etcdpilot.kube.kubeconfig import KubeAccess, KubeCredentials, LoginProgram
+from etcdpilot.kube.kubeconfig import KubeAccess, KubeCredentials, LoginProgram, first_document
 
 TOKEN_FILE_SECONDS = 60.0  # the kubelet replaces the token long before it expires
 PROGRAM_SECONDS = 300.0  # a person may have to log in with a browser
@@ -78,27 +80,36 @@ class KubeLogin:
             why = f"It cannot be started: {getattr(error, 'strerror', error)}."
             raise self._failure(why, program.install_hint or "Install it.") from None
         try:
-            printed, said = await asyncio.wait_for(process.communicate(), PROGRAM_SECONDS)
+            assert process.stdout is not None
+            ending = asyncio.gather(process.stdout.read(), show(process.stderr), process.wait())
+            printed, said, _ = await asyncio.wait_for(ending, PROGRAM_SECONDS)
         except TimeoutError:
             with suppress(ProcessLookupError):
                 process.kill()
             raise self._failure(f"It did not end within {PROGRAM_SECONDS:.0f} s.") from None
         if process.returncode:
-            last_words = (said or b"").decode(errors="replace").strip()[-1000:]
-            raise self._failure(f"It ended with code {process.returncode}. {last_words}".strip())
+            raise self._failure(f"It ended with code {process.returncode}. {said}".strip())
         return printed
 
     def _parsed(self, printed: bytes) -> tuple[KubeCredentials, float]:
-        own = self._access.credentials
         try:
-            status = json.loads(printed)["status"]
-            token, end = status.get("token") or "", status.get("expirationTimestamp")
+            status = first_document(printed.decode())["status"]
+            token, end = status.get("token") or "", str(status.get("expirationTimestamp") or "")
             certificate = (status.get("clientCertificateData") or "").encode()
             key = (status.get("clientKeyData") or "").encode()
             until = datetime.fromisoformat(end).timestamp() - EARLY_SECONDS if end else float("inf")
             authorization = f"Bearer {token.strip()}" if token else ""
-        except (ValueError, KeyError, TypeError, AttributeError):
+        except (ValueError, KeyError, TypeError, AttributeError, yaml.YAMLError):
             raise self._failure("What it printed is not an ExecCredential.") from None
         if not token and not (certificate and key):
             raise self._failure("It printed neither a token nor a certificate with its key.")
-        return KubeCredentials(authorization, certificate or own.certificate, key or own.key), until
+        return KubeCredentials(authorization, certificate, key), until
+
+
+async def show(stderr: asyncio.StreamReader | None) -> str:
+    """Pass on at once what a plugin says, such as a device code. Return its last words."""
+    said = ""
+    while stderr and (text := (await stderr.read(4096)).decode(errors="replace")):
+        print(text, end="", file=sys.stderr, flush=True)
+        said = (said + text)[-1000:]
+    return said.strip()

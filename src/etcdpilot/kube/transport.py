@@ -123,12 +123,13 @@ class KubeTransport:
         usual = {"Accept": "application/json, */*", "User-Agent": "etcdpilot"}
         if body is not None:
             usual["Content-Type"] = "application/json"
+        lines = [*(usual | dict(headers)).items(), *access.headers]
         limits = {"connect": CONNECT_SECONDS, "read": patience, "write": ANSWER_SECONDS}
         return httpx2.Request(
             method,
             access.server + path,
             params={name: value for name, value in query.items() if value != ""},
-            headers=[*(usual | dict(headers)).items(), *access.headers],
+            headers=[(name.encode(), value.encode()) for name, value in lines],
             content=None if body is None else json.dumps(body).encode(),
             extensions={"timeout": limits, "sni_hostname": access.server_name or None},
         )
@@ -191,6 +192,8 @@ class KubeTransport:
         elif status == 403:
             what = f"Cannot {doing}: Kubernetes forbids it."
             remedy = f"The login is that of {access.source}."
+            if " quota: " in message:
+                remedy = "Raise that ResourceQuota, or free what uses it, such as claims that were set aside."
         elif status in PASSING:
             remedy = "If this has passed, run the same command again."
         why = message or f"{access.server} answers with HTTP status {status}."

@@ -146,7 +146,7 @@ def test_a_kubeconfig_works_however_it_was_saved(tmp_path, form):
 @pytest.mark.parametrize(
     ("document", "context", "cause"),
     [
-        (config(), "b", "no context b .*\n.*\n    --context a"),
+        (config(), "b", "no context b .*\nIts contexts: a.\n.*hosts.kubernetes.context"),
         (config() | {"current-context": ""}, "", "No context is current"),
         (config() | {"clusters": []}, "", "Its cluster `c` is not in"),
         (config() | {"users": "u"}, "", "`users` must be a list"),
@@ -251,6 +251,66 @@ async def test_an_exec_plugin_runs_once_and_again_when_its_token_is_refused(tmp_
 async def test_a_failed_exec_plugin_is_reported_in_its_own_words(tmp_path, server, user, cause):
     with pytest.raises(errors.KubeUnauthorized, match=cause):
         await client(tmp_path, server, user).get(POD, "n", "a")
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        yaml.safe_dump(config()) + "---\n",
+        yaml.safe_dump(config()).replace("\n", "\t\n"),
+        json.dumps(config(), indent="\t"),
+    ],
+    ids=["separator", "trailing tabs", "JSON with tabs"],
+)
+def test_a_kubeconfig_that_kubectl_reads_is_read(tmp_path, text):
+    clean = find_access(saved(tmp_path, config()), "", {})
+    (tmp_path / "config").write_text(text)
+    assert find_access(str(tmp_path / "config"), "", {}) == clean
+
+
+@pytest.mark.parametrize("user", [{"token": "t"}, {"tokenFile": "t"}, plugin("")])
+@pytest.mark.parametrize("url", ["http://127.0.0.1:8001", "127.0.0.1:8001"])
+def test_a_server_without_tls_gets_no_credentials(tmp_path, user, url):
+    document = config(user=user, server=url, certificate_authority_data="")
+    access = find_access(saved(tmp_path, document), "", {})
+    assert access.server == "http://127.0.0.1:8001"
+    assert not (access.credentials.authorization or access.token_file or access.program)
+
+
+def test_a_context_whose_user_is_missing_is_anonymous(tmp_path):
+    access = find_access(saved(tmp_path, config() | {"users": []}), "", {})
+    assert access.credentials.authorization == ""
+
+
+async def test_a_token_goes_before_a_plugin_and_any_name_can_be_impersonated(tmp_path, server):
+    user = plugin("") | {"token": "own", "as": "prüfer", "as-user-extra": {"a.org/b": ["c"]}}
+    await client(tmp_path, server, user).get(POD, "n", "a")
+    headers = server.asked[0][2]
+    assert logins(server) == ["Bearer own"]
+    assert headers["Impersonate-User"].encode("latin-1") == "prüfer".encode()
+    assert headers["Impersonate-Extra-a.org%2Fb"] == "c"
+
+
+async def test_a_plugin_is_heard_while_it_waits_and_may_answer_in_yaml(
+    tmp_path, server, monkeypatch
+):
+    program = (
+        "import sys, time; print('code ABCD', end='', file=sys.stderr, flush=True)\n"
+        f"assert any(time.sleep(0.02) or open({str(tmp_path / 'shown')!r}).read() for _ in range(1500))\n"
+        "print('status: {token: t, expirationTimestamp: 2999-01-01T00:00:00Z}')"
+    )
+    with (tmp_path / "shown").open("w") as shown, monkeypatch.context() as patch:
+        patch.setattr(sys, "stderr", shown)
+        await client(tmp_path, server, plugin(program)).get(POD, "n", "a")
+    assert (logins(server), (tmp_path / "shown").read_text()) == (["Bearer t"], "code ABCD")
+
+
+async def test_a_quota_is_not_blamed_on_the_login(tmp_path, server):
+    server.answers = [(403, {"message": 'pods "a" is forbidden: exceeded quota: own'})]
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"namespace": "n", "name": "a"}}
+    with pytest.raises(errors.KubeForbidden, match="Raise that ResourceQuota"):
+        await client(tmp_path, server).create(pod, dry_run=True)
+    assert "dryRun=All" in server.asked[0][1]
 
 
 async def test_a_replaced_token_file_is_read_again(tmp_path, server):
