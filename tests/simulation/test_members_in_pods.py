@@ -7,6 +7,7 @@ from tests.simulation.actions import fault
 from tests.simulation.health import why_unhealthy
 from tests.simulation.terminal import KILLED
 from tests.simulation.variants import OLD_PATCHED
+from tests.simulation.world.kubernetes.api import Upload
 from tests.simulation.world.kubernetes.objects import labels_of, name_of
 
 
@@ -150,3 +151,20 @@ def test_a_removal_says_how_to_add_only_the_names_that_the_user_gave(begin, in_p
     assert user.type(adding).code == 0
     removed = user.type("member remove etcd-1")
     assert removed.code == 0 and "extra names" not in removed.text, removed.text
+
+
+@pytest.mark.parametrize(("pauses", "succeeds"), [(2, True), (99, False)])
+def test_an_upload_that_etcd_ends_after_a_pause_is_repeated(begin, monkeypatch, pauses, succeeds):
+    answer, left = Upload.read, list(range(pauses))
+
+    async def read(upload):
+        if not left:
+            return await answer(upload)
+        left.pop()
+        upload.sandbox.received = b""
+        raise BrokenPipeError("Broken pipe")
+
+    user = begin(in_pods=True)
+    user.type("backup save")
+    monkeypatch.setattr(Upload, "read", read)
+    assert (user.type("restore latest").code == 0) is succeeds, user.transcript[-1]

@@ -26,6 +26,7 @@ RECEIVED = f"{SCRATCH}/etcd/member/snap/{1:016x}.snap.db"
 PIECE = 1 << 18
 LISTEN_SECONDS, STALLED_SECONDS, SAVING_SECONDS = 120.0, 60.0, 600.0
 MSG_SNAP = 7
+ATTEMPTS = 5
 OWN_ID = member_id((RECEIVER_URL,), RECEIVER_TOKEN)
 
 
@@ -46,8 +47,10 @@ async def restore_in_pod(
 
 
 async def send(helpers: HelperPods, pod: str, path: Path, release: Version) -> None:
-    """The receiver listens a moment after its container has started."""
+    """The receiver listens a moment after its container has started. It ends an upload that pauses
+    for 5 s, and deletes the part that it has."""
     deadline = asyncio.get_running_loop().time() + LISTEN_SECONDS
+    failures = 0
     while True:
         try:
             stream = await helpers.api.forward(helpers.namespace, pod, PEER_PORT)
@@ -55,13 +58,12 @@ async def send(helpers: HelperPods, pod: str, path: Path, release: Version) -> N
                 return await upload(stream, path, release)
             finally:
                 await stream.close()
-        except KubeUnreachable:
-            if asyncio.get_running_loop().time() > deadline:
-                raise
-        except OSError as error:
-            is_early = isinstance(error, ConnectionRefusedError)
-            if not is_early or asyncio.get_running_loop().time() > deadline:
-                why = f"{str(error) or 'It has stalled'}."
+        except (KubeUnreachable, OSError) as error:
+            is_closed = isinstance(error, KubeUnreachable | ConnectionRefusedError)
+            if not is_closed or asyncio.get_running_loop().time() > deadline:
+                failures += 1
+            if failures == ATTEMPTS:
+                why = f"{str(error).rstrip('.') or 'It has stalled'}."
                 raise helpers.failed("receiving the snapshot", why) from None
         await asyncio.sleep(0.2)
 

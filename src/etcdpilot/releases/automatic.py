@@ -19,7 +19,7 @@ from pathlib import Path
 from etcdpilot.files.user_files import digest_of
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, SpecError
-from etcdpilot.model.etcd.processors import lacks_archive
+from etcdpilot.model.etcd.processors import FIRST_ARCHIVES
 from etcdpilot.model.etcd.releases import NEWEST, choices, is_suitable
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import Archive
@@ -158,8 +158,8 @@ def from_archive(wanted: Version | None, architecture: str, patience: Patience) 
     versions: tuple[Version | None, ...] = (wanted,) if wanted else choices()
     if "{version}" not in address:
         versions = (wanted,)
-    if wanted and not given and lacks_archive(wanted, architecture):
-        raise archives.MissingArchive(f"etcd has archives for {architecture} only from 3.5 on.")
+    if wanted and not given and wanted < (first := FIRST_ARCHIVES.get(architecture, wanted)):
+        raise archives.MissingArchive(f"etcd has archives for {architecture} only from {first} on.")
     for version in versions:
         try:
             archive = archives.address_of(address, version, architecture)

@@ -31,6 +31,7 @@ def secret_differs(
 
 def helm_values(program: Program, access: ConsumerAccess, secret: str) -> tuple[str, ...]:
     """They name the Secret, and contain no password and no key."""
+    secret = json.dumps(secret)
     return apisix_values(access, secret) if program is Program.APISIX else milvus(access, secret)
 
 
@@ -39,6 +40,7 @@ def apisix_values(access: ConsumerAccess, secret: str) -> tuple[str, ...]:
     lines.append(f"  user: {json.dumps(access.user)}")  # the chart's default is root
     if access.user:
         lines += [f"  existingSecret: {secret}", f"  secretPasswordKey: {PASSWORD}"]
+    lines.append("# With these values, the chart ignores `enable_admin_ui: false`.")
     lines += ["etcd:", "  enabled: false"]
     if not access.ca:
         return tuple(lines)
@@ -51,7 +53,7 @@ def apisix_values(access: ConsumerAccess, secret: str) -> tuple[str, ...]:
         f"      existingSecret: {secret}",
         f"      certFilename: {CERTIFICATE}",
         f"      certKeyFilename: {KEY}",
-        f"      sni: {name}",
+        f"      sni: {json.dumps(name)}",
         "apisix:",
         "  # The chart gives APISIX a CA only together with its HTTPS port. APISIX then verifies all",
         "  # TLS servers with this CA, not only etcd.",
@@ -63,7 +65,7 @@ def apisix_values(access: ConsumerAccess, secret: str) -> tuple[str, ...]:
 
 
 def milvus(access: ConsumerAccess, secret: str) -> tuple[str, ...]:
-    addresses = (f"    - {urlsplit(url).netloc}" for url in access.urls)
+    addresses = (f"    - {json.dumps(urlsplit(url).netloc)}" for url in access.urls)
     lines = ("etcd:", "  enabled: false", "externalEtcd:", "  enabled: true", "  endpoints:")
     if not access.ca:
         return (*lines, *addresses)

@@ -122,3 +122,10 @@ def test_for_members_on_hosts_the_user_creates_the_secret(tmp_path: Path):
 def test_a_rollout_is_done_when_no_old_pod_is_left(status: dict, is_done: bool):
     workload = {"kind": "Deployment", "metadata": {"generation": 2}, "spec": {"replicas": 2}}
     assert (not rollout_lack(workload | {"status": status})) is is_done
+
+
+def test_addresses_and_names_stay_texts_in_the_values(tmp_path: Path):
+    found, _ = values(ON_HOSTS.replace("a.example.org", "'2001:db8::1'"), Program.MILVUS, tmp_path)
+    assert found["externalEtcd"]["endpoints"] == ["[2001:db8::1]:2379"]
+    text = IN_PODS + "consumers: [{program: apisix, secret: '0123'}]\n"
+    assert values(text, Program.APISIX, tmp_path)[0]["apisix"]["ssl"]["existingCASecret"] == "0123"

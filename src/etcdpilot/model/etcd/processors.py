@@ -8,16 +8,12 @@ from etcdpilot.model.etcd.versions import Version
 CONSENT = "ETCD_UNSUPPORTED_ARCH"
 ALWAYS_SUPPORTED = ("amd64", "ppc64le")
 SUPPORTED_SINCE_3_5 = ("arm64", "s390x")
-ARCHIVES_SINCE_3_5 = ("s390x", "darwin_arm64")
+FIRST_ARCHIVES = {"s390x": Version(3, 5, 0), "darwin_arm64": Version(3, 5, 5)}
 
 
 def needs_consent(version: Version, processor: str) -> bool:
     """Whether etcd exits, even for `--version`, unless CONSENT names the processor."""
     return version.line < (3, 5) and processor in SUPPORTED_SINCE_3_5
-
-
-def lacks_archive(version: Version, architecture: str) -> bool:
-    return version.line < (3, 5) and architecture in ARCHIVES_SINCE_3_5
 
 
 def consent_for(processor: str) -> dict[str, str]:
