@@ -86,6 +86,11 @@ def _tree(text: str, file_name: str) -> YamlTree:
             why="It is not a mapping of keys.",
             remedy=SCHEMA_HINT,
         )
+    if tree.value.get("kind") == "EtcdCluster":
+        raise SpecError(
+            f"{file_name} is an EtcdCluster for the operator, not a cluster file.",
+            remedy="Apply it with kubectl. Then select it with `-f etcdcluster/NAMESPACE/NAME`.",
+        )
     return tree
 
 

@@ -39,6 +39,7 @@ def use_pods(file: schema.ClusterFile, draft: ClusterDraft, folder: str) -> None
     draft.pods = pods
     give_secrets(file.consumers or (), draft, pods)
     if file.tls and (named := file.tls.secrets):
+        draft.pods = replace(pods, client_secrets=tuple(named.clients or ()))
         copies = f"{folder}/.etcdpilot/{SECRET_COPIES}/{file.name}"
         names = (named.server, named.peer or named.server, named.operator)
         files = secret_files(copies, *names, file.members[0].name)
@@ -103,6 +104,7 @@ def check_pods(file: schema.ClusterFile, draft: ClusterDraft, report: Report) ->
         report.error(path, "has no meaning for pods, because `hosts.kind` is kubernetes; remove it")
     for path, problem in (*name_problems(file), *amount_problems(draft.pods)):
         report.error(path, problem)
+    warn_of_amounts(draft.pods, report)
     if draft.version and draft.version.line < (3, 4):
         report.error(("etcd", "version"), "is too old for pods; write 3.4 or newer")
     if "listen-metrics-urls" in ((file.etcd and file.etcd.options) or {}):
@@ -147,3 +149,16 @@ def amount_problems(pods: PodsSpec) -> Iterator[tuple[Path, str]]:
     for name, request in pods.requests:
         if name in limits and amount(request) > amount(limits[name]):
             yield (*path, "resources", "requests", name), f"is above its limit, {limits[name]}"
+
+
+def warn_of_amounts(pods: PodsSpec, report: Report) -> None:
+    """Say what a quantity means, if that is surely not meant. Zero stands for no limit."""
+    for side in ("requests", "limits"):
+        for name, quantity in getattr(pods, side):
+            path = ("hosts", "kubernetes", "resources", side, name)
+            number, size = quantity.rstrip("mkKMGTPEi"), amount(quantity)
+            if name == "cpu" and size >= 100 and not quantity.endswith("m"):
+                report.warn(path, f"{quantity} means {size:,.0f} cores; write {number}m")
+            elif name != "cpu" and 0 < size < 10**6:
+                unit = "Gi" if quantity == number and size <= 64 else "Mi"
+                report.warn(path, f"{quantity} means {size:g} bytes; write {number}{unit}")

@@ -38,7 +38,9 @@ namespace_name = matching(
 )
 context_name = matching(CONTEXT, "a context", "use letters, digits and . _ : / @ + = -")
 any_image = matching(IMAGE, "an image", "write it as REGISTRY/PATH")
-quantity = matching(QUANTITY, "a quantity", "write it as Kubernetes does, such as 8Gi or 500m")
+quantity = matching(
+    QUANTITY, "a quantity", "write it as Kubernetes does, such as 2Gi, or 500m for CPU"
+)
 object_name = matching(
     OBJECT_NAME, "a name in Kubernetes", "use small letters, digits, dots and hyphens"
 )
@@ -194,6 +196,9 @@ class SecretsSection(Section):
     operator: ObjectName = Field(
         description="Of a client certificate for etcdpilot itself, with the common name root. Its ca.crt is the CA of "
         "all servers and clients."
+    )
+    clients: list[ObjectName] | None = optional(
+        "Of your clients' certificates. An old CA stays trusted while one of them needs it."
     )
 
 

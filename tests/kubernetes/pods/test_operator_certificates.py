@@ -7,6 +7,7 @@ import base64
 import pytest
 
 from etcdpilot.model.spec.pods import PodsSpec
+from tests import cert_manager
 from tests.extent import only_long
 from tests.kubernetes.pods.operated import Operated
 from tests.outside_ca import OutsideCa
@@ -68,3 +69,36 @@ def test_the_operator_waits_for_the_secrets_and_renewed_ones_restart_nothing(nam
         renewed = issue_for("etcd-1")
         demo.run("apply", "--yes")
     assert (installed("etcd-1"), demo.parts("pods")) == (renewed, running)
+
+
+def test_cas_with_new_keys_are_rolled_out_while_a_client_writes(namespace, tmp_path):
+    demo, manager = (
+        Operated(namespace),
+        cert_manager.CertManager(namespace.name, "demo", namespace.apply),
+    )
+    manager.issue(*cert_manager.ALL, "billing")
+    demo.install_operator()
+    demo.create(tls={"secrets": cert_manager.SECRETS | {"clients": ["billing"]}})
+    old = manager.servers.certificate_pem
+    manager.renew_cas()
+    expected = {old, manager.servers.certificate_pem, manager.peers.certificate_pem}
+
+    def is_through() -> bool:
+        secrets = (namespace.get("secret", f"demo-etcd-{number}-tls") for number in range(3))
+        return all(cert_manager.trusted_cas(each) == expected for each in secrets)
+
+    # The client keeps its old certificate, and trusts both CAs.
+    own = namespace.get("secret", "billing")["data"]
+    (tmp_path / "ca.crt").write_bytes(old + manager.servers.certificate_pem)
+    for suffix in ("crt", "key"):
+        (tmp_path / f"client.{suffix}").write_bytes(base64.b64decode(own[f"tls.{suffix}"]))
+    url = f"https://demo-client.{namespace.name}.svc:2379"
+    with namespace.writer([url], keys=tmp_path) as report:
+        manager.issue(*cert_manager.ALL)
+        demo.change(upkeep={"changes-per-day": 9})  # starts a round at once
+        demo.wait("the new CAs", is_through)
+        demo.wait_until_healthy()
+    print(report["acknowledged"], demo.describe()[-6000:])
+    assert report["given_up"] == 0, report["causes"]
+    served = namespace.get("secret", "demo-etcd-2-tls")["data"]["server.crt"]
+    assert served == namespace.get("secret", "etcd-2-server")["data"]["tls.crt"]

@@ -155,3 +155,23 @@ def test_advice_names_no_host() -> None:
     assert load(file_with()).spec.manager.corrected(advice).commands == (
         Command("member replace etcd-1"),
     )
+
+
+@pytest.mark.parametrize(
+    ("amounts", "meant"),
+    [
+        ("memory: 512m", ["512Mi"]),
+        ("memory: 512, ephemeral-storage: 2", ["512Mi", "2Gi"]),
+        ("cpu: 500", ["500m"]),
+        ("cpu: 500Mi", ["500m"]),
+        ("cpu: 16, memory: 1073741824, ephemeral-storage: 0", []),
+    ],
+)
+def test_a_quantity_that_is_surely_not_meant_gets_its_spelling(amounts, meant) -> None:
+    warnings = load(file_with(f"resources: {{limits: {{{amounts}}}}}")).warnings
+    assert [each.what.split()[-1] for each in warnings] == meant
+
+
+def test_a_resource_in_place_of_a_cluster_file_is_recognised() -> None:
+    with pytest.raises(SpecError, match="-f etcdcluster/"):
+        load("kind: EtcdCluster\nspec: {members: 3}\n")

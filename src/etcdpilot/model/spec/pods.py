@@ -86,6 +86,7 @@ class PodsSpec:
     run_as: int | None = NOBODY  # None: Kubernetes assigns a user, as OpenShift does
     cluster_domain: str = "cluster.local"
     resource: str = ""  # UID and generation of the EtcdCluster that the file was made from
+    client_secrets: tuple[str, ...] = ()  # `tls.secrets.clients`
 
     @property
     def manager(self) -> Manager:

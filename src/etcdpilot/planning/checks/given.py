@@ -48,9 +48,8 @@ def given_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     else:
         yield from (refusal(pair, issue_again(pair)) for pair in unusable)
     if recorded.given.breaks:
-        yield crossing(
-            recorded.given.breaks, answers=isinstance(inputs.observed.etcd.members, Known)
-        )
+        answers = isinstance(inputs.observed.etcd.members, Known)
+        yield crossing(recorded.given.breaks, given, answers=answers)
     yield from clock_refusals(inputs)
 
 
@@ -185,7 +184,7 @@ def refusal(pair: GivenPair, remedy: Advice, more: str = "") -> Refusal:
     )
 
 
-def crossing(breaks: tuple[Finding, ...], *, answers: bool) -> Refusal:
+def crossing(breaks: tuple[Finding, ...], given: GivenFiles, *, answers: bool) -> Refusal:
     """If all authorities change at once, members cannot restart one by one, only all together."""
     reasons = "; ".join(f"{each.where} {each.what}" for each in breaks)
     if not answers:
@@ -202,7 +201,9 @@ def crossing(breaks: tuple[Finding, ...], *, answers: bool) -> Refusal:
     return Refusal(
         "Members would stop trusting each other while these certificates are installed.",
         f"{breaks[0].why} {reasons[0].upper()}{reasons[1:]}. {UNTOUCHED}",
-        f"Replace a CA in three steps, each followed by {mention('apply')}: first install a file with "
+        "Have all certificates issued by the new CA (`cmctl renew`), and add members only after they are installed."
+        if secret_of(given.client_ca)
+        else f"Replace a CA in three steps, each followed by {mention('apply')}: first install a file with "
         "the old and\nthe new CA; then the new certificates; then the new CA alone.",
         "I13",
     )

@@ -91,10 +91,21 @@ async def reopen(held: AsyncExitStack, file: EditedFile, context: LockedContext)
 async def change_after(stage: Stage, outcome: ChangeOutcome) -> Change | None:
     """Return the change of the next stage, if there is one. This stage must be complete first."""
     if stage.change.then is None:
-        return None
+        return await next_step_of_ca(stage, outcome)
     if stage.change.goal is Goal.MATCH_FILE:
         require_complete(outcome)
     return await stage.change.then(stage.context, outcome)
+
+
+async def next_step_of_ca(stage: Stage, outcome: ChangeOutcome) -> Change | None:
+    """Repeat `apply` if its steps have made way for more of what `tls.secrets` has."""
+    change, context = stage.change, stage.context
+    if change.command != "apply" or change.expected or not (outcome.steps and context.wanted.pods):
+        return None
+    from etcdpilot.workflows.context.named_secrets import copy_certificates
+
+    has_more = await copy_certificates(context.wanted, context.state)
+    return Change("apply", plan=change.plan, waived=change.waived) if has_more else None
 
 
 async def execute_external(

@@ -155,7 +155,7 @@ async def open_through(
     if wanted.pods is not None and wanted.tls.issuer.provided_files is not None:
         from etcdpilot.workflows.context.named_secrets import copy_certificates
 
-        await copy_certificates(wanted)
+        await copy_certificates(wanted, state)
     await open_tunnels(hosts)
     connection = open_connection(wanted, state, hosts.tunnels)
     context = ClusterContext(wanted, state, hosts, connection, warnings=warnings, written=written)

@@ -4,23 +4,25 @@ backup store. They are always in the namespace of the cluster."""
 from __future__ import annotations
 
 import asyncio
-import base64
+from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.permissions import make_private_directory
+from etcdpilot.files.user_files import read_bytes
 from etcdpilot.hosts.cluster_hosts import kube_of
+from etcdpilot.hosts.secret_host import contents_of
 from etcdpilot.kube.interface import SECRET
+from etcdpilot.libs.pem import PemError
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.inputs import PEM_FILE
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.given import secret_of
+from etcdpilot.model.spec.pods import PodsSpec, secret_name
+from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.store import RecordDirectory
-
-if TYPE_CHECKING:
-    from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.model.spec.pods import PodsSpec
 
 LOGIN = {"AWS_ACCESS_KEY_ID": "access-key-id", "AWS_SECRET_ACCESS_KEY": "secret-access-key"}
 TOKEN, STORE_CA = "AWS_SESSION_TOKEN", "ca.crt"
@@ -28,9 +30,7 @@ TOKEN, STORE_CA = "AWS_SESSION_TOKEN", "ca.crt"
 
 async def read_secret(pods: PodsSpec, name: str) -> dict[str, bytes] | None:
     found = await kube_of(pods).get(SECRET, pods.namespace, name)
-    if found is None:
-        return None
-    return {key: base64.b64decode(value) for key, value in (found.get("data") or {}).items()}
+    return None if found is None else contents_of(found)
 
 
 def keep_copy(path: Path, content: bytes | None) -> None:
@@ -41,20 +41,35 @@ def keep_copy(path: Path, content: bytes | None) -> None:
     write_private(path, content)
 
 
-async def copy_certificates(wanted: ClusterSpec) -> None:
-    """Write the files that `tls.secrets` stands for, as `FOLDER/SECRET/KEY`. One that Kubernetes
-    does not have is removed: the checks of given certificates report it, and `status` still
-    works."""
+async def copy_certificates(wanted: ClusterSpec, state: StateFolder | None = None) -> bool:
+    """Write the files that `tls.secrets` stands for, as `FOLDER/SECRET/KEY`, and tell whether one
+    has changed. One that Kubernetes does not have is removed: the checks of given certificates
+    report it, and `status` still works. With the `state`, a new CA comes in steps."""
     given, pods = wanted.tls.issuer.provided_files, wanted.pods
     if given is None or pods is None or not secret_of(given.client_ca):
-        return
-    RecordDirectory(Path(given.client_ca).parents[1]).make()  # Git ignores what is in it
-    paths = {Path(given.of(role, name)) for role in asdict(given) for name in wanted.names}
-    names = sorted({path.parent.name for path in paths})
+        return False
+    folder = Path(given.client_ca).parents[1]
+    RecordDirectory(folder).make()  # Git ignores what is in it
+    paths = {given.of(role, name) for role in asdict(given) for name in wanted.names}
+    named = {*map(secret_of, paths), *pods.client_secrets}
+    of_members = [secret_name(wanted.name, name) for name in wanted.names]
+    names = sorted({*named, *of_members})
     found = await asyncio.gather(*(read_secret(pods, name) for name in names))
-    secrets = dict(zip(names, found, strict=True))
-    for path in paths:
-        keep_copy(path, (secrets[path.parent.name] or {}).get(path.name))
+    secrets = {name: each or {} for name, each in zip(names, found, strict=True)}
+    copies = {path: secrets[secret_of(path)].get(Path(path).name, b"") for path in paths}
+    offered = {f"{folder}/{name}/ca.crt": secrets[name].get("ca.crt", b"") for name in named}
+    in_use = {x for name in of_members for key, x in secrets[name].items() if "ca.crt" in key}
+    if state and in_use and in_use != set(offered.values()):
+        from etcdpilot.workflows.context.renewed_cas import next_copies
+
+        clients = [secrets[name].get("tls.crt", b"") for name in pods.client_secrets]
+        with suppress(SpecError, PemError):  # the checks report a damaged file
+            copies = await next_copies(copies | offered, given, wanted, state, clients)
+    before = {path: read_bytes(Path(path), PEM_FILE) for path in paths if Path(path).exists()}
+    changed = [path for path in paths if copies[path] != before.get(path, b"")]
+    for path in changed:
+        keep_copy(Path(path), copies[path])
+    return bool(changed)
 
 
 def store_login(pods: PodsSpec, name: str, root: Path) -> dict[str, str]:
