@@ -12,6 +12,8 @@
 - {apiGroups: [""], resources: [configmaps], verbs: [get, create, patch, delete]}
 - {apiGroups: [""], resources: [services], verbs: [get, create, patch, delete]}
 - {apiGroups: ["apps"], resources: [statefulsets], verbs: [get, list, create, patch, delete]}
+- {apiGroups: ["apps"], resources: [deployments], verbs: [get, patch]}
+- {apiGroups: ["apps"], resources: [daemonsets], verbs: [get, patch]}
 - {apiGroups: ["policy"], resources: [poddisruptionbudgets], verbs: [get, list, create, patch, delete]}
 - {apiGroups: ["coordination.k8s.io"], resources: [leases], verbs: [get, create, update, delete]}
 {{- end }}

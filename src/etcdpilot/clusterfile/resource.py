@@ -53,7 +53,7 @@ ALLOWED = keys(
     start=keys("from secret"),
     upkeep=keys("automatic windows changes-per-day repair-after"),
     auth=keys("enabled roles", users=keys("name roles login")),
-    consumers=keys("program name etcd-user secret"),
+    consumers=keys("program name etcd-user secret workloads"),
 )
 HEAD = "# Made from {}. Changes of this file are lost.\n"
 

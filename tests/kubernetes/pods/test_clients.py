@@ -7,30 +7,10 @@ import shlex
 
 from lab.kubernetes.namespaces import Namespace
 from tests.extent import only_long
-from tests.kubernetes.pods.pod_security import RESTRICTED
 from tests.kubernetes.pods.with_data import ClusterWithData
+from tests.kubernetes.pods.workloads import reading_deployment
 
 pytestmark = only_long
-
-
-def reading_deployment(namespace: Namespace) -> dict:
-    container = {
-        "name": "it",
-        "image": namespace.playground.etcd_image("3.5", with_shell=True),
-        "command": ["sleep", "3600"],
-        "volumeMounts": [{"name": "etcd", "mountPath": "/etcd"}],
-        "securityContext": RESTRICTED,
-    }
-    pod = {
-        "containers": [container],
-        "volumes": [{"name": "etcd", "secret": {"secretName": "etcd"}}],
-        "terminationGracePeriodSeconds": 1,
-    }
-    labels = {"app": "milvus"}
-    template = {"metadata": {"labels": labels}, "spec": pod}
-    spec = {"selector": {"matchLabels": labels}, "template": template}
-    about = {"name": "milvus"}
-    return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": about, "spec": spec}
 
 
 def test_clients_in_other_namespaces_follow_a_rotation_of_the_cas(namespace: Namespace) -> None:

@@ -62,12 +62,12 @@ def test_the_command_line_does_not_fight_the_operator(demo: Operated):
     assert demo.parts("pods") == pods
 
 
-def test_a_spec_that_would_run_a_command_is_refused_and_changes_nothing(demo: Operated):
+def test_a_spec_with_a_wrong_value_is_refused_and_changes_nothing(demo: Operated):
     pods = demo.parts("pods")
-    demo.change(members=1, upkeep={"notify": {"command": "true"}})
+    demo.change(members=1, upkeep={"windows": ["at night"]})
     demo.wait("the refusal", lambda: demo.status.get("phase") == "Invalid")
-    assert "spec.upkeep.notify" in demo.condition("Degraded")["message"]
-    demo.change(members=3, upkeep={"notify": None})
+    assert "spec.upkeep.windows" in demo.condition("Degraded")["message"]
+    demo.change(members=3, upkeep={"windows": None})
     demo.wait_until_healthy()
     assert demo.parts("pods") == pods
 

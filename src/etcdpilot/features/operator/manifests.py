@@ -30,6 +30,8 @@ RULES = (
     ("", "configmaps", "get create patch delete"),
     ("", "services", "get create patch delete"),
     ("apps", "statefulsets", "get list create patch delete"),
+    ("apps", "deployments", "get patch"),  # the `workloads` of consumers
+    ("apps", "daemonsets", "get patch"),
     ("policy", "poddisruptionbudgets", "get list create patch delete"),
     ("coordination.k8s.io", "leases", "get create update delete"),
 )
