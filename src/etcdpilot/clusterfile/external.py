@@ -9,6 +9,7 @@ from typing import Any
 from etcdpilot.clusterfile import schema
 from etcdpilot.clusterfile.defaults import fill_backup
 from etcdpilot.clusterfile.logins import absolute_path
+from etcdpilot.clusterfile.messages import keys_of
 from etcdpilot.clusterfile.report import Report
 from etcdpilot.clusterfile.upkeep import check_upkeep, fill_upkeep
 from etcdpilot.model.spec.cluster import ClientAccess, ClusterSpec, HostKind, RosterEntry
@@ -56,7 +57,7 @@ def external_spec(file: schema.ClusterFile, folder: str) -> ClusterSpec:
 def check_external(value: dict[str, Any], file: schema.ClusterFile, report: Report) -> None:
     """`value`: the content of the file, without defaults."""
     for key in value:
-        if key not in KEYS and key in schema_keys():
+        if key not in KEYS and key in keys_of(schema.ClusterFile):
             report.error((key,), "does not belong to `hosts.kind: external`; remove it")
     if kind_of(value) != "external":
         report.error(("access",), "also needs `hosts: {kind: external}`; add it")
@@ -76,8 +77,3 @@ def check_external(value: dict[str, Any], file: schema.ClusterFile, report: Repo
     check_upkeep(file.upkeep, HostKind.EXTERNAL, report)
     if file.backup and file.backup.on_members:
         report.error(("backup", "on-members"), "needs hosts that etcdpilot manages; remove it")
-
-
-def schema_keys() -> set[str]:
-    """The keys of the schema. Unknown keys are already reported."""
-    return {schema.hyphened(name) for name in schema.ClusterFile.model_fields}

@@ -20,13 +20,9 @@ TLS_DIRECTORY = f"{USUAL_DIRECTORY}/etcd"
 OWN_DIRECTORY = "/opt/etcdpilot"
 
 
-def is_kubeadm(file: schema.ClusterFile) -> bool:
-    return file.hosts is not None and file.hosts.kind == "kubeadm"
-
-
 def with_kubeadm_defaults(file: schema.ClusterFile) -> schema.ClusterFile:
     """Any other file stays as it is."""
-    if file.hosts is None or not is_kubeadm(file):
+    if file.hosts is None or file.hosts.kind != "kubeadm":
         return file
     paths, service = file.hosts.paths or schema.PathsSection(), schema.ServiceSection()
     hosts = {
@@ -49,7 +45,7 @@ def filled(section: Kind, **defaults: str) -> Kind:
 
 def check_kubeadm(file: schema.ClusterFile, draft: ClusterDraft, report: Report) -> None:
     """Settings that would have no effect must not seem to have one."""
-    if file.hosts is None or not is_kubeadm(file):
+    if file.hosts is None or file.hosts.kind != "kubeadm":
         return
     if file.adopted is None:
         report.error(("adopted",), f"is missing; let {mention('adopt')} write this file")

@@ -23,9 +23,7 @@ def look_at_data(path: Path) -> DataObservation:
     wal = [entry.name for entry in (path / "member" / "wal").glob("*.wal")]
     snapshots = [entry.name for entry in (path / "member" / "snap").glob("*.snap")]
     entries = [entry.name for entry in path.iterdir()]
-    return data_seen(
-        True, [*wal, *snapshots], bool(wal), entries, head_of_log(path, wal), mark_beside(path)
-    )
+    return data_seen([*wal, *snapshots], entries, head_of_log(path, wal), mark_beside(path))
 
 
 def mark_beside(path: Path) -> str:
@@ -46,20 +44,16 @@ def head_of_log(path: Path, names: list[str]) -> bytes:
 
 
 def data_seen(
-    exists: bool,
-    indexed: Iterable[str],
-    has_wal: bool,
-    entries: list[str],
-    head: bytes = b"",
-    prepared: str = "",
+    indexed: Iterable[str], entries: list[str], head: bytes, prepared: str
 ) -> DataObservation:
     """From a listing, which may come from another machine. `head`: the beginning of a WAL file."""
     names = tuple(indexed)
+    has_wal = any(name.endswith(".wal") for name in names)
     found = indexes(names)
     snapshots = indexes(name for name in names if name.endswith(".snap"))
     member, cluster = owner(head)
     return DataObservation(
-        exists=exists,
+        exists=True,
         has_member=has_wal,
         foreign=any(map(is_foreign, entries)) and not has_wal,
         last_index=max(found, default=0),

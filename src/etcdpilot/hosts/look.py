@@ -292,9 +292,8 @@ def data(facts: Answers) -> DataObservation:
         return DataObservation(
             bool(facts["there"]), False, bool(facts["there"]), 0, prepared=prepared
         )
-    has_log = any(name.endswith(".wal") for name in facts["indexed"])
     head = base64.b64decode(facts.first("head"))
-    return data_seen(True, facts["indexed"], has_log, facts["entry"], head, prepared)
+    return data_seen(facts["indexed"], facts["entry"], head, prepared)
 
 
 def sources(facts: Answers) -> tuple[str, ...]:

@@ -6,7 +6,7 @@ import ipaddress
 from collections.abc import Iterator
 from dataclasses import replace
 
-from etcdpilot.model.addresses import host_part
+from etcdpilot.model.addresses import host_part, is_address
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import (
@@ -182,10 +182,7 @@ def hosts_in(urls: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def is_wildcard(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_unspecified
-    except ValueError:
-        return False
+    return is_address(host) and ipaddress.ip_address(host).is_unspecified
 
 
 def peer_authority(spec: ClusterSpec) -> str:

@@ -99,7 +99,7 @@ class ClusterLease:
         self.identity, self._owner = f"{here}{secrets.token_hex(8)}", owner
         self.before, self.progress, self._lost = None, None, None
         write_private(noted, "\n".join((*dead, self.identity)).encode())
-        ending, is_gone = threading.Event(), False
+        ending = threading.Event()
         renewing = threading.Thread(target=self._renew_until, args=(ending,), daemon=True)
         try:
             self._take(dead)
@@ -114,8 +114,6 @@ class ClusterLease:
             renewing.join()
             with suppress(HostFailed):  # it expires, or the next command here takes it at once
                 self._release()
-                is_gone = True
-            if is_gone:
                 noted.unlink(missing_ok=True)
             self.identity = ""
 

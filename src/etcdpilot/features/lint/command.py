@@ -179,7 +179,7 @@ def as_text(
 
 
 def gap_text(gap: Unchecked) -> str:
-    return clean(f"{gap.file}{f':{gap.line}' if gap.line else ''}: not checked: {gap.why}.")
+    return clean(f"{gap.file}:{gap.line}: not checked: {gap.why}.")
 
 
 def coloured(line: str) -> str:

@@ -176,13 +176,8 @@ def _gates_of(text: str) -> dict[str, str]:
 
 def _worded(gates: Mapping[str, str], version: Version) -> dict[str, str]:
     """Gates as `feature-gates`, or before 3.6 as the options that they were."""
-    if available("feature-gates", version):
-        return (
-            {"feature-gates": ",".join(f"{gate}={value}" for gate, value in gates.items())}
-            if gates
-            else {}
-        )
-    was = {each.gate: each.name for each in OPTIONS if each.gate}
+    has_gates = available("feature-gates", version)
+    was = {} if has_gates else {each.gate: each.name for each in OPTIONS if each.gate}
     old = {was[gate]: value for gate, value in gates.items() if gate in was}
     beyond = [f"{gate}={value}" for gate, value in gates.items() if gate not in was]
     return old | ({"feature-gates": ",".join(beyond)} if beyond else {})

@@ -38,7 +38,6 @@ NANOSECONDS = {
     "m": 60 * 10**9,
     "h": 3600 * 10**9,
 }
-LARGEST = {OptionKind.INT: 2**63 - 1, OptionKind.UINT: 2**64 - 1, OptionKind.BYTES: 2**63 - 1}
 TOO_FEW_BYTES = {"quota-backend-bytes": 16384, "max-request-bytes": 2048}
 ROTATION_KEYS = {
     "maxsize": int,
@@ -242,7 +241,7 @@ def _within(option: Option, number: int) -> str:
     if number < least:
         raise ValueError(f"is {number}; the minimum is {least}")
     if most is None:
-        most = LARGEST.get(option.kind, 2**63 - 1)
+        most = 2**64 - 1 if option.kind is OptionKind.UINT else 2**63 - 1
     if number > most:
         raise ValueError(f"is {number}; the maximum is {most}")
     return str(number)

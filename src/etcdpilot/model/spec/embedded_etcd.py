@@ -29,9 +29,13 @@ class K3s(Manager):
     other_flags: tuple[str, ...] = ()  # only their names, because a value may be a secret
     port: str = ""  # on which servers join, unless that is the usual one
 
-    @property
-    def page(self) -> str:
-        return "https://docs.k3s.io/datastore/backup-restore"
+    page = "https://docs.k3s.io/datastore/backup-restore"
+    name = "k3s"
+    join_port = 6443
+    by_design = frozenset({"CONS-003"})  # HTTP has a port of its own
+    has_pod = False
+    owns_members = True
+    client_certificate = "client.crt"
 
     @property
     def copying(self) -> Remedy:
@@ -42,20 +46,8 @@ class K3s(Manager):
         return self.config or f"/etc/rancher/{self.program}/config.yaml"
 
     @property
-    def name(self) -> str:
-        return "k3s"
-
-    @property
     def program(self) -> str:
         return self.name.lower()
-
-    @property
-    def join_port(self) -> int:
-        return 6443
-
-    @property
-    def by_design(self) -> frozenset[str]:
-        return frozenset({"CONS-003"})  # HTTP has a port of its own
 
     @property
     def options_place(self) -> str:
@@ -63,14 +55,6 @@ class K3s(Manager):
             f"{self.name} writes etcd's configuration at every start. Change `etcd-arg` in "
             f"{self.config_file}, and restart {self.name}."
         )
-
-    @property
-    def has_pod(self) -> bool:
-        return False
-
-    @property
-    def owns_members(self) -> bool:
-        return True
 
     @property
     @copy_first
@@ -143,10 +127,6 @@ class K3s(Manager):
         return Command.shell("k3s kubectl")
 
     @property
-    def client_certificate(self) -> str:
-        return "client.crt"
-
-    @property
     def directory(self) -> str:
         return self.data or f"/var/lib/rancher/{self.program}"
 
@@ -195,21 +175,10 @@ class Rke2(K3s):
 
     unit: str = "rke2-server"
 
-    @property
-    def name(self) -> str:
-        return "RKE2"
-
-    @property
-    def page(self) -> str:
-        return "https://docs.rke2.io/datastore/backup_restore"
-
-    @property
-    def join_port(self) -> int:
-        return 9345
-
-    @property
-    def has_pod(self) -> bool:
-        return True
+    name = "RKE2"
+    page = "https://docs.rke2.io/datastore/backup_restore"
+    join_port = 9345
+    has_pod = True
 
     @property
     def stop(self) -> Command:
@@ -247,9 +216,13 @@ class K0s(Manager):
     unit: str = "k0scontroller"
     data: str = ""  # its --data-dir, unless that is the usual one
 
-    @property
-    def page(self) -> str:
-        return "https://docs.k0sproject.io/stable/remove_controller/ and https://docs.k0sproject.io/stable/backup/"
+    page = "https://docs.k0sproject.io/stable/remove_controller/ and https://docs.k0sproject.io/stable/backup/"
+    name = "k0s"
+    owns_members = True
+    serves_only_its_node = True
+    by_design = frozenset({"CLU-024"})  # it advertises the loopback address
+    client_certificate = "../apiserver-etcd-client.crt"
+    options_place = "Change `spec.storage.etcd.extraArgs` in k0s.yaml, and restart k0s."
 
     @property
     def copying(self) -> Remedy:
@@ -258,30 +231,6 @@ class K0s(Manager):
 
     def command(self, template: str) -> Command:
         return Command.shell("k0s").plus(template).option("--data-dir", self.data)
-
-    @property
-    def name(self) -> str:
-        return "k0s"
-
-    @property
-    def owns_members(self) -> bool:
-        return True
-
-    @property
-    def serves_only_its_node(self) -> bool:
-        return True
-
-    @property
-    def by_design(self) -> frozenset[str]:
-        return frozenset({"CLU-024"})  # it advertises the loopback address
-
-    @property
-    def client_certificate(self) -> str:
-        return "../apiserver-etcd-client.crt"
-
-    @property
-    def options_place(self) -> str:
-        return "Change `spec.storage.etcd.extraArgs` in k0s.yaml, and restart k0s."
 
     @property
     @copy_first
