@@ -110,7 +110,7 @@ def test_a_server_certificate_also_covers_the_loopback_names():
 def test_every_kind_of_key_is_created_and_recognised(authority: Authority, kind: KeyKind):
     made = issue(authority, dataclasses.replace(SERVER, key=kind, usages=()), NOW)
     read = read_certificate(made.certificate_pem)
-    assert read.key is kind
+    assert (read.key_algorithm, read.key_size) == (kind.algorithm, kind.size)
     assert (KeyUsage.KEY_ENCIPHERMENT in read.usages) == (kind is KeyKind.RSA_2048)
     assert key_matches(made.key_pem, made.certificate_pem)
 

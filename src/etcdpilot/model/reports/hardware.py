@@ -24,20 +24,17 @@ class Load(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Recommendation:
-    """For so many clients and requests a second. `sync` is what 99 of 100 synced writes should take
-    at most, in seconds, and `requests` is also what `check perf` writes."""
+    """`sync` is the highest p99 of synced writes, in seconds."""
 
-    clients: int
-    requests: int
     cores: int
     memory: int  # GB
     sync: float
 
 
 RECOMMENDED = {
-    Load.SMALL: Recommendation(100, 200, 2, 8, 0.010),
-    Load.MEDIUM: Recommendation(500, 1000, 4, 16, 0.010),
-    Load.LARGE: Recommendation(1500, 10_000, 8, 32, 0.002),
+    Load.SMALL: Recommendation(2, 8, 0.010),  # 100 clients, 200 requests a second
+    Load.MEDIUM: Recommendation(4, 16, 0.010),  # 500 clients, 1,000 requests a second
+    Load.LARGE: Recommendation(8, 32, 0.002),  # 1,500 clients, 10,000 requests a second
 }
 KEPT_BY_THE_KERNEL = 0.875  # of the memory that is built in, a machine tells a little less
 

@@ -193,12 +193,6 @@ class CertificateFacts:
     def is_self_issued(self) -> bool:
         return self.subject == self.issuer
 
-    @property
-    def key(self) -> KeyKind | None:
-        """The kind of its key, or None if etcdpilot does not create such keys."""
-        prefix = "ecdsa-p" if self.key_algorithm == "ecdsa" else f"{self.key_algorithm}-"
-        return next((kind for kind in KeyKind if kind.value == f"{prefix}{self.key_size}"), None)
-
     def days_left(self, now: datetime) -> int:
         """Whole days until it ends; negative once it has ended."""
         return (self.not_after - now) // timedelta(days=1)

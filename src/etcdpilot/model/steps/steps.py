@@ -53,7 +53,6 @@ class InstallBinaries(OfMembers, KeepsMembership):
     version: str
 
     traits = Trait.INSTALLS | Trait.ONCE_IS_ENOUGH
-    signs = False
 
     def __str__(self) -> str:
         return f"install etcd {self.version} on {listed(self.members)}"
@@ -109,7 +108,6 @@ class EnableServices(OfMembers, KeepsMembership):
     members: tuple[str, ...]
 
     traits = Trait.HARMLESS | Trait.ONCE_IS_ENOUGH | Trait.HOUSEKEEPING | Trait.PART_OF_ROTATION
-    signs = False
 
     def __str__(self) -> str:
         return f"enable {listed(self.members)} at boot"
@@ -125,7 +123,6 @@ class StartMembers(OfMembers):
     silent: tuple[str, ...] = field(default=(), compare=False)
 
     traits = Trait.HARMLESS | Trait.STARTS | Trait.PART_OF_ROTATION
-    signs = False
 
     def after(self, before: Membership) -> Membership:
         for member in self.members:
@@ -159,7 +156,6 @@ class RestartMember(OfMember, KeepsMembership, HasReason):
         | Trait.RESTARTS
         | Trait.PART_OF_ROTATION
     )
-    signs = False
 
     @property
     def action(self) -> str:
@@ -173,7 +169,6 @@ class StopMembers(OfMembers, HasReason):
     is_change: bool = field(default=False, compare=False)  # they start with a new configuration
 
     traits = Trait.MAY_COST_QUORUM | Trait.PART_OF_ROTATION
-    signs = False
 
     def after(self, before: Membership) -> Membership:
         return stopped(self.members, before)
@@ -189,7 +184,6 @@ class DisableService(OfMember, HasReason):
     because: str
 
     traits = Trait.NONE
-    signs = False
 
     def after(self, before: Membership) -> Membership:
         return stopped((self.member,), before)
@@ -216,7 +210,6 @@ class StopAndDisable(OfMembers, HasReason):
     because: str
 
     traits = Trait.MAY_COST_QUORUM | Trait.NEEDS_NO_MEMBERS
-    signs = False
 
     def after(self, before: Membership) -> Membership:
         return stopped(self.members, before)
@@ -235,7 +228,6 @@ class RenameData(KeepsMembership):
     wording: Wording = field(default=FOR_HOSTS, compare=False)
 
     traits = Trait.NEEDS_NO_MEMBERS | Trait.ENDS_CLUSTER
-    signs = False
 
     @property
     def hosts(self) -> tuple[str, ...]:
@@ -258,7 +250,6 @@ class FreeHosts(KeepsMembership):
     wording: Wording = field(default=FOR_HOSTS, compare=False)
 
     traits = Trait.NEEDS_NO_MEMBERS
-    signs = False
 
     @property
     def hosts(self) -> tuple[str, ...]:
@@ -283,7 +274,6 @@ class MoveDataAside(OfMember, KeepsMembership, HasReason):
     wording: Wording = field(default=FOR_HOSTS, compare=False)
 
     traits = Trait.NONE
-    signs = False
 
     @property
     def action(self) -> str:
@@ -304,7 +294,6 @@ class MoveData(OfMember, HasReason):
     because: str
 
     traits = Trait.BLOCKED_BY_ALARM | Trait.PAUSES_MEMBER | Trait.MEETS_PEERS_AGAIN
-    signs = False
 
     def after(self, before: Membership) -> Membership:
         return stopped((self.member,), before)
@@ -322,7 +311,6 @@ class SaveSnapshot(KeepsMembership, HasReason):
     is_urgent: bool = False  # the plan goes on even if no store takes it
 
     traits = Trait.HARMLESS
-    signs = False
     hosts = ()
 
     @property
