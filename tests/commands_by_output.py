@@ -52,6 +52,8 @@ SIMULATED = {
     "member promote": ("member promote",),
     "member remove": ("member remove etcd-2",),
     "member replace": ("member replace etcd-2 192.0.2.13",),
+    "member start": ("member stop etcd-2", "member start etcd-2"),
+    "member stop": ("member stop etcd-2",),
     "member update": ("member update etcd-2 192.0.2.12",),
     "migrate": ("migrate --to 192.0.2.10 --to 192.0.2.11 --to 192.0.2.13",),
     "pki client": ("pki client web --out {home}/web",),

@@ -110,7 +110,8 @@ SAMPLES = {
     "a pod with a script": (
         "etcd.yaml",
         f"{POD}        command:\n        - /bin/sh\n        - -ec\n        - |\n"
-        f"          NAME=$(hostname)\n          exec etcd \\\n            {FLAGS}\n",
+        f"          NAME=$(hostname)\n          exec etcd \\\n            {FLAGS}\n"
+        "        volumeMounts: [{name: data, mountPath: /var/lib/etcd}]\n",
     ),
     "a pod with only arguments": ("etcd.yaml", f"{POD}        args: [--heartbeat-intervl=100]\n"),
     "a pod with only variables": (

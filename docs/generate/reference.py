@@ -17,6 +17,7 @@ from docs.generate.texts import EXIT_CODES, TROUBLESHOOTING, VARIABLES
 from etcdpilot.catalog.entry import CatalogEntry, MessageKind, entries
 from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.schema_document import json_schema
+from etcdpilot.console.help_pages import examples_text
 from etcdpilot.features.lint.command import PATIENCE
 from etcdpilot.model.codes.codes import FINDINGS, PROMISES, Explanation
 from etcdpilot.model.codes.diagnosis_codes import DIAGNOSES
@@ -88,7 +89,7 @@ def commands_page() -> str:
 def command_text(command: click.Command, context: click.Context) -> Iterator[str]:
     if not isinstance(command, click.Group):
         usage = " ".join([context.command_path, *command.collect_usage_pieces(context)])
-        yield f"```text\n{usage}\n```"
+        yield f"```text\n{usage}\n{examples_text(context)}\n```"
     if command is main:
         yield "They can be written before the command or after it."
     else:

@@ -7,6 +7,7 @@ import pytest
 from tests.extent import only_long
 from tests.simulation.actions import edit, fault
 from tests.simulation.health import why_unhealthy
+from tests.simulation.sharing import edit_keys
 from tests.simulation.story_steps import must
 from tests.simulation.terminal import KILLED
 
@@ -133,3 +134,13 @@ def test_both_commands_are_finished_after_a_kill_at_any_moment(begin, in_pods):
         if KILLED not in codes:
             return
     pytest.fail("The commands have more moments than expected.")
+
+
+def test_a_colleague_with_the_shared_state_leaves_it_alone(begin):
+    user = begin()
+    edit_keys(user, 0)
+    must(user, "state share")
+    stopped(user).site.lose_local_state()
+    assert START in must(user, "apply") and not runs(user)
+    must(user, "member start etcd-0")
+    assert not why_unhealthy(user)

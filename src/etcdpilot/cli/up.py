@@ -152,7 +152,7 @@ def require_no_member(name: str) -> None:
                 f"{name} is a member of {cluster.name}, not a cluster.",
                 remedy=Remedy(
                     "To start it:",
-                    Command("member start {} -f {}", name, file, selects=False),
+                    Command("member start {} --yes -f {}", name, file, selects=False),
                     "To build another cluster with this name:",
                     Command("up --dir {}", LOCAL_FOLDER / name, selects=False),
                 ),

@@ -42,10 +42,12 @@ class CommandContext(click.Context):
     formatter_class = WholeWords
 
     def get_help(self) -> str:
-        from etcdpilot.console.help_pages import short_help
+        from etcdpilot.console.help_pages import examples_text, short_help
 
-        is_whole = isinstance(self.command, click.Group) or self.meta.get(WHOLE_HELP)
-        return super().get_help() if is_whole else short_help(self)
+        if isinstance(self.command, click.Group):
+            return super().get_help()
+        is_whole = self.meta.get(WHOLE_HELP)
+        return f"{super().get_help()}\n{examples_text(self)}" if is_whole else short_help(self)
 
 
 def show_requests(ctx: click.Context, option: click.Parameter, is_wanted: bool) -> None:

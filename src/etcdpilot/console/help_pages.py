@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import re
+from importlib.resources import files
 from inspect import cleandoc
 
 import click
 
 from etcdpilot.console.groups import spelling_of
 
+EXAMPLES = files("etcdpilot.console") / "examples.txt"
 SCREEN_LINES = 24
 SHARED_NAMES = ("own_", "external_")  # see `console.invocation`
 SHARED_OPTIONS = (
@@ -16,16 +19,28 @@ SHARED_OPTIONS = (
 )
 
 
+def examples_of(ctx: click.Context) -> list[str]:
+    name = ctx.command_path.removeprefix(ctx.find_root().command_path)
+    lines = EXAMPLES.read_text("utf-8").splitlines()
+    return [line for line in lines if f"{line} ".startswith(f"etcdpilot{name} ")]
+
+
+def examples_text(ctx: click.Context) -> str:
+    return "\n  ".join(["\nExamples:", *examples_of(ctx)])
+
+
 def short_help(ctx: click.Context) -> str:
-    """Leave out all but the first paragraph if the page would not fit a screen."""
+    """Return the fullest page that fits a screen."""
     description = cleandoc(ctx.command.help or "")
-    page = page_with(description, ctx)
-    if len(page.splitlines()) <= SCREEN_LINES:
-        return page
-    return page_with(description.partition("\n\n")[0], ctx)
+    summary = description.partition("\n\n")[0]
+    brief = page_with(summary, ctx, is_brief=True)
+    pages = (page_with(description, ctx), page_with(summary, ctx), brief)
+    fitting = (page for page in pages if len(page.splitlines()) <= SCREEN_LINES)
+    return next(fitting, brief.replace("\n\n", "\n"))
 
 
-def page_with(description: str, ctx: click.Context) -> str:
+def page_with(description: str, ctx: click.Context, *, is_brief: bool = False) -> str:
+    """A brief page has one sentence for each option, and does not list the shared ones."""
     own: list[tuple[str, str]] = []
     shared: list[str] = []
     for option in ctx.command.get_params(ctx):
@@ -33,19 +48,22 @@ def page_with(description: str, ctx: click.Context) -> str:
         if record and is_shared(option):
             shared.append(spelling_of(option))
         elif record:
-            own.append((record[0].replace("INTEGER RANGE", "N"), record[1]))
+            text = re.split(r"(?<=\.) ", record[1])[0] if is_brief else record[1]
+            own.append((record[0].replace("INTEGER RANGE", "N"), text))
     formatter = ctx.make_formatter()
     ctx.command.format_usage(ctx, formatter)
     formatter.write_paragraph()
     with formatter.indentation():
         formatter.write_text(description)
+    formatter.write(examples_text(ctx) + "\n")
     if own:
         with formatter.section("Options"):
             formatter.write_dl(own, col_max=22)
     formatter.write_paragraph()
-    formatter.write_text(f"Shared options: {' '.join(shared)}")
+    if not is_brief:
+        formatter.write_text(f"Shared options: {' '.join(shared)}")
     program = ctx.find_root().command_path
-    formatter.write_text(f"More: {program} help{ctx.command_path.removeprefix(program)}")
+    formatter.write_text(f"All options: {program} help{ctx.command_path.removeprefix(program)}")
     return formatter.getvalue().rstrip("\n")
 
 

@@ -88,6 +88,7 @@ PARTS = {
     "SyncClient": CLIENT,
     "SyncCluster": CLUSTER,
     "SyncLeases": LEASES,
+    "SyncLock": dict.fromkeys(("acquire", "release"), "with client.lock(NAME)"),
 }
 
 CLIENT_IMPORT = "from etcdpilot import Client"

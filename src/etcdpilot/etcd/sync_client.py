@@ -7,6 +7,7 @@ signature of the one that it wraps.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 import os
 import sys
@@ -302,6 +303,13 @@ class SyncMirror(Mapping[str, bytes]):
         return self._worker.run(wait())
 
 
+class SyncLock(contextlib._GeneratorContextManager[Held]):
+    """Is what `contextmanager` makes, with a hint for `acquire` and `release`."""
+
+    def __getattr__(self, name: str) -> object:
+        raise no_attribute(self, name)
+
+
 class SyncClient(SyncPart):
     """A client of an etcd cluster, for programs without asyncio:
 
@@ -383,10 +391,9 @@ class SyncClient(SyncPart):
         )
         return SyncWatcher(self._worker, watcher)
 
-    @contextmanager
     def lock(
         self, name: str, *, ttl: int = 10, wait: float | None = None, value: str | bytes = ""
-    ) -> Iterator[Held]:
+    ) -> AbstractContextManager[Held]:
         """`with client.lock("jobs/nightly") as held:` runs the block once it has the
         lock.
 
@@ -394,6 +401,9 @@ class SyncClient(SyncPart):
         thread's calls of this client, and the end of the block, raise Lost. Long work without calls
         must look at `held.lost`. The rest is as for `Client.lock`.
         """
+        return SyncLock(self._hold, (name, value, ttl, wait), {})  # type: ignore[arg-type]
+
+    def _hold(self, name: str, value: str | bytes, ttl: int, wait: float | None) -> Iterator[Held]:
         claim = LockClaim(self._wrapped, name, value, ttl)
         held = self._worker.run(claim.acquire(wait))
         locks = self._worker.held  # the block may end in another thread

@@ -127,9 +127,13 @@ def _commands(fragment: Fragment, node: ScalarNode) -> tuple[ScriptCommand, ...]
 
 
 def _words(fragment: Fragment, node: Node) -> Iterator[Word]:
-    """Compose splits a text into words, also over several lines."""
+    """Compose splits a text into words, but knows neither comments nor continued lines."""
     if isinstance(node, ScalarNode):
-        yield from (word for command in _commands(fragment, node) for word in command.words)
+        marks = re.compile(r"\s*(#)" if node.style == '"' else r"\s*([#\\])")
+        for word in (word for command in _commands(fragment, node) for word in command.words):
+            yield word
+            if mark := marks.match(fragment.text, word.end, place_of(fragment, node).end):
+                yield Word("\\", *mark.span(1))  # "#" would count as a placeholder
     for each in elements(node):
         place, text = place_of(fragment, each), scalar(each)
         yield Word(text, place.start, place.end, "$" in text)

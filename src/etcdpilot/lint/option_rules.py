@@ -238,6 +238,8 @@ def stray_words(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
     flags = [each for each in start.settings if each.source is SettingSource.FLAG]
     for place in start.strays:
         why = f"etcd stops with: '{place.text}' is not a valid flag."
+        if place.text == "\\":
+            why = "No shell reads it, so it continues no line, and etcd stops at a wrong argument."
         earlier = bisect_right(flags, place.start, key=lambda each: each.place.end)
         before = flags[earlier - 1] if earlier else None
         lacks_value = before and before.place.text == before.written

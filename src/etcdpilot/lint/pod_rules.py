@@ -1,4 +1,4 @@
-"""Rules about manifests that start etcd in a pod."""
+"""Rules about manifests that start etcd in a container."""
 
 from __future__ import annotations
 
@@ -7,20 +7,22 @@ from collections.abc import Iterator
 
 from yaml import Node
 
+from etcdpilot.lint.containers import Container
 from etcdpilot.lint.fragments import Fragment, FragmentKind
 from etcdpilot.lint.manifests import child, elements, place_of, scalar
+from etcdpilot.lint.settings import EtcdStart
 from etcdpilot.lint.starts import Texts
 from etcdpilot.lint.texts import Correction, Edit, LintFinding
 
+OFFICIAL_IMAGE = re.compile(r"(?:coreos|etcd-development)/etcd\b")  # sets no data directory
 KEEPS_RUNNING = "/health?exclude=NOSPACE&serializable=true"
 
 
 def pod_findings(texts: Texts) -> Iterator[LintFinding]:
-    for fragment, container in texts.containers:
-        if fragment.kind is FragmentKind.POD:
-            yield from liveness(fragment, container.node)
-            if not fragment.document.is_template:
-                yield from data_in_container(fragment, container.node)
+    for start, container in texts.containers:
+        yield from liveness(start.fragment, container.node)
+        if not start.fragment.document.is_template:
+            yield from data_in_container(start, container)
 
 
 def liveness(fragment: Fragment, container: Node) -> Iterator[LintFinding]:
@@ -40,25 +42,26 @@ def liveness(fragment: Fragment, container: Node) -> Iterator[LintFinding]:
         )
 
 
-def data_in_container(fragment: Fragment, container: Node) -> Iterator[LintFinding]:
-    """What is not on a volume is deleted with the container."""
-    words = [
-        scalar(each) for key in ("command", "args") for each in elements(child(container, key))
-    ]
-    path = next(
-        (found[1] for word in words if (found := re.fullmatch(r"--data-dir=(/.+)", word))), ""
-    )
-    mounts = [
-        scalar(child(each, "mountPath")) for each in elements(child(container, "volumeMounts"))
-    ]
-    kept = any(f"{path}/".startswith(f"{mount.rstrip('/')}/") for mount in mounts)
-    if path and not kept:
-        node = child(container, "volumeMounts") or child(container, "command") or container
-        yield LintFinding(
-            "LINT-006",
-            place_of(fragment, node),
-            "--data-dir",
-            f"is {path}, which is not on a volume",
-            "The data is deleted with the container, and the member cannot come back.",
-            f"Mount a volume at {path}.",
-        )
+def data_in_container(start: EtcdStart, container: Container) -> Iterator[LintFinding]:
+    """Report data that is on no volume. A Compose service without any is meant to be temporary."""
+    node, is_pod = container.node, start.fragment.kind is FragmentKind.POD
+    volumes = child(node, "volumeMounts" if is_pod else "volumes")
+    mounts = [mount_path(each).rstrip("/") for each in elements(volumes)]
+    path = start.value("data-dir") or ""
+    what = f"is {path}, which is not on a volume"
+    may_be_set = start.find("data-dir") or start.find("config-file") or not start.is_complete
+    if mounts and not may_be_set and OFFICIAL_IMAGE.search(container.image):
+        path = scalar(child(node, "workingDir" if is_pod else "working_dir")) or "/var/lib/etcd"
+        what = "is not set, so the data is not on a volume"
+    is_kept = any(f"{path}/".startswith(f"{mount}/") or "$" in mount for mount in mounts)
+    if path.startswith("/") and not is_kept and (mounts or is_pod):
+        place = place_of(start.fragment, volumes or child(node, "command") or node)
+        why = "The data is deleted with the container, and the member cannot come back."
+        remedy = "Set --data-dir to a path on a volume."
+        yield LintFinding("LINT-006", place, "--data-dir", what, why, remedy)
+
+
+def mount_path(volume: Node) -> str:
+    """Read that of a pod, or Compose's long form, or `SOURCE:TARGET:MODE`."""
+    short = re.sub(r":[a-zZ,]+$", "", scalar(volume)).rpartition(":")[2]
+    return scalar(child(volume, "mountPath") or child(volume, "target")) or short

@@ -23,6 +23,7 @@ OPTION_RULES: tuple[Rule, ...] = (
     source_rules.exported_lines,
     option_rules.missing_in_some_releases,
     value_rules.values,
+    value_rules.default_values,
     option_rules.left_on,
     cluster_rules.unusable_addresses,
     cluster_rules.doubled_members,

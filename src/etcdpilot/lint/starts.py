@@ -60,7 +60,8 @@ class Texts:
     units: list[Unit] = field(default_factory=list)
     commands: list[ShellCommand] = field(default_factory=list)
     broken: list[BrokenYamlError] = field(default_factory=list)
-    containers: list[tuple[Fragment, Container]] = field(default_factory=list)  # that run etcd
+    containers: list[tuple[EtcdStart, Container]] = field(default_factory=list)
+    named_files: list[tuple[EtcdStart, str]] = field(default_factory=list)  # with its variables
 
     @property
     def kinds(self) -> dict[str, FragmentKind]:
@@ -155,8 +156,8 @@ def note_file(fragment: Fragment, variables: Sequence[Setting], found: Texts) ->
 def read_service(unit: Unit, files: EnvironmentFiles, found: Texts) -> None:
     """What the unit starts, with the variables that it sets and reads from files."""
     fragment = unit.fragment
-    paths = (entry.value.lstrip("-") for entry in unit.all("EnvironmentFile"))
-    settings, is_complete = files.variables(paths, fragment)
+    paths = [entry.value for entry in unit.all("EnvironmentFile")]
+    settings, is_complete = files.variables((path.lstrip("-") for path in paths), fragment)
     own = list(unit_variables(unit))
     environment = (*own, *settings)  # systemd lets the files override
     before = len(found.starts)
@@ -164,7 +165,9 @@ def read_service(unit: Unit, files: EnvironmentFiles, found: Texts) -> None:
         words = unwrapped(without_shell(fragment, command_words(entry)))
         if words:
             command = ShellCommand(fragment, ScriptCommand(words), words, environment)
-            note_command(command, found, is_complete=is_complete, is_service=True)
+            if start := note_command(command, found, is_complete=is_complete, is_service=True):
+                needed = (x for x in paths if not x.startswith("-") or "${ETCD_" in entry.value)
+                found.named_files += [(start, path.lstrip("-")) for path in needed]
     if len(found.starts) == before:
         note_variables(fragment, own, found)
     elif any(map(holds_flags, own)):
@@ -243,7 +246,7 @@ def starts_member(words: Sequence[Word]) -> bool:
         return False
     others = [word.text for word in words[1:]]
     asks = {"--version", "-version", "--help", "-help", "-h"} & set(others)
-    return not asks and (not others or words[1].has_variable or others[0].startswith("-"))
+    return not asks and (not others or words[1].has_variable or others[0].startswith(("-", "\\")))
 
 
 def read_containers(fragment: Fragment, files: EnvironmentFiles, found: Texts) -> None:
@@ -268,7 +271,8 @@ def read_containers(fragment: Fragment, files: EnvironmentFiles, found: Texts) -
                     start, settings=tuple(settings), last_word=None, service=container.service
                 )
                 found.starts[-1] = with_release(start, container.image)
-                found.containers.append((fragment, container))
+                found.containers.append((start, container))
+                found.named_files += [(start, path) for path in container.files]
         if len(found.starts) == before:
             note_variables(fragment, container.variables, found)
 

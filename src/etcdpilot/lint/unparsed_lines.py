@@ -6,9 +6,10 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from pathlib import PurePath
 
 from etcdpilot.lint.fragments import Fragment, FragmentKind
-from etcdpilot.lint.settings import OF_MEMBERS
+from etcdpilot.lint.settings import OF_MEMBERS, known
 from etcdpilot.lint.starts import Texts
 from etcdpilot.lint.texts import Document, LintFinding, Place
 
@@ -30,7 +31,7 @@ class Unchecked:
 def unchecked(
     texts: Texts, findings: Iterable[LintFinding], named: Sequence[str]
 ) -> list[Unchecked]:
-    """Name at most one place for each file. One of an unknown kind counts only if `named`."""
+    """Name one place in each file, and unread files. Unknown kinds count only if `named`."""
     understood = understood_lines(texts)
     for each in findings:
         understood[each.place.document].add(each.place.line)
@@ -55,6 +56,12 @@ def unchecked(
         if missed is not None:
             why = f"{missed.text} is an option of etcd, but it is not clear how it gets to etcd"
             found.append(Unchecked(document.name, missed.line, why))
+    given = {PurePath(each.name).name for each in texts.documents}
+    given |= {PurePath(each.path).name for each in texts.fragments}
+    for start, path in texts.named_files:
+        if not start.fragment.is_example and known(path) and PurePath(path).name not in given:
+            why = f"its environment file {path} was not read; pass that too"
+            found.append(Unchecked(start.place.document.name, start.place.line, why))
     return found
 
 

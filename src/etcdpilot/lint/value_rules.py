@@ -237,3 +237,11 @@ def values_together(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
     for name, what in check_together(given).items():
         if setting := start.find(name):
             yield setting.finding("LINT-002", what, at_value=True)
+
+
+def default_values(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
+    """Check the 8GB in `${QUOTA:-8GB}`, which etcd gets unless the variable is set."""
+    for setting in start.settings:
+        if default := re.fullmatch(r"\$\{\w+:?-([^$`<{}]+)\}", setting.value_place.text):
+            alone = replace(start, settings=(replace(setting, value=default[1].strip("\"'")),))
+            yield from (replace(x, edits=(), correction=None) for x in values(alone, releases))

@@ -214,3 +214,13 @@ def test_a_first_start_that_is_killed_again_and_again_is_finished(
             cluster.kill_at(moment, "apply", "--yes")
         cluster.build().require_nothing_to_do()
         assert len(cluster.claims()) == 3
+
+
+def test_a_stopped_member_has_no_pod_until_it_is_started(cluster: PodCluster) -> None:
+    with cluster.writer():
+        cluster.run("member", "stop", "etcd-1", "--yes")
+        cluster.run("apply", "--yes")
+        assert "member start etcd-1" in cluster.run("repair", "--yes", code=1)
+        said = cluster.run("status", code=1)
+        assert "was stopped with" in said and len(cluster.pods()) == 2
+        cluster.run("member", "start", "etcd-1", "--yes")

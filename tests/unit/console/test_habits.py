@@ -1,5 +1,7 @@
 """Options of etcdctl and kubectl, and the two forms of help."""
 
+import shlex
+
 import click
 import pytest
 from click.testing import CliRunner
@@ -7,8 +9,9 @@ from click.testing import CliRunner
 from etcdpilot.cli.main import main
 from etcdpilot.console.groups import spelling_of
 from etcdpilot.console.habits import in_own_words
-from etcdpilot.console.help_pages import short_help
+from etcdpilot.console.help_pages import examples_of, is_shared, short_help
 from tests.commands_by_output import every_command
+from tests.unit.project.command_parser import parsed
 
 COMMANDS = {name: command for name, command, _ in every_command()}
 
@@ -35,12 +38,12 @@ def test_habits_become_our_options_and_values_stay(name, typed, meant):
     assert in_own_words(COMMANDS[name], typed.split()) == meant.split()
 
 
-def test_the_short_help_names_every_option():
+def test_the_short_help_names_every_option_of_its_own():
     for name, command, context in every_command():
         if not isinstance(command, click.Group):
             options = (x for x in command.params if isinstance(x, click.Option) and not x.hidden)
             words = short_help(context).replace(",", " ").split()
-            assert set(map(spelling_of, options)) <= set(words), name
+            assert {spelling_of(x) for x in options if not is_shared(x)} <= set(words), name
 
 
 def test_only_the_whole_help_explains_the_shared_options():
@@ -53,3 +56,14 @@ def test_only_the_whole_help_explains_the_shared_options():
 
 def test_watching_the_status_is_top():
     assert " top " in CliRunner().invoke(main, ["status", "--watch", "--help"]).output
+
+
+def test_every_command_shows_two_examples_that_it_accepts():
+    """They are in src/etcdpilot/console/examples.txt."""
+    for name, command, context in every_command():
+        if not isinstance(command, click.Group):
+            assert len(set(examples_of(context))) == 2, name
+            page = short_help(context)
+            for line in examples_of(context):
+                assert line in page and len(line) <= 78
+                assert parsed(shlex.split(line.partition(" > ")[0])[1:])[0].name == command.name

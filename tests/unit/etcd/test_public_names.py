@@ -245,3 +245,11 @@ def test_renewed_certificate_files_are_read_again(tmp_path: Path) -> None:
     assert tls.read_again() is tls
     paths[2].unlink()
     assert tls.read_again() is tls
+
+
+def test_so_does_a_lock_of_the_client_without_asyncio() -> None:
+    with (
+        etcdpilot.SyncClient("localhost") as client,
+        pytest.raises(AttributeError, match="Use: with"),
+    ):
+        client.lock("a").acquire()  # type: ignore[attr-defined]

@@ -10,6 +10,7 @@ from etcdpilot.files.atomic_writes import write_again
 from etcdpilot.files.user_files import as_text, read_bytes
 from etcdpilot.libs.saved_text import saved_like
 from etcdpilot.libs.systemd_files import ServiceUnit
+from etcdpilot.lint.starts import read
 from etcdpilot.lint.texts import Document
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import LINTED_FILE
@@ -42,7 +43,10 @@ def _document(name: str) -> Document:
 
 def _environment_files(unit: Document) -> Iterator[Path]:
     """Where the variables of a unit are: at the path that it names if the unit is installed on this
-    machine, else next to the unit."""
+    machine, else next to the unit. Those of a Compose file must be below its directory."""
+    for _, name in read([unit]).named_files if "env_file" in unit.text else ():
+        if not name.startswith("/") and ".." not in name:
+            yield Path(unit.name).parent / name
     if "[Service]" not in unit.text or unit.name.endswith((".md", ".markdown", ".txt")):
         return
     for name in ServiceUnit([unit.text], Path(unit.name).name).environment_files:

@@ -627,4 +627,4 @@ def test_checking_ends_even_if_a_file_is_too_slow(tmp_path: Path, monkeypatch: p
     (tmp_path / "etcd.service").write_text(
         "[Service]\nEnvironmentFile=/etc/etcd.env\nExecStart=/bin/etcd\n"
     )
-    assert "Nothing found" in run(name).output
+    assert "/etc/etcd.env was not read" in run(name).output
