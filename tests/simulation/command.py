@@ -10,6 +10,8 @@ from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 
 from tests.simulation import drawing
+from tests.simulation.operated import sequences as operated
+from tests.simulation.operated.installation import operated_site
 from tests.simulation.protecting import protected
 from tests.simulation.sequence import FAILED, live, shrink, story
 from tests.simulation.site import open_site
@@ -30,6 +32,7 @@ def asked():
         "--second-machine", action="store_true", help="in all sequences, not a third"
     )
     parser.add_argument("--protected", action="store_true", help="with encryption and the recorder")
+    parser.add_argument("--operator", action="store_true", help="the operator manages the clusters")
     return parser.parse_args()
 
 
@@ -37,10 +40,18 @@ def draw_protected(draw, seed):
     return protected(draw(seed), seed)
 
 
+def tools_for(draw):
+    """Return the functions that open a site, live through a sequence, and simplify one."""
+    if draw is operated.draw:
+        return operated_site, operated.live, operated.simpler
+    return open_site, live, drawing.simpler
+
+
 def run_share(draw, seeds):
     """Returns counts, the seeds of each kind of failure, and the processor time."""
     counts, failures, began = Counter(), defaultdict(list), time.process_time()
-    with open_site() as site:
+    opened, live, _ = tools_for(draw)
+    with opened() as site:
         gc.freeze()  # all modules are imported
         gc.set_threshold(20_000)
         for seed in seeds:
@@ -56,11 +67,12 @@ def run_share(draw, seeds):
 
 
 def shrunk_story(draw, seed, *, shrinks=True):
-    with open_site() as site:
+    opened, live, simpler = tools_for(draw)
+    with opened() as site:
         sequence = draw(seed)
         run = live(site, sequence)
         if shrinks and run.ending == FAILED:
-            sequence, run = shrink(site, sequence, run)
+            sequence, run = shrink(site, sequence, run, live, simpler)
         return f"{story(seed, sequence, run)}\nending: {run.ending}", run.ending
 
 
@@ -82,6 +94,7 @@ def command(options):
     """Returns the exit code."""
     draw = partial(drawing.draw, only_pods=options.pods, second=options.second_machine)
     draw = partial(draw_protected, draw) if options.protected else draw
+    draw = operated.draw if options.operator else draw
     if options.runs == 1:
         text, ending = shrunk_story(draw, options.seed, shrinks=options.shrink > 0)
         print(text)

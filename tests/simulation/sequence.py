@@ -234,12 +234,12 @@ def progress(user):
     )
 
 
-def shrink(site, sequence, run):
+def shrink(site, sequence, run, live=live, simpler=simpler):
     """The simplest sequence that fails in the same way, and its run."""
     for candidate in simpler(sequence):
         again = live(site, candidate)
         if (again.ending, again.kind) == (run.ending, run.kind):
-            return shrink(site, candidate, again)
+            return shrink(site, candidate, again, live, simpler)
     return sequence, run
 
 

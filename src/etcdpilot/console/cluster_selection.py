@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -47,7 +48,8 @@ def select_cluster(
     if file and file.startswith(RESOURCE) and not Path(file).exists():
         from etcdpilot.workflows.context.resources import select_resource
 
-        name, chosen = select_resource(file)
+        needs_spec = get_current_context().info_name in ("plan", "apply")
+        name, chosen = select_resource(file, None if needs_spec else partial(say, err=True))
         select(Selection(name.as_file, names_hosts=False))
         return remembered(chosen)
     try:

@@ -39,6 +39,7 @@ class RoundResult:
     is_gone: bool = False
     due_in: float = inf
     cpu: float = 0.0
+    has_reported: bool = False  # it has brought the status up to date
 
 
 @dataclass(slots=True)

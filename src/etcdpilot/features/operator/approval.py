@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import TYPE_CHECKING, Any
 
-from etcdpilot.model.codec import decode, encode
+from etcdpilot.model.codec import decode
 from etcdpilot.model.spec.upkeep_policy import AutomaticChange
 
 if TYPE_CHECKING:
@@ -23,6 +23,7 @@ class ApprovalState(Enum):
     WAITING = "Waiting"
     RUNNING = "Running"
     DONE = "Done"
+    EXPIRED = "Expired"  # its `warnings` say why
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,9 +50,9 @@ class Approval:
         return self.state in (ApprovalState.WAITING, ApprovalState.RUNNING)
 
     @property
-    def document(self) -> dict[str, Any]:
-        found: dict[str, Any] = encode(self, tagged=False)
-        return found
+    def cause(self) -> str:
+        """It stays the same when the plan is made again."""
+        return self.asked or (self.change.key if self.change else self.request.split()[0])
 
 
 def approval_in(resource: dict[str, Any]) -> Approval | None:

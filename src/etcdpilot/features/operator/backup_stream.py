@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from contextlib import suppress
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -20,7 +21,7 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.spec.resources import ResourceName
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RECORDING
-from etcdpilot.workflows.context.resources import ETCD_CLUSTER, cluster_of
+from etcdpilot.workflows.context.resources import ETCD_CLUSTER, cluster_in_force, last_valid_spec
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 LOOK_SECONDS = 10.0
@@ -30,7 +31,7 @@ DOUBT_SECONDS = 120.0
 
 def wants_recorder(resource: KubeObject) -> bool:
     """Once the cluster is built. A pause does not end it, because it changes no member."""
-    backup, status = (resource.get("spec") or {}).get("backup"), resource.get("status", {})
+    backup, status = last_valid_spec(resource).get("backup"), resource.get("status", {})
     is_asked = isinstance(backup, dict) and backup.get("stream") not in (None, False)
     is_gone = status.get("phase") == "Destroyed" or "deletionTimestamp" in resource["metadata"]
     return is_asked and "clusterID" in status and not is_gone
@@ -46,7 +47,13 @@ def run_recorder(order: RoundOrder) -> RoundResult:
         if resource is not None and wants_recorder(resource):
             own = Path(order.folder, "clusters", f"{resource['metadata']['uid']}-recorder")
             confine(own, may_start_programs=not api.inside)
-            cluster = cluster_of(resource, name, own, order.image)
+            cluster, invalid = cluster_in_force(resource, name, own, order.image)
+            backup = cluster.wanted.backup
+            if backup is None or backup.stream is None:  # no round has seen this spec yet
+                return RoundResult()
+            if invalid:  # without settings, the recorder prunes nothing
+                wanted = replace(cluster.wanted, backup=replace(backup, stream=None))
+                cluster = replace(cluster, wanted=wanted)
             asyncio.run(record_while_wanted(api, name, revision_of(resource), cluster))
             log(f"{order.key}: the recorder stops, and starts again if the spec asks for one")
             return RoundResult(settled=True)
@@ -60,37 +67,28 @@ async def record_while_wanted(
 ) -> None:
     from etcdpilot.backups.stream.recorder import first_to_end
     from etcdpilot.workflows.backup.stream import record_selected
-    from etcdpilot.workflows.context.cluster_context import open_cluster
 
     recording = record_selected(
-        cluster,
-        None,
-        lambda: open_cluster(cluster.wanted, cluster.state),
-        lambda text: log(f"{name.key}: recorder: {text}"),
+        cluster, None, cluster.open, lambda text: log(f"{name.key}: recorder: {text}")
     )
     await first_to_end((recording, until_outdated(api, name, revision, cluster.state)), [])
 
 
 async def until_outdated(api: KubeApi, name: ResourceName, revision: str, root: Path) -> None:
-    """Recording goes on while the API server is down, and while a new spec is invalid."""
+    """Recording goes on while the API server is down."""
     doubt_at = time.monotonic() + DOUBT_SECONDS
     while True:
         await asyncio.sleep(LOOK_SECONDS)
         with suppress(KubeFailed):
             resource = await api.get(ETCD_CLUSTER, name.namespace, name.name)
-            if resource is None or is_replaced(resource, revision):
+            if (
+                resource is None
+                or revision_of(resource) != revision
+                or not wants_recorder(resource)
+            ):
                 return
             if time.monotonic() > doubt_at:
                 doubt_at = time.monotonic() + DOUBT_SECONDS
                 noted = StateFolder(root).read(RECORDING)
                 if noted.trouble and noted.is_silent(datetime.now(UTC)):
                     return
-
-
-def is_replaced(resource: KubeObject, revision: str) -> bool:
-    """A new spec counts once a round has accepted it."""
-    status, about = resource.get("status", {}), resource["metadata"]
-    if not revision.startswith(about["uid"]) or status.get("phase") == "Destroyed":
-        return True
-    is_judged = status.get("observedGeneration") == about["generation"]
-    return revision_of(resource) != revision and is_judged and status.get("phase") != "Invalid"

@@ -127,8 +127,9 @@ def run(
     import asyncio
     from pathlib import Path
 
+    from etcdpilot.features.operator.agenda import RoundOrder
     from etcdpilot.features.operator.metrics import OperatorMetrics, serve_metrics
-    from etcdpilot.features.operator.supervisor import OperatorSettings, supervise
+    from etcdpilot.features.operator.supervisor import supervise
     from etcdpilot.files.permissions import make_private_directory
     from etcdpilot.kube import api_factory
     from etcdpilot.state.directory import state_home
@@ -138,10 +139,10 @@ def run(
     api, metrics = api_factory.open_api(context=context), OperatorMetrics()
     if metrics_port is not None:
         serve_metrics(metrics, metrics_address, metrics_port)
-    settings = OperatorSettings(distinct(watched), image or "", str(home), context)
+    blank = RoundOrder("", str(home), image or "", context)
     if call.wants_json:  # its log goes to stderr
         call.print_result({"namespaces": distinct(watched) or None}, "")
-    asyncio.run(supervise(api, settings, metrics))
+    asyncio.run(supervise(api, distinct(watched), blank, metrics))
 
 
 @operator.command(context_settings={"ignore_unknown_options": True})

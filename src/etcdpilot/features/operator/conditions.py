@@ -2,25 +2,26 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from etcdpilot.clusterfile.resource import section
 from etcdpilot.features.operator.approval import Approval, ApprovalState
-from etcdpilot.model.advice import Advice, Command, Remedy, rendered
+from etcdpilot.features.operator.kubectl_advice import for_reader
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import NextStep, agrees, first_repair
-from etcdpilot.model.selection import Selection
+from etcdpilot.model.reports.status import Status
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.resources import APPROVE, ResourceName
+from etcdpilot.model.state.membership import Quorum
+from etcdpilot.workflows.context.resources import last_valid_spec
 
-if TYPE_CHECKING:
-    from etcdpilot.model.findings import Finding
-    from etcdpilot.model.reports.status import Status
-    from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.model.state.membership import Quorum
-
-LONGEST = 2000  # characters of a message
+UNSEEN = dict.fromkeys(("workingVoters", "tolerance", "version", "leader", "members", "nextStep"))
 MOST_PROBLEMS = 10
 STATE_LOST = "StateLost"
 Document = dict[str, Any]
@@ -97,9 +98,28 @@ def state_lost(name: ResourceName) -> StatusProblem:
     )
 
 
-def for_reader(advice: Advice, name: ResourceName) -> str:
-    """With commands that work on a laptop."""
-    return rendered(advice, Selection(file=name.as_file, names_hosts=False))[:LONGEST]
+def invalid_spec(error: SpecError, resource: Document) -> StatusProblem:
+    """Say what is wrong, and how the cluster is maintained by the last valid spec meanwhile."""
+    remedy = (
+        "Correct the spec. Until then, changes wait, and no backup is pruned. Backups, renewals and "
+        f"repairs go on by the spec of generation {resource['status']['validGeneration']}."
+    )
+    what, valid = error.what, last_valid_spec(resource)
+    if valid.get("backup") and recipients_in(valid) != recipients_in(resource["spec"]):
+        old = ", ".join(valid["backup"].get("encrypt-to") or ())
+        state = f"encrypted to {old}" if old else "not encrypted"
+        what += f" Its recipients of backups are not in force: new backups are still {state}."
+    return replace(StatusProblem.of_error("InvalidSpec", error), what=what, remedy=remedy)
+
+
+def recipients_in(spec: Document) -> tuple[object, ...]:
+    """Public keys are also found below a misspelt key."""
+    named = map(section(spec, "backup").get, ("encrypt-to", "recovery-key", "local-key"))
+    return *named, sorted(re.findall(r"\b(?:age1|AAAA)[\w+/]+", str(spec)))
+
+
+def unknown(reason: str, *kinds: str) -> list[ResourceCondition]:
+    return [ResourceCondition(kind, None, reason) for kind in kinds]
 
 
 def timestamp(moment: datetime) -> str:
@@ -127,10 +147,11 @@ def with_conditions(
 
 
 def quorum_fields(quorum: Quorum) -> Document:
+    is_known = available(quorum).holds is not None
     return {
         "voters": quorum.voters,
-        "workingVoters": quorum.answering,
-        "tolerance": quorum.tolerance,
+        "workingVoters": quorum.answering if is_known else None,
+        "tolerance": quorum.tolerance if is_known else None,
     }
 
 
@@ -148,17 +169,14 @@ def cluster_fields(status: Status) -> Document:
     }
 
 
-def has_quorum(quorum: Quorum) -> ResourceCondition:
+def available(quorum: Quorum, alarms: Sequence[str] = ()) -> ResourceCondition:
+    if quorum.holds and alarms:
+        return ResourceCondition("Available", False, "Alarm", f"Alarms: {', '.join(alarms)}")
+    if quorum.answering < quorum.needed <= quorum.answering + quorum.unseen:
+        return ResourceCondition("Available", None, "Unreachable", f"{quorum.counted}.")
     working = f"{quorum.answering} of {quorum.voters} voters work."
-    return ResourceCondition(
-        "Available", quorum.holds, "HasQuorum" if quorum.holds else "NoQuorum", working
-    )
-
-
-def available(status: Status) -> ResourceCondition:
-    if status.quorum.holds and status.alarms:
-        return ResourceCondition("Available", False, "Alarm", f"Alarms: {', '.join(status.alarms)}")
-    return has_quorum(status.quorum)
+    reason = "HasQuorum" if quorum.holds else "NoQuorum"
+    return ResourceCondition("Available", quorum.holds, reason, working)
 
 
 def degraded(problems: Sequence[StatusProblem], name: ResourceName) -> ResourceCondition:

@@ -32,15 +32,18 @@ class OperatorMetrics(Collector):
         self.last_rounds: dict[str, float] = {}
         self.rounds = Counter({"settled": 0, "unsettled": 0})
         self.cpu = 0.0
+        self.outdated: dict[str, object] = {}  # statuses that a round has failed to renew
 
     def count(self, key: str, result: RoundResult, now: float) -> None:
         self.rounds["settled" if result.settled else "unsettled"] += 1
         self.cpu += result.cpu
         if key in self.statuses:
             self.last_rounds[key] = now
+            self.outdated[key] = None if result.has_reported else self.statuses[key]
 
     def forget(self, key: str) -> None:
         self.statuses.pop(key, None)
+        self.outdated.pop(key, None)
         self.last_rounds.pop(key, None)
 
     def collect(self) -> Iterator[Metric]:
@@ -51,8 +54,9 @@ class OperatorMetrics(Collector):
             rounds.add_metric((result,), number)
         yield rounds
         statuses = dict(self.statuses)
+        current = {key: each for key, each in statuses.items() if each != self.outdated.get(key)}
         for name, (field, text) in NUMBERS.items():
-            yield gauge(name, text, {key: each.get(field) for key, each in statuses.items()})
+            yield gauge(name, text, {key: each.get(field) for key, each in current.items()})
         backups = {key: each.get("lastBackup", {}).get("time") for key, each in statuses.items()}
         yield gauge(
             "last_backup_timestamp_seconds",
@@ -60,13 +64,14 @@ class OperatorMetrics(Collector):
             {key: datetime.fromisoformat(at).timestamp() for key, at in backups.items() if at},
         )
         yield gauge("last_round_timestamp_seconds", "When it ended.", dict(self.last_rounds))
-        conditions = GaugeMetricFamily(
-            f"{PREFIX}condition", "1 if the condition is true.", labels=(*CLUSTER, "type")
-        )
-        for key, status in statuses.items():
-            for each in status.get("conditions", ()):
-                conditions.add_metric((*key.split("/"), each["type"]), each["status"] == "True")
-        yield conditions
+        for name, value in (("condition", "True"), ("condition_unknown", "Unknown")):
+            text = f"1 if the condition is {value.lower()}."
+            conditions = GaugeMetricFamily(PREFIX + name, text, labels=(*CLUSTER, "type"))
+            for key, status in statuses.items():
+                for each in status.get("conditions", ()):
+                    said = each["status"] if key in current else "Unknown"
+                    conditions.add_metric((*key.split("/"), each["type"]), said == value)
+            yield conditions
 
 
 def gauge(name: str, text: str, values: dict[str, Any]) -> GaugeMetricFamily:

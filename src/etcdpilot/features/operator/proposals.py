@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Callable
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack
 from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, timedelta
 
 from etcdpilot.clusterfile.resource import revision_of
 from etcdpilot.features.operator.approval import (
@@ -20,29 +21,36 @@ from etcdpilot.features.operator.approval import (
     digest_of,
     plan_digest,
 )
-from etcdpilot.features.operator.conditions import approval_needed, for_reader
+from etcdpilot.features.operator.conditions import approval_needed, timestamp
+from etcdpilot.features.operator.kubectl_advice import for_reader
 from etcdpilot.features.operator.requests import DESTROY, RESTORE, OperatorRequest, read_request
 from etcdpilot.features.operator.sources import source_of
 from etcdpilot.features.operator.status_writer import ResourceReport, StatusDialog
+from etcdpilot.kube.interface import CLAIM, KubeObject
 from etcdpilot.kube.objects import annotations_of
-from etcdpilot.model.errors import NamedRefusal, StalePlanError
+from etcdpilot.model.codec import encode
+from etcdpilot.model.errors import EtcdpilotError, NamedRefusal, StalePlanError
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.survivors import RECOVER_QUORUM
+from etcdpilot.model.spec.pods import CLUSTER_LABEL, GROUP
 from etcdpilot.model.spec.resources import APPROVE, REQUEST
+from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.restores import unfinished
+from etcdpilot.state.restores import begun, unfinished
 from etcdpilot.state.upkeep import drop_proposal
 from etcdpilot.workflows.backup.restore import QuorumRecovery, SnapshotRestore, recover_quorum
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.change.execute import execute
+from etcdpilot.workflows.change.status import status_of_cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
-from etcdpilot.workflows.context.resources import ETCD_CLUSTER, is_paused
+from etcdpilot.workflows.context.resources import is_paused
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.members.destroy import destroy
 from etcdpilot.workflows.upkeep.unattended import change_for
 
 WAITING, RUNNING = ApprovalState.WAITING, ApprovalState.RUNNING
+LIFETIME = timedelta(hours=1)  # of an approval whose plan was interrupted while it could go back
 
 
 class AwaitsApproval(NamedRefusal):
@@ -56,12 +64,18 @@ class ApprovalGate(StatusDialog):
     """`wish`: what is planned. `restore` gives what a restore or a recovery has settled on."""
 
     wish: Approval = field(kw_only=True)
+    state: StateFolder = field(kw_only=True)
     restore: Callable[[], Restore | None] = lambda: None
+
+    def is_superseded(self, now: KubeObject | None) -> bool:
+        approval = approval_in(self.report.resource) or self.wish
+        if has_passed_switch(approval, self.state) or self.state.is_being_destroyed:
+            return self.may_pause and super().is_superseded(now)
+        return now is None or wishes_of(now) != wishes_of(self.report.resource)
 
     async def ask(self, context: ClusterContext, plan: Plan) -> None:
         """Reads the resource again: only what it says under the lock counts."""
-        api, name = self.report.api, self.report.name
-        now = await api.get(ETCD_CLUSTER, name.namespace, name.name)
+        name, now = self.report.name, self.report.read_again()
         if now is None or is_paused(now) or wishes_of(now) != wishes_of(self.report.resource):
             raise StalePlanError(f"{name.as_file} was changed while its plan was made.")
         known, subject = approval_in(now), self.subject()
@@ -95,10 +109,10 @@ class ApprovalGate(StatusDialog):
         salt, subject, name = secrets.token_hex(16), self.subject(), self.report.name
         restore = self.restore()
         losses = (*restore.source.accepted_loss, *self.wish.warnings) if restore else ()
-        proposed = Approval(
-            self.wish.request,
-            self.wish.asked,
-            self.wish.change,
+        if before and before.state is ApprovalState.EXPIRED and before.asked == self.wish.asked:
+            losses += before.warnings
+        proposed = replace(
+            self.wish,
             state=WAITING,
             digest=plan_digest(plan, subject, salt),
             salt=salt,
@@ -109,11 +123,7 @@ class ApprovalGate(StatusDialog):
             warnings=tuple(for_reader(each, name) for each in (*losses, *plan.warnings)),
         )
         record(self.report, proposed, version)
-        if (
-            before is not None
-            and before.is_open
-            and before.digest == self.report.annotation(APPROVE)
-        ):
+        if before and before.is_open and before.digest == self.report.annotation(APPROVE):
             outdated = f"The approved plan {before.digest} is out of date, and was stopped."
             self.report.event("ApprovalOutdated", outdated, is_warning=True)
         self.report.event("ApprovalNeeded", approval_needed(proposed, name).message)
@@ -147,9 +157,60 @@ def has_ended(approval: Approval, state: StateFolder) -> bool:
     return unfinished(state) is None and identity.cluster_id != approval.cluster
 
 
+def has_passed_switch(approval: Approval, state: StateFolder) -> bool:
+    """Tell whether the records already describe the restored cluster, or the new member."""
+    if approval.change is not None:
+        return state.operation(OperationKind.REPLACEMENT) is not None
+    identity = state.identity()
+    return begun(state) is not None or identity is None or identity.cluster_id != approval.cluster
+
+
+async def cannot_go_back(approval: Approval, cluster: SelectedCluster) -> bool:
+    """Tell whether a plan has passed its point of no return. `destroy` does at its first stop."""
+    state = StateFolder(cluster.state)
+    if not state.is_being_destroyed:
+        return has_passed_switch(approval, state)
+    async with cluster.open() as context:
+        return not (await status_of_cluster(context)).quorum.is_complete
+
+
+def why_void(report: ResourceReport, approval: Approval) -> str:
+    """Say why an interrupted plan that can still go back must not go on; empty if it may."""
+    is_asked = approval.asked in ("", report.annotation(REQUEST))
+    if not is_asked or report.annotation(APPROVE) != approval.digest:
+        return "It was withdrawn."
+    is_old = report.status.get("approvedAt", "") < timestamp(datetime.now(UTC) - LIFETIME)
+    return "It is older than an hour." if is_old else ""
+
+
+def expire(report: ResourceReport, approval: Approval, why: str) -> str:
+    """Void an approval, so that the plan is proposed again with a new digest. Return the notice."""
+    notice = f"The approval {approval.digest} has expired, and nothing runs without a new one."
+    warning = for_reader(f"{notice} {why}", report.name)
+    record(report, replace(approval, state=ApprovalState.EXPIRED, warnings=(warning,)))
+    report.event("ApprovalExpired", warning, is_warning=True)
+    return notice
+
+
+async def expire_after(
+    error: EtcdpilotError, report: ResourceReport, cluster: SelectedCluster
+) -> None:
+    """An approved plan has failed. If clients can go on, a later try would surprise them."""
+    approval, name = approval_in(report.resource), report.name
+    if approval is None or (approval.state is RUNNING and await cannot_go_back(approval, cluster)):
+        return
+    error.why += f"\n{expire(report, approval, error.summary)}"
+    labels = f"{CLUSTER_LABEL}={name.name},{GROUP}/data!=current"
+    if claims := await report.api.list(CLAIM, name.namespace, labels=labels):
+        unused = ", ".join(each["metadata"]["name"] for each in claims)
+        error.why += f"\nNo member uses these claims, but they count for a quota: {unused}."
+
+
 def record(report: ResourceReport, approval: Approval | None, version: str = "") -> None:
-    fields: dict[str, object] = {"approval": approval and approval.document}
-    if approval is not None and not approval.is_open and approval.asked:
+    fields: dict[str, object] = {"approval": approval and encode(approval, tagged=False)}
+    if approval is not None and approval.state is RUNNING:
+        fields["approvedAt"] = timestamp(datetime.now(UTC))
+    if approval is not None and approval.state is ApprovalState.DONE and approval.asked:
         fields["finishedRequest"] = approval.asked
     report.write(fields, approval_needed(approval, report.name), version=version)
 
@@ -165,19 +226,19 @@ def finish(report: ResourceReport, wish: Approval) -> None:
 async def plan_or_carry_out(
     report: ResourceReport, cluster: SelectedCluster, wish: Approval
 ) -> None:
-    """Afterwards it is done, or its plan waits in the status."""
-    gate = ApprovalGate(report, cluster.state, wish=wish, may_stop=wish.change is not None)
-    with suppress(AwaitsApproval):
-        if wish.change is not None:
-            await execute(cluster.file, cluster.state, change_for(wish.change), gate)
-            drop_proposal(StateFolder(cluster.state), wish.change.key)
-        elif (request := read_request(wish.request)).verb == DESTROY:
-            await destroy(cluster.file, cluster.state, frozenset(request.values("--lost")), gate)
-        elif request.verb == RECOVER_QUORUM:
-            await recover(request, cluster, gate)
-        else:
-            await restore(request, cluster, gate)
-        finish(report, wish)
+    """Raises AwaitsApproval if its plan waits in the status."""
+    state = StateFolder(cluster.state)
+    gate = ApprovalGate(report, may_pause=wish.change is not None, wish=wish, state=state)
+    if wish.change is not None:
+        await execute(cluster.file, cluster.state, change_for(wish.change), gate)
+        drop_proposal(state, wish.change.key)
+    elif (request := read_request(wish.request)).verb == DESTROY:
+        await destroy(cluster.file, cluster.state, frozenset(request.values("--lost")), gate)
+    elif request.verb == RECOVER_QUORUM:
+        await recover(request, cluster, gate)
+    else:
+        await restore(request, cluster, gate)
+    finish(report, wish)
 
 
 def options_of(request: OperatorRequest) -> RestoreOptions:

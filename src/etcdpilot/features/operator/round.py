@@ -7,8 +7,9 @@ nothing for the next one, so it can be killed at any moment.
 from __future__ import annotations
 
 import asyncio
+import json
 import signal
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
@@ -22,14 +23,24 @@ from etcdpilot.features.operator.approval import Approval, ApprovalState, approv
 from etcdpilot.features.operator.conditions import ResourceCondition, StatusProblem
 from etcdpilot.features.operator.file_confinement import confine
 from etcdpilot.features.operator.first_start import settle_first_start
+from etcdpilot.features.operator.kubectl_advice import for_reader
 from etcdpilot.features.operator.log import log
+from etcdpilot.features.operator.lookout import glance, watched
 from etcdpilot.features.operator.requests import DESTROY
 from etcdpilot.features.operator.setback import Setback
 from etcdpilot.features.operator.status_writer import ResourceReport, StatusDialog
 from etcdpilot.kube import api_factory
 from etcdpilot.kube.interface import STATEFUL_SET
-from etcdpilot.model.advice import Remedy
-from etcdpilot.model.errors import Busy, EtcdpilotError, Refused, SpecError, StalePlanError
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codec import encode
+from etcdpilot.model.errors import (
+    Busy,
+    EtcdpilotError,
+    Refused,
+    SpecError,
+    StalePlanError,
+)
+from etcdpilot.model.next_step import ManualTask, first_repair
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.status import Status
 from etcdpilot.model.reports.survivors import RECOVER_QUORUM
@@ -41,14 +52,14 @@ from etcdpilot.state.restores import begun
 from etcdpilot.state.upkeep import read_proposals
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.final_checks import require_complete
-from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
 from etcdpilot.workflows.commands import changes
-from etcdpilot.workflows.context.resources import ETCD_CLUSTER, cluster_of, is_paused
+from etcdpilot.workflows.context.resources import ETCD_CLUSTER, cluster_in_force, is_paused
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.repair.advice import advised_status
 
 SILENT_SECONDS = 3600  # without a step, a round is killed
+PASSING = (Busy, StalePlanError)
 
 
 def run_round(order: RoundOrder) -> RoundResult:
@@ -64,30 +75,37 @@ def run_round(order: RoundOrder) -> RoundResult:
         report = ResourceReport(api, name, resource, lambda: signal.alarm(SILENT_SECONDS))
         own = Path(order.folder, "clusters", resource["metadata"]["uid"])
         confine(own, may_start_programs=not api.inside)
-        try:
-            cluster = cluster_of(resource, name, own, order.image)
-        except SpecError as error:
-            return leave_alone(report, "Invalid", StatusProblem.of_error("InvalidSpec", error))
-        return asyncio.run(Round(report, cluster, order.image).run())
+        return replace(attend(report, own, order.image), has_reported=True)
     except EtcdpilotError as error:
         log(f"{order.key}: {error.what} {error.why}")
         return RoundResult()
 
 
+def attend(report: ResourceReport, folder: Path, image: str) -> RoundResult:
+    """Run the round by the last valid spec. Whatever fails, no old facts stay in the status."""
+    try:
+        cluster, invalid = cluster_in_force(report.resource, report.name, folder, image)
+    except SpecError as error:
+        return leave_alone(report, "Invalid", StatusProblem.of_error("InvalidSpec", error))
+    try:
+        return asyncio.run(Round(report, cluster, image, invalid).run())
+    except Exception as error:
+        problem = StatusProblem.of_error("CannotLook", explained(error))
+        return leave_alone(report, "Unknown", problem)
+
+
+def explained(error: Exception) -> EtcdpilotError:
+    return error if isinstance(error, EtcdpilotError) else unforeseen(error)
+
+
 def leave_alone(report: ResourceReport, phase: str, problem: StatusProblem) -> RoundResult:
     """Nothing is known about the members. A state that comes back wakes no round, so that is looked
     for."""
-    unseen = "The operator does not look at the members."
-    publish(
-        report,
-        {"phase": phase},
-        [problem],
-        ResourceCondition(
-            "Available", False if phase == "Destroyed" else None, problem.reason, unseen
-        ),
-        ResourceCondition("Progressing", False, problem.reason),
-    )
-    return RoundResult(settled=phase != conditions.STATE_LOST, changed=True)
+    false = ("Progressing", "Available") if phase == "Destroyed" else ("Progressing",)
+    known = (ResourceCondition(kind, False, problem.reason) for kind in false)
+    unknown = conditions.unknown(problem.reason, *sorted({"Available", "BackupReady"} - {*false}))
+    publish(report, {"phase": phase, **conditions.UNSEEN}, [problem], *known, *unknown)
+    return RoundResult(settled=phase in ("Invalid", "Destroyed"), changed=True)
 
 
 def publish(
@@ -101,8 +119,7 @@ def publish(
     degraded = conditions.degraded(problems, name)
     documents = [each.document(name) for each in problems[: conditions.MOST_PROBLEMS]]
     known = [each.get("what") for each in report.status.get("problems", ())]
-    generation = report.resource["metadata"]["generation"]
-    fields = {**fields, "problems": documents or None, "observedGeneration": generation}
+    fields = {**fields, "problems": documents or None, "observedGeneration": report.generation}
     approval = conditions.approval_needed(approval_in(report.resource), name)
     report.write({"plan": None, **fields}, *others, degraded, approval)
     if problems and problems[0].what not in known:
@@ -116,68 +133,82 @@ class Round:
     report: ResourceReport
     cluster: SelectedCluster
     image: str
+    invalid: SpecError | None = None  # then `cluster` is that of the last valid spec
     problems: list[StatusProblem] = field(default_factory=list)
     waits_for: str = ""  # another command, or a new plan
     changed: bool = False
     failed_request: str = ""
+    not_started: StatusProblem | None = None
     status: Status | None = None  # if nothing was changed since it was seen
 
     def __post_init__(self) -> None:
-        generation = self.report.resource["metadata"]["generation"]
-        self.is_new = self.report.status.get("observedGeneration") != generation
-
-    @property
-    def state(self) -> StateFolder:
-        return StateFolder(self.cluster.state)
+        self.is_new = self.report.status.get("observedGeneration") != self.report.generation
+        self.state = StateFolder(self.cluster.state)
 
     async def run(self) -> RoundResult:
-        if is_paused(self.report.resource):
-            self.report.write({"setback": None})
-            await self.publish()
+        report = self.report
+        if self.invalid is None:
+            spec = json.dumps(report.resource["spec"], sort_keys=True)
+            warnings = [f"spec.{each.path} — {each.what}" for each in self.cluster.warnings]
+            valid = {"validSpec": spec, "validGeneration": report.generation}
+            report.write({**valid, "warnings": warnings or None})
+        if self.is_new or is_paused(report.resource):
+            report.write({"setback": None, "requestSetback": None})
+        if not is_paused(report.resource):
+            with self.noting("RoundFailed"):
+                await watched(self.work(), report, self.cluster)
+        if obstacle := self.why_gone() or self.not_started:
+            return leave_alone(report, obstacle.reason, obstacle)
+        is_settled = await self.publish() and not self.waits_for
+        if is_paused(report.resource):
             return RoundResult(settled=True)
+        return RoundResult(is_settled, self.changed, due_in=upkeep.due_in(self.cluster))
+
+    async def work(self) -> None:
+        if "plan" in self.report.status:  # a round was killed, and its lock may have to expire
+            await glance(self.report, self.cluster)
         with self.noting("RequestFailed"):
             await self.follow_request()
         self.failed_request = self.report.annotation(REQUEST) if self.problems else ""
-        if gone := self.why_gone():
-            return leave_alone(self.report, gone.reason, gone)
+        if self.why_gone():
+            return
         try:
-            await settle_first_start(self.report, self.cluster)
+            if self.invalid is None:
+                await settle_first_start(self.report, self.cluster)
         except EtcdpilotError as error:
-            problem = StatusProblem.of_error("NotStarted", error)
-            return replace(leave_alone(self.report, problem.reason, problem), settled=False)
+            self.not_started = StatusProblem.of_error("NotStarted", error)
+            return
         with self.noting("ChangeFailed"):
             await self.match_spec()
-        if self.changed or self.problems:
-            await self.publish()  # the maintenance may take long
         if self.state.identity() is not None and not self.waits_for:
+            await self.publish()  # the maintenance may take long
             with self.noting("UpkeepFailed"):
                 await self.maintain()
             with self.noting("ProposalFailed"):
                 await self.follow_own_proposal()
-        is_healthy = await self.publish()
-        due_in = upkeep.due_in(self.cluster)
-        return RoundResult(is_healthy and not self.waits_for, self.changed, due_in=due_in)
 
     @contextmanager
     def noting(self, reason: str) -> Iterator[None]:
         """A part that fails does not keep the others from running."""
         try:
             yield
-        except (Busy, StalePlanError) as error:
-            self.waits_for = error.what
+        except PASSING as error:
+            self.waits_for, self.status = error.what, None
         except Exception as error:
-            known = error if isinstance(error, EtcdpilotError) else unforeseen(error)
-            is_refusal = isinstance(known, Refused)
-            self.problems.append(StatusProblem.of_error("Refused" if is_refusal else reason, known))
+            reason = "Refused" if isinstance(error, Refused) else reason
+            self.problems.append(StatusProblem.of_error(reason, explained(error)))
 
     async def follow_request(self) -> None:
         """Plan what the annotation asks for, and carry out or continue an approved plan."""
         report, asked = self.report, self.report.annotation(REQUEST)
         approval = approval_in(report.resource)
         if approval and approval.state is ApprovalState.RUNNING:
+            void = proposals.why_void(report, approval)
             if proposals.has_ended(approval, self.state):
                 proposals.finish(report, approval)
-            elif asked == approval.asked or (not asked and self.cannot_go_back()):
+            elif void and not await proposals.cannot_go_back(approval, self.cluster):
+                proposals.expire(report, approval, void)
+            elif asked in ("", approval.asked, report.status.get("finishedRequest")):
                 await self.pursue(approval)
                 return
         if report.status.get("finishedRequest") != asked:
@@ -185,39 +216,40 @@ class Round:
         approval = approval_in(report.resource)
         if approval and approval.is_open and approval.asked not in ("", asked):
             proposals.record(report, approval := None)
-        if asked and "finishedRequest" not in report.status:
-            await self.plan_request(asked)
-        else:
+        is_open = asked and "finishedRequest" not in report.status
+        if not is_open or report.status.get("failedRequest") != asked:
             report.write({"requestSetback": None})
+        if is_open and self.may_try("requestSetback", "RequestFailed"):
+            with self.trying("requestSetback"):
+                await self.keep_proposed(Approval(asked, asked))
 
-    async def plan_request(self, asked: str) -> None:
+    def may_try(self, key: str, reason: str) -> bool:
+        """Tell whether the wait after a setback is over. Until then, that is reported."""
+        setback = Setback.read(self.report.status.get(key))
+        if setback is None or setback.until <= datetime.now(UTC):
+            return True
+        self.problems.append(setback.problem(reason))
+        return False
+
+    @contextmanager
+    def trying(self, key: str, was_costly: Callable[[], bool] = lambda: True) -> Iterator[None]:
+        """Record a failure as a setback, and forget that after a success."""
         report = self.report
-        is_repeated = report.status.get("failedRequest") == asked and not self.is_new
-        setback = Setback.read(report.status.get("requestSetback")) if is_repeated else None
-        if setback is not None and datetime.now(UTC) < setback.until:
-            self.problems.append(setback.problem("RequestFailed"))
-            return
         try:
-            await self.keep_proposed(Approval(asked, asked))
-        except (Busy, StalePlanError):
-            raise
+            yield
         except EtcdpilotError as error:
-            self.note_setback("requestSetback", setback, error)
+            if was_costly() and not isinstance(error, PASSING):
+                before = Setback.read(report.status.get(key))
+                setback = Setback.after(before, error, report.name, datetime.now(UTC))
+                report.write({key: encode(setback, tagged=False)})
             raise
-        report.write({"requestSetback": None})
-
-    def note_setback(self, key: str, before: Setback | None, error: EtcdpilotError) -> None:
-        setback = Setback.after(before, error, self.report.name, datetime.now(UTC))
-        self.report.write({key: setback.document})
-
-    def cannot_go_back(self) -> bool:
-        return begun(self.state) is not None or self.state.is_being_destroyed
+        report.write({key: None})
 
     async def keep_proposed(self, wish: Approval) -> None:
         """A plan that waits is made again only when it is approved, or the spec changes: that
         fetches a backup, or copies the data of members."""
         known = approval_in(self.report.resource)
-        if known is None or not known.is_open or cause_of(known) != cause_of(wish):
+        if known is None or not known.is_open or known.cause != wish.cause:
             await self.pursue(wish)
         elif known.digest == self.report.annotation(APPROVE):
             await self.pursue(known)
@@ -226,7 +258,16 @@ class Round:
 
     async def pursue(self, wish: Approval) -> None:
         self.changed, self.status = True, None
-        await proposals.plan_or_carry_out(self.report, self.cluster, wish)
+        try:
+            await proposals.plan_or_carry_out(self.report, self.cluster, wish)
+        except proposals.AwaitsApproval:
+            return
+        except Exception as error:
+            if wish.digest and not isinstance(error, PASSING):
+                await proposals.expire_after(explained(error), self.report, self.cluster)
+            raise
+        if not wish.asked:
+            self.plan_again()
 
     def why_gone(self) -> StatusProblem | None:
         """A cluster that was destroyed, or has lost its state, is never built again unasked."""
@@ -234,70 +275,76 @@ class Round:
             return None
         name, approval = self.report.name, approval_in(self.report.resource)
         is_destroyed = approval is not None and approval.request.startswith(DESTROY)
-        if not (self.report.status.get("clusterID") or is_destroyed):
-            return None
         api, own = self.report.api, f"{CLUSTER_LABEL}={name.name}"
-        has_members = api.blocking(api.list(STATEFUL_SET, name.namespace, labels=own))
-        return conditions.state_lost(name) if has_members else conditions.destroyed(name)
+        if api.blocking(api.list(STATEFUL_SET, name.namespace, labels=own)):
+            return conditions.state_lost(name)
+        return (
+            conditions.destroyed(name)
+            if is_destroyed or "clusterID" in self.report.status
+            else None
+        )
 
     async def match_spec(self) -> None:
         """Most rounds only look, and leave the lock to the command line."""
-        cluster = self.cluster
+        cluster, status = self.cluster, self.report.status
         change = changes.apply()
-        if self.state.identity() is not None and not self.state.operations():
+        applied = {"setback": None, "appliedGeneration": status["validGeneration"]}
+        is_held = self.invalid and status.get("appliedGeneration") != status["validGeneration"]
+        has_work = any(each.restore is None for each in self.state.operations())
+        if self.state.identity() is not None and not has_work:
             async with cluster.open() as context:
                 plan = await plan_if_allowed(context, change)
+                if is_held and plan.start.quorum.is_complete:
+                    return
                 require_no_refusals(plan)
                 if only_waits(plan) and (plan.steps or not self.is_new):
-                    self.report.write({"setback": None})
+                    self.report.write(applied)
                     self.status = await advised_status(cluster, context)
                     return
-        await self.apply(change)
-
-    async def apply(self, change: Change) -> None:
-        cluster, report, now = self.cluster, self.report, datetime.now(UTC)
-        if self.is_new:
-            report.write({"setback": None})
-        setback = Setback.read(report.status.get("setback"))
-        if setback is not None and now < setback.until:
-            self.problems.append(setback.problem("ChangeFailed"))
-            return
-        self.changed = True
-        dialog = StatusDialog(report, cluster.state)
-        try:
-            require_complete(await execute(cluster.file, cluster.state, change, dialog))
-        except (Busy, StalePlanError):
-            raise
-        except EtcdpilotError as error:
-            if dialog.was_called_off:
-                raise Busy("The change was stopped between two steps.") from error
-            if dialog.has_begun:
-                self.note_setback("setback", setback, error)
-            raise
-        report.write({"setback": None})
+        if self.may_try("setback", "ChangeFailed"):
+            self.changed, dialog = True, StatusDialog(self.report)
+            with self.trying("setback", lambda: dialog.has_begun):
+                require_complete(await execute(cluster.file, cluster.state, change, dialog))
+            self.report.write(applied)
 
     async def maintain(self) -> None:
         is_sick = self.status is None or not self.status.healthy or bool(self.problems)
         work = upkeep.RoundUpkeep(self.report, self.cluster)
         if await work.run(is_sick=is_sick, is_new=self.is_new):
             self.changed, self.status = True, None
-        if work.has_repaired:  # what `apply` was refused for may be gone
-            self.problems.clear()
-            self.report.write({"setback": None})
-            self.waits_for = "The cluster was repaired, and is planned again."
+        if work.has_repaired:
+            self.plan_again()
+
+    def plan_again(self) -> None:
+        """After a repair, what `apply` was refused for may be gone."""
+        self.problems.clear()
+        self.report.write({"setback": None})
+        self.waits_for = "The cluster was repaired, and is planned again."
 
     async def follow_own_proposal(self) -> None:
         """A request of a person goes first, because the status has one plan."""
         known = approval_in(self.report.resource)
         if known is not None and known.is_open and known.asked:
             return
-        if wish := self.own_wish():
-            await self.keep_proposed(wish)
-        elif known is not None and known.state is ApprovalState.WAITING:
-            proposals.record(self.report, None)
+        try:
+            if wish := self.own_wish():
+                await self.keep_proposed(wish)
+            elif known is not None and known.state is ApprovalState.WAITING:
+                proposals.record(self.report, None)
+        except EtcdpilotError as error:
+            needs_backup = (first_repair(error.advice) or Command()).verb == "restore"
+            if not error.facts.get("no_data", needs_backup) or self.cluster.wanted.backup is None:
+                raise
+            self.problems.append(StatusProblem.of_error("ProposalFailed", error))
+            await self.keep_proposed(Approval("restore latest"))
 
     def own_wish(self) -> Approval | None:
-        """The recovery that a refusal advises, or the first proposal of the maintenance."""
+        """The rest of a restore, the recovery that a refusal advises, or the first proposal of the
+        maintenance."""
+        if restore := begun(self.state):
+            source = restore.source
+            data = f"--revision {source.revision}" if source.moment else source.name
+            return Approval(f"restore {data}" if restore.verb == "restore" else RECOVER_QUORUM)
         advised = (each for x in self.problems for each in Remedy(x.remedy).commands)
         if any(each.verb == RECOVER_QUORUM and not each.arguments for each in advised):
             return Approval(RECOVER_QUORUM)
@@ -309,24 +356,33 @@ class Round:
     async def publish(self) -> bool:
         """Look at the cluster, and write the status. Whether nothing is wrong."""
         cluster, problems = self.cluster, list(self.problems)
-        try:
-            if self.status is None:
-                async with cluster.open() as context:
-                    self.status = await advised_status(cluster, context)
-        except EtcdpilotError as error:
-            leave_alone(self.report, "Unknown", StatusProblem.of_error("CannotLook", error))
-            return False
+        if self.status is None:
+            async with cluster.open() as context:
+                self.status = await advised_status(cluster, context)
         status, identity = self.status, self.state.identity()
-        step = status.next_step
+        step, waiting = status.next_step, approval_in(self.report.resource)
+        if step and waiting and waiting.state is ApprovalState.WAITING and not waiting.asked:
+            how = conditions.approval_needed(waiting, self.report.name).message
+            step = ManualTask(step.cause, Remedy(how))
         problems = [each.in_line_with(step) for each in problems]
         said = {each.what for each in problems}
-        found = (*conditions.problems_of(status), *upkeep.left_to_people(cluster))
+        found = (
+            *conditions.problems_of(status),
+            *upkeep.left_to_people(cluster, is_sick=not status.healthy),
+        )
         problems += {each.what: each for each in found if each.what not in said}.values()
-        available, progressing = conditions.available(status), self.progressing()
+        available, progressing = (
+            conditions.available(status.quorum, status.alarms),
+            self.progressing(),
+        )
         phase = "Degraded" if problems else "Waiting" if self.waits_for else "Healthy"
+        is_sound = not problems
+        if self.invalid is not None:
+            phase = "Invalid"
+            problems.insert(0, conditions.invalid_spec(self.invalid, self.report.resource))
         fields = conditions.cluster_fields(status) | {
             "phase": "Paused" if progressing.reason == "Paused" else phase,
-            "nextStep": conditions.for_reader(step.remedy, self.report.name) if step else None,
+            "nextStep": for_reader(step.remedy, self.report.name) if step else None,
             "toolsImage": self.image or None,
             "failedRequest": self.failed_request or None,
         }
@@ -334,31 +390,23 @@ class Round:
             fields["clusterID"] = identity.cluster_id
         backup = conditions.backup_ready(cluster.wanted, status)
         publish(self.report, fields, problems, available, progressing, backup)
-        return not problems
+        return is_sound
 
     def progressing(self) -> ResourceCondition:
-        name = self.report.name
+        name, reason, message = self.report.name, "MatchesSpec", ""
         if is_paused(self.report.resource):
             going_on = Remedy("The operator only looks. To go on:", name.annotate(PAUSED, None))
-            return ResourceCondition(
-                "Progressing", False, "Paused", conditions.for_reader(going_on, name)
-            )
-        if self.waits_for:
-            return ResourceCondition("Progressing", True, "Waiting", self.waits_for)
-        if self.problems:
-            return ResourceCondition(
-                "Progressing", False, self.problems[0].reason, self.problems[0].what
-            )
-        return ResourceCondition("Progressing", False, "MatchesSpec")
+            reason, message = "Paused", for_reader(going_on, name)
+        elif self.waits_for:
+            reason, message = "Waiting", self.waits_for
+        elif self.problems:
+            reason, message = self.problems[0].reason, for_reader(self.problems[0].what, name)
+        elif self.invalid:
+            reason = "InvalidSpec"
+        return ResourceCondition("Progressing", reason == "Waiting", reason, message)
 
 
 def only_waits(plan: Plan) -> bool:
     """For members that run. With the lock, that would keep a person from repairing them."""
     steps = (each.step for each in plan.steps)
     return all(isinstance(x, StartMembers) and set(x.members) <= set(x.running) for x in steps)
-
-
-def cause_of(approval: Approval) -> tuple[str, ...]:
-    if approval.asked:
-        return ("asked", approval.asked)
-    return (approval.request, approval.change.key if approval.change else "")

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any
 
-from etcdpilot.features.operator.conditions import StatusProblem, for_reader, timestamp
-from etcdpilot.model.codec import decode, encode
+from etcdpilot.features.operator.conditions import StatusProblem, timestamp
+from etcdpilot.features.operator.kubectl_advice import for_reader
+from etcdpilot.model.codec import decode
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.spec.resources import ResourceName
 
@@ -42,10 +42,6 @@ class Setback:
         except ValueError:
             return None
         return found
-
-    @property
-    def document(self) -> Any:
-        return encode(self, tagged=False)
 
     def problem(self, reason: str) -> StatusProblem:
         why = f"{self.why}\nThe operator tries again after {timestamp(self.until)}.".strip()

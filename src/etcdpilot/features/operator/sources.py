@@ -5,22 +5,19 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 
 from etcdpilot.backups.lineage import ANOTHER_CLUSTER, REQUESTED
 from etcdpilot.backups.stream.moments import locate
 from etcdpilot.backups.stream.point_in_time import rebuilt
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.features.operator.conditions import timestamp
+from etcdpilot.features.operator.requests import OperatorRequest
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.workflows.backup.restore import SnapshotFile, terms_for
 from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.recorded_changes import chains_in
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.state.lost_site import check_predecessor
-
-if TYPE_CHECKING:
-    from etcdpilot.features.operator.requests import OperatorRequest
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,31 +6,35 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from etcdpilot.clusterfile.resource import revision_of
 from etcdpilot.features.operator.conditions import (
-    LONGEST,
     ResourceCondition,
-    has_quorum,
+    available,
     quorum_fields,
     timestamp,
+    unknown,
     with_conditions,
 )
+from etcdpilot.features.operator.kubectl_advice import LONGEST
 from etcdpilot.features.operator.log import log
 from etcdpilot.features.operator.manifests import NAME
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeFailed
 from etcdpilot.kube.interface import EVENT, KubeObject
-from etcdpilot.model.plans.events import Event, Started
+from etcdpilot.model.errors import Busy, ClusterFailed
+from etcdpilot.model.plans.events import Done, Event, Failed, Planned, Started
+from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.resources import ResourceName
-from etcdpilot.state.runs import request_stop, runs
+from etcdpilot.model.state.membership import Quorum
+from etcdpilot.workflows.change.interface import Dialog
+from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.resources import ETCD_CLUSTER, is_paused
 
-if TYPE_CHECKING:
-    from etcdpilot.model.errors import ClusterFailed
-    from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+class CalledOff(Busy):
+    """A change has ended early, because a person has edited the resource."""
 
 
 @dataclass
@@ -42,17 +46,41 @@ class ResourceReport:
     name: ResourceName
     resource: KubeObject
     on_progress: Callable[[], object] = lambda: None
+    in_step: StatusDialog | None = None  # that of the step that runs
 
     @property
     def status(self) -> dict[str, Any]:
         found: dict[str, Any] = self.resource.get("status", {})
         return found
 
+    @property
+    def generation(self) -> int:
+        return int(self.resource["metadata"]["generation"])
+
+    def read_again(self) -> KubeObject | None:
+        return self.api.blocking(self.api.get(ETCD_CLUSTER, self.name.namespace, self.name.name))
+
     def annotation(self, name: str) -> str:
         return str(self.resource["metadata"].get("annotations", {}).get(name, "")).strip()
 
     def condition(self, kind: str) -> dict[str, Any]:
         return next((x for x in self.status.get("conditions", ()) if x["type"] == kind), {})
+
+    def judge(self, quorum: Quorum, alarms: tuple[str, ...] = ()) -> list[ResourceCondition]:
+        """Return the conditions in the middle of a round. A change may stop one member, and only
+        the end of the round can tell that nothing is wrong."""
+        serving, before = available(quorum, alarms), self.condition("Degraded")
+        is_fine = serving.holds and quorum.is_complete
+        is_changing = "plan" in self.status
+        is_planned = is_changing and serving.holds and quorum.answering == quorum.voters - 1
+        if before.get("status") == "True":
+            is_current = before["observedGeneration"] == self.generation
+            if is_current and before["reason"] != "Unhealthy":
+                return [serving]
+            is_planned = False
+        if not (is_fine or is_planned) and "clusterID" in self.status:
+            return [serving, ResourceCondition("Degraded", True, "Unhealthy", serving.message)]
+        return [serving, *unknown("Changing", "Degraded")] if is_changing else [serving]
 
     def write(
         self, fields: Mapping[str, Any], *conditions: ResourceCondition, version: str = ""
@@ -97,47 +125,58 @@ class ResourceReport:
 
 @dataclass
 class StatusDialog:
-    """Agrees to every plan, and shows its steps in the status. A pause, or the deletion of the
-    resource, ends the change after the step that runs, if it `may_stop`."""
+    """Agrees to every plan, and shows its steps in the status. A pause, a new spec or the deletion
+    of the resource ends the change after the step that runs."""
 
     report: ResourceReport
-    root: Path
-    may_stop: bool = True
+    policy: Dialog | None = None  # that of the maintenance, which may decline
+    may_pause: bool = True
     steps: tuple[str, ...] = ()
     has_begun: bool = False
-    was_called_off: bool = False
+    planned: int = 0  # steps of the present plan, which may not have been shown
 
     def show_plan(self, plan: Plan) -> None:
-        """A step may take minutes, so the quorum that the plan has found is written first."""
+        """The quorum that the plan has found is written first. It says nothing of alarms."""
         self.steps, quorum = tuple(each.step.title for each in plan.steps), plan.start.quorum
-        if plan.steps:
+        if plan.steps and not quorum.is_complete:
             with suppress(KubeFailed):
-                self.report.write(quorum_fields(quorum), has_quorum(quorum))
+                self.report.write(quorum_fields(quorum), *self.report.judge(quorum))
 
     async def ask(self, context: ClusterContext, plan: Plan) -> None:
-        """The spec is the agreement."""
+        if self.policy is not None:
+            await self.policy.ask(context, plan)
 
     def show_event(self, event: Event) -> None:
         self.report.on_progress()
-        if not isinstance(event, Started):
-            return
-        self.has_begun, title = True, event.step.title
-        self.report.event("Step", f"Step {event.number}: {title}")
-        fields = {"phase": "Changing", "plan": {"steps": self.steps, "step": event.number}}
-        with suppress(KubeFailed):
-            self.report.write(fields, ResourceCondition("Progressing", True, "Changing", title))
-        if self.may_stop and self.is_called_off():
-            self.was_called_off = True
-            for run in runs(self.root, 1):
-                request_stop(self.root, run.id)
+        match event:
+            case Planned(steps):
+                self.planned = steps
+                self.require_going_on()
+            case Started():
+                self.show_start(event)
+            case Done() | Failed():
+                self.report.in_step = None
+                if isinstance(event, Done) and event.number < self.planned:
+                    self.require_going_on()
 
-    def is_called_off(self) -> bool:
-        api, name = self.report.api, self.report.name
-        try:
-            now = api.blocking(api.get(ETCD_CLUSTER, name.namespace, name.name))
-        except KubeFailed:
-            return False
-        return now is None or is_paused(now)
+    def show_start(self, event: Started) -> None:
+        report, title = self.report, event.step.title
+        self.has_begun, report.in_step = True, self
+        report.event("Step", f"Step {event.number}: {title}")
+        fields = {"phase": "Changing", "plan": {"steps": self.steps, "step": event.number}}
+        changing = [ResourceCondition("Progressing", True, "Changing", title)]
+        if report.condition("Degraded").get("status") != "True":
+            changing += unknown("Changing", "Degraded")
+        with suppress(KubeFailed):
+            report.write(fields, *changing)
+
+    def require_going_on(self) -> None:
+        now = self.report.read_again()
+        if self.is_superseded(now) or (now and is_paused(now) and self.may_pause):
+            raise CalledOff("The change was stopped between two steps.")
+
+    def is_superseded(self, now: KubeObject | None) -> bool:
+        return now is None or revision_of(now) != revision_of(self.report.resource)
 
     def conclude(self, unhealthy: ClusterFailed | None) -> None:
         """The round judges the cluster at its end."""

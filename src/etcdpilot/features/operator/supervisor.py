@@ -8,7 +8,7 @@ import socket
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import NoReturn
 
 from etcdpilot.features.operator.agenda import SETTLE_SECONDS, Agenda, RecorderAgenda, RoundOrder
@@ -32,20 +32,11 @@ WATCH_AGAIN_SECONDS = 5.0
 MEMBER_PODS = f"{CLUSTER_LABEL},{COMPONENT_LABEL}=member"
 
 
-@dataclass(frozen=True, slots=True)
-class OperatorSettings:
-    """`watched`: namespaces; none stands for all."""
-
-    watched: tuple[str, ...]
-    image: str
-    folder: str
-    context: str = ""
-
-
 @dataclass
 class Supervisor:
     api: KubeApi
-    settings: OperatorSettings
+    watched: tuple[str, ...]  # namespaces; none stands for all
+    blank: RoundOrder  # without a key
     metrics: OperatorMetrics
     nursery: Nursery
     agenda: Agenda = field(default_factory=Agenda)
@@ -57,9 +48,9 @@ class Supervisor:
         """Until one of its parts fails."""
         await leadership.win(log)
         self.metrics.is_leader = True
-        log(f"watching {', '.join(self.settings.watched) or 'all namespaces'}")
+        log(f"watching {', '.join(self.watched) or 'all namespaces'}")
         parts = [leadership.keep(), self.start_rounds(), self.finish_rounds()]
-        for namespace in self.settings.watched or ("",):
+        for namespace in self.watched or ("",):
             parts += (
                 self.watch(ETCD_CLUSTER, namespace, "", self.note_resource),
                 self.watch(POD, namespace, MEMBER_PODS, self.note_part),
@@ -68,14 +59,13 @@ class Supervisor:
         await asyncio.gather(*parts)
 
     async def start_rounds(self) -> NoReturn:
-        settings = self.settings
         while True:
             self.news.clear()
-            now, given = time.monotonic(), (settings.folder, settings.image, settings.context)
+            now = time.monotonic()
             for key in self.agenda.start(now):
-                self.nursery.order(RoundOrder(key, *given))
+                self.nursery.order(replace(self.blank, key=key))
             for key in self.recorders.start(now):
-                self.nursery.order(RoundOrder(key, *given, records=True))
+                self.nursery.order(replace(self.blank, key=key, records=True))
             pause = min(self.agenda.pause(now), self.recorders.pause(now))
             with suppress(TimeoutError):
                 await asyncio.wait_for(self.news.wait(), pause)
@@ -154,13 +144,16 @@ def condition_of(part: KubeObject) -> tuple[object, ...]:
     return status.get("phase"), ready, "deletionTimestamp" in part["metadata"]
 
 
-async def supervise(api: KubeApi, settings: OperatorSettings, metrics: OperatorMetrics) -> None:
+async def supervise(
+    api: KubeApi, watched: tuple[str, ...], blank: RoundOrder, metrics: OperatorMetrics
+) -> None:
     """Until SIGTERM. Rounds are then killed where they are: the next operator finishes them."""
-    await require_definition(api, settings.watched)
-    identity = socket.gethostname() + ("" if api.inside else f":{settings.folder}")
-    leadership = Leadership(api, api.namespace, lease_name(settings.watched), identity)
+    await require_definition(api, watched)
+    identity = socket.gethostname() + ("" if api.inside else f":{blank.folder}")
+    leadership = Leadership(api, api.namespace, lease_name(watched), identity)
     nursery = await Nursery.start()
-    working = asyncio.create_task(Supervisor(api, settings, metrics, nursery).work(leadership))
+    supervisor = Supervisor(api, watched, blank, metrics, nursery)
+    working = asyncio.create_task(supervisor.work(leadership))
     for each in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(each, working.cancel)
     try:

@@ -7,9 +7,9 @@ from datetime import UTC, datetime, timedelta
 from math import inf
 
 from etcdpilot.console.errors import unforeseen
-from etcdpilot.features.operator.conditions import StatusProblem, for_reader
+from etcdpilot.features.operator.conditions import StatusProblem
+from etcdpilot.features.operator.kubectl_advice import for_reader
 from etcdpilot.features.operator.status_writer import ResourceReport, StatusDialog
-from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.maintenance import EVERY_RUN, Outcome, Task, TaskResult, UpkeepRecord
 from etcdpilot.model.spec.backups import interval_of
@@ -24,8 +24,6 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import HISTORY, TASKS
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Dialog
-from etcdpilot.workflows.context import cluster_context
-from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 from etcdpilot.workflows.upkeep.maintenance import run_alone
@@ -33,17 +31,6 @@ from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
 
 NEED_A_STORE = (Task.BACKUP, Task.TEST_RESTORE)
 COSTLY = {*NEED_A_STORE, Task.COMPARE}
-
-
-@dataclass
-class UpkeepDialog(StatusDialog):
-    """The policy answers, and the status shows the steps."""
-
-    policy: Dialog | None = None
-
-    async def ask(self, context: ClusterContext, plan: Plan) -> None:
-        assert self.policy is not None
-        await self.policy.ask(context, plan)
 
 
 @dataclass
@@ -66,24 +53,19 @@ class RoundUpkeep:
             due |= (failed if is_new else failed - COSTLY) & every(cluster.wanted).keys()
         if due:
             maintained = MaintainedCluster(
-                cluster.wanted,
-                cluster.state,
-                self.change,
-                lambda: cluster_context.open_cluster(cluster.wanted, cluster.state),
-                self.diagnose,
-                unforeseen,
+                cluster.wanted, cluster.state, self.change, cluster.open, self.diagnose, unforeseen
             )
             await run_alone(maintained, frozenset(due), self.show, scheduled=False)
         return bool(due)
 
     async def change(self, change: Change, policy: Dialog) -> ChangeOutcome:
-        dialog = UpkeepDialog(self.report, self.cluster.state, policy=policy)
+        dialog = StatusDialog(self.report, policy)
         outcome = await execute(self.cluster.file, self.cluster.state, change, dialog)
         self.has_repaired |= dialog.has_begun
         return outcome
 
     async def diagnose(self) -> Diagnosis:
-        async with cluster_context.open_cluster(self.cluster.wanted, self.cluster.state) as context:
+        async with self.cluster.open() as context:
             return await diagnose_cluster(context)
 
     def show(self, result: TaskResult) -> None:
@@ -93,9 +75,10 @@ class RoundUpkeep:
             self.report.event(reason, for_reader(result.text, self.report.name))
 
 
-def left_to_people(cluster: SelectedCluster) -> list[StatusProblem]:
-    """By the last try of each task."""
-    tasks, wanted = StateFolder(cluster.state).read(TASKS).tasks, every(cluster.wanted)
+def left_to_people(cluster: SelectedCluster, *, is_sick: bool) -> list[StatusProblem]:
+    """By the last try of each task. A sick cluster has a newer diagnosis than that of its task."""
+    tasks = StateFolder(cluster.state).read(TASKS).tasks
+    wanted = every(cluster.wanted).keys() - ({Task.DOCTOR} if is_sick else set())
     record = UpkeepRecord(tuple(each for each in tasks if each.result.task in wanted))
     return [StatusProblem("UpkeepFailed", x.what, x.why, x.remedy) for x in record.troubles]
 

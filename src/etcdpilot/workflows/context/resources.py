@@ -4,7 +4,9 @@ operator."""
 from __future__ import annotations
 
 import hashlib
+import json
 import re
+from collections.abc import Callable
 from pathlib import Path
 
 from etcdpilot.files.atomic_writes import write_private
@@ -48,12 +50,38 @@ def find_resource(word: str) -> tuple[KubeApi, ResourceName, KubeObject]:
     return api, name, resource
 
 
-def select_resource(word: str) -> tuple[ResourceName, SelectedCluster]:
-    """For the command line. Temporary pods get the image that the operator has noted."""
+def select_resource(
+    word: str, warn: Callable[[str], None] | None
+) -> tuple[ResourceName, SelectedCluster]:
+    """For the command line. With `warn`, the last valid spec stands in for an invalid one."""
     api, name, resource = find_resource(word)
     server = hashlib.sha256(f"{api.server} {name.context}".encode()).hexdigest()[:12]
     image = resource.get("status", {}).get("toolsImage", "")
-    return name, cluster_of(resource, name, state_home() / "resources" / server, image)
+    cluster, invalid = cluster_in_force(resource, name, state_home() / "resources" / server, image)
+    if invalid:
+        if warn is None:
+            raise invalid
+        warn(f"! {invalid.what} This command uses the last valid spec.")
+    return name, cluster
+
+
+def last_valid_spec(resource: KubeObject) -> KubeObject:
+    """Return it, or nothing. It is a text in the status, because a patch would merge mappings."""
+    return dict(json.loads(resource.get("status", {}).get("validSpec", "{}")))
+
+
+def cluster_in_force(
+    resource: KubeObject, name: ResourceName, home: Path, tools_image: str
+) -> tuple[SelectedCluster, SpecError | None]:
+    """If the spec of a built cluster is invalid, return the last valid one, and the error."""
+    try:
+        return cluster_of(resource, name, home, tools_image), None
+    except SpecError as error:
+        spec = last_valid_spec(resource)
+        if not spec or "clusterID" not in resource["status"]:
+            raise
+        (spec.get("backup") or {}).pop("keep", None)  # the new spec may be meant to keep more
+        return cluster_of({**resource, "spec": spec}, name, home, tools_image), error
 
 
 def cluster_of(

@@ -118,6 +118,8 @@ class Unattended:
         if self.plan is None:
             history = state.read(HISTORY).recent(now)
             if before := history.earlier(self.change):
+                if context.wanted.pods and context.wanted.pods.resource:  # its operator asks
+                    save_proposal(state, settled(self.change, plan), plan)
                 raise repeated(before)
             if why := reason_to_wait(self.change, policy, history, now):
                 raise Postponed(why)

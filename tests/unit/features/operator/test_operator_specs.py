@@ -15,7 +15,6 @@ from etcdpilot.clusterfile import fields
 from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.resource import ALLOWED, file_text
 from etcdpilot.clusterfile.schema import ClusterFile
-from etcdpilot.features.operator.backup_stream import is_replaced
 from etcdpilot.features.operator.requests import read_request
 from etcdpilot.features.operator.workers import inherited
 from etcdpilot.model.errors import SpecError
@@ -165,21 +164,6 @@ def test_the_time_of_a_request_means_the_same_later_and_in_another_zone():
     request = read_request("restore --at 10m --lost etcd-1")
     assert read_request(request.text) == request and request.moment.time is not None
     assert request.at_revision(7).text == "restore --revision 7 --lost etcd-1"
-
-
-@pytest.mark.parametrize(
-    ("generation", "status", "ends"),
-    [
-        (1, {"observedGeneration": 1, "phase": "Paused"}, False),
-        (1, {"observedGeneration": 1, "phase": "Destroyed"}, True),
-        (2, {"observedGeneration": 1, "phase": "Healthy"}, False),
-        (2, {"observedGeneration": 2, "phase": "Invalid"}, False),
-        (2, {"observedGeneration": 2, "phase": "Healthy"}, True),
-    ],
-)
-def test_a_recorder_goes_on_until_a_round_has_accepted_another_spec(generation, status, ends):
-    resource = {"metadata": {"uid": "u", "generation": generation}, "status": status}
-    assert is_replaced(resource, "u.1") is ends
 
 
 @pytest.mark.parametrize(

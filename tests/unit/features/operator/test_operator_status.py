@@ -13,6 +13,7 @@ from etcdpilot.features.operator.election import Leadership
 from etcdpilot.features.operator.setback import Setback
 from etcdpilot.kube.errors import KubeConflict, KubeUnreachable
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import ClusterFailed, LockLost
 from etcdpilot.model.spec.resources import ResourceName
 
@@ -33,7 +34,9 @@ def test_a_change_that_keeps_failing_is_tried_less_and_less_often():
     error = ClusterFailed("etcd-1 did not start.", remedy=Remedy("Run:", Command("doctor")))
     setback, waits = Setback.read(None), []
     for _ in range(100):
-        stored = Setback.after(setback, error, ResourceName("shop", "demo"), NOW).document
+        stored = encode(
+            Setback.after(setback, error, ResourceName("shop", "demo"), NOW), tagged=False
+        )
         setback = Setback.read(stored)
         waits.append((setback.until - NOW).total_seconds())
     assert waits[:3] == [30, 60, 120] and waits[-1] == 3600

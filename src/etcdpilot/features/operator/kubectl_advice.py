@@ -1,0 +1,52 @@
+"""Rewords advice for the reader of a status, who has a spec and kubectl, and has run no command."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from contextlib import suppress
+from functools import partial
+
+from etcdpilot.features.operator.requests import read_request
+from etcdpilot.model.advice import Advice, Command, Remedy, ShellSyntax, rendered
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.selection import Selection
+from etcdpilot.model.spec.resources import PAUSED, REQUEST, ResourceName
+
+LONGEST = 2000  # characters of a message
+AGAIN = r"(?:un (?:the same |this |the )(?:etcdpilot )?(?:command )?again|epeat the command)"
+WORDING = {
+    f"R{AGAIN}": "The operator tries again",
+    f"r{AGAIN}(?: to continue)?": "let the operator try again",
+    r"(?<=[Tt]hen) run:(?=\nWait for the operator)": ":",
+    "cluster file|(?<=match its )file": "spec",
+    "this machine": "the operator",
+}
+
+
+def for_reader(advice: Advice, name: ResourceName) -> str:
+    """Render advice. What kubectl cannot do stays a command of etcdpilot, for a laptop."""
+    adapted = Remedy(advice).expanding(partial(with_kubectl, name))
+    text = rendered(adapted, Selection(file=name.as_file, names_hosts=False))
+    for pattern, wording in WORDING.items():
+        text = re.sub(pattern, wording, text)
+    return text[:LONGEST]
+
+
+def with_kubectl(name: ResourceName, command: Command) -> Remedy | None:
+    """Return what takes the place of a command, or None if it stays."""
+    words = command.without_host().line().removeprefix("etcdpilot ")
+    match command.verb:
+        case "apply" | "up" | "upkeep run" if not command.arguments:
+            return Remedy(
+                "Wait for the operator, which does that. To follow it:", name.kubectl("describe")
+            )
+        case "upgrade" | "member add" | "member remove":
+            return Remedy(f"Change the spec ({words}):", name.kubectl("edit"))
+        case "down":
+            return Remedy(name.annotate(PAUSED, "true"), command)
+    with suppress(SpecError):
+        request = read_request(words.replace("restore FILE", "restore latest"))
+        unique = ShellSyntax(shlex.quote(f"{REQUEST}={request.text} # ") + "$(date +%s)")
+        return Remedy(name.kubectl("annotate", "--overwrite").plus("{}", unique))
+    return None

@@ -1,0 +1,60 @@
+"""Keeps the status current while a round works, and ends a wait that has lost its purpose."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable
+from contextlib import suppress
+
+from etcdpilot.features.operator import conditions
+from etcdpilot.features.operator.status_writer import CalledOff, ResourceReport
+from etcdpilot.kube.errors import KubeFailed
+from etcdpilot.observing.clock import SystemClock
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.workflows.change.status import status_of_cluster
+from etcdpilot.workflows.context.cluster_context import open_cluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+
+LOOK_SECONDS = 5.0
+
+
+async def watched(work: Awaitable[None], report: ResourceReport, cluster: SelectedCluster) -> None:
+    """Do the work. Raises CalledOff if a step was interrupted, which every plan must survive."""
+    try:
+        async with asyncio.timeout(None) as limit:
+            looking = asyncio.create_task(keep_looking(report, cluster, limit))
+            await work
+    except TimeoutError:
+        raise CalledOff("A wait was ended, because the resource has changed.") from None
+    finally:
+        looking.cancel()
+        await asyncio.gather(looking, return_exceptions=True)
+
+
+async def keep_looking(
+    report: ResourceReport, cluster: SelectedCluster, limit: asyncio.Timeout
+) -> None:
+    """Only a step that lasts from one look to the next counts as a wait."""
+    while True:
+        step = report.status.get("plan")
+        await SystemClock().sleep(LOOK_SECONDS)
+        with suppress(KubeFailed):
+            waiting = report.in_step if step == report.status.get("plan") else None
+            if waiting and waiting.is_superseded(report.read_again()):
+                limit.reschedule(0)
+                return
+            await glance(report, cluster)
+
+
+async def glance(report: ResourceReport, cluster: SelectedCluster) -> None:
+    """Write what the members answer now, without a diagnosis."""
+    try:
+        async with open_cluster(cluster.wanted, StateFolder(cluster.state)) as context:
+            status = await status_of_cluster(context)
+    except Exception:  # the end of the round reports the cause, if it lasts
+        unknown = conditions.unknown("CannotLook", "Available", "Degraded", "BackupReady")
+        report.write(conditions.UNSEEN, *unknown)
+        return
+    backup = conditions.backup_ready(cluster.wanted, status)
+    judged = report.judge(status.quorum, status.alarms)
+    report.write(conditions.cluster_fields(status), backup, *judged)

@@ -1,0 +1,16 @@
+import pytest
+
+from tests.simulation.operated.installation import operated_site, owner_of
+from tests.simulation.variants import Variant
+
+
+@pytest.fixture
+def site():
+    with operated_site() as opened:
+        yield opened
+
+
+@pytest.fixture
+def owner(site):
+    """Each round of this owner's operator is judged."""
+    return owner_of(site, Variant(in_pods=True))

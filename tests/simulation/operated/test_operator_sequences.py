@@ -1,0 +1,52 @@
+"""A sample of the operator's random sequences, and defects that they must find."""
+
+import asyncio
+
+import pytest
+
+from etcdpilot.features.operator import lookout, proposals, status_writer
+from etcdpilot.workflows.context import resources
+from tests.extent import QUICK, only_long
+from tests.simulation.operated.sequences import draw, live
+from tests.simulation.sequence import FAILED, story
+
+pytestmark = pytest.mark.timeout(900)
+
+
+def test_the_corrected_spec_leads_to_a_healthy_cluster_and_the_status_is_always_true(site):
+    for seed in range(1, 3 if QUICK else 41):
+        run = live(site, draw(seed))
+        assert run.ending != FAILED, story(seed, draw(seed), run)
+
+
+def nothing(*_):
+    return asyncio.sleep(0)
+
+
+DEFECTS = {
+    "The backups have stopped.": [(resources, "last_valid_spec", lambda _: {})],
+    "A failed restore has stayed armed.": [(proposals, "expire_after", nothing)],
+    "A restore runs without an approval.": [
+        (proposals.ApprovalGate, "is_superseded", lambda *_: False)
+    ],
+    "In a round, Degraded hides a fault.": [
+        (lookout, "glance", nothing),
+        (status_writer, "unknown", lambda *_: []),
+        (
+            status_writer.ResourceReport,
+            "judge",
+            lambda _, *facts: [status_writer.available(*facts)],
+        ),
+    ],
+}
+
+
+@only_long
+@pytest.mark.parametrize("problem", DEFECTS)
+def test_the_sequences_find_a_defect(site, monkeypatch, problem):
+    for replacement in DEFECTS[problem]:
+        monkeypatch.setattr(*replacement)
+    finding = (seed for seed in range(1, 201) if problem in live(site, draw(seed)).transcript)
+    seed = next(finding, None)
+    print(f"seed {seed}: {problem}")
+    assert seed
