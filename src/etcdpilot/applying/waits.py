@@ -179,7 +179,7 @@ class CauseFinder:
         own = {name: each for name, each in causes.items() if name not in kept_out}
         self.todos = [
             USE_REPAIR if x.fault.spoils_data else for_member(x.todo, name)
-            for name, x in own.items()
+            for name, x in sorted(own.items(), key=lambda each: each[1].outlook is Outlook.PASSES)
         ]
         self.lasting = {name for name in causes if causes[name].outlook is not Outlook.PASSES}
         self.lasting.update(kept_out)

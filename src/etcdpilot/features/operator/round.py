@@ -360,6 +360,8 @@ class Round:
             async with cluster.open() as context:
                 self.status = await advised_status(cluster, context)
         status, identity = self.status, self.state.identity()
+        if problems and not (identity and identity.formed):  # a diagnosis would only guess
+            status = replace(status, findings=(), next_step=None)
         step, waiting = status.next_step, approval_in(self.report.resource)
         if step and waiting and waiting.state is ApprovalState.WAITING and not waiting.asked:
             how = conditions.approval_needed(waiting, self.report.name).message
