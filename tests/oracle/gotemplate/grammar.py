@@ -50,7 +50,6 @@ _FLOATS = (
     0.5,
     2.0,
 )
-_FLOAT32S = (0.0, 1.0, 1.5, -2.25, 16777216.0, 0.10000000149011612)
 _KEYS = ("a", "b", "Key", "x1", "z")
 
 _INT_LITERALS = (
@@ -119,10 +118,10 @@ _BAD_LITERALS = (
 
 # The type of each key in the data of a template.
 _ROOT: dict[str, str] = {
-    "i": "int", "j": "int", "u": "uint64", "t": "uint8", "w": "int64", "f": "float64", "g": "float32", "s": "string", "r": "string",
+    "i": "int", "j": "int", "u": "uint64", "t": "uint8", "w": "int64", "f": "float64", "g": "float64", "s": "string", "r": "string",
     "o": "bool", "c": "complex128", "ss": "[]string", "is": "[]int", "as": "[]any", "m": "map[string]any", "ms": "map[string]string",
     "mi": "map[int]string", "mb": "map[bool]int", "mf": "map[float64]any", "h": "Host", "hp": "*Host", "k": "KVPair",
-    "ks": "[]KVPair", "l": "Level", "b": "Label", "bs": "Labels", "by": "[]uint8", "ar": "[3]int", "ip": "*int", "ls": "[]Level",
+    "ks": "[]KVPair", "l": "Level", "b": "Label", "bs": "Labels", "by": "[]uint64", "ar": "[]int", "ip": "*int", "ls": "[]Level",
     "sss": "[][]string",
 }  # fmt: skip
 # Paths in this data, by the sort of argument that they can be.
@@ -153,7 +152,6 @@ _PATHS = {
         ".ip",
         ".nope",
         ".h.Any",
-        ".h.Next",
         ".m.a",
         ".m.b",
         ".m.nope",
@@ -161,7 +159,7 @@ _PATHS = {
         ".hp.Any",
         ".",
     ),
-    "func": (".fn",),
+    "func": (".s",),
 }
 _SORTS = ("int", "float", "string", "bool", "list", "map", "other", "strings")
 _CALLS: dict[str, tuple[str, ...]] = {
@@ -183,7 +181,6 @@ _NAMES = (
     "Up",
     "Tags",
     "Meta",
-    "Next",
     "Any",
     "Level",
     "Key",
@@ -281,14 +278,12 @@ class Grammar:
             name: Data(of, self.value(of, 1, name)) for name, of in _ROOT.items() if self.chance(85)
         }
         entries["n"] = Data("nil")
-        # Go prints the addresses of pointers and functions, our engine prints a constant. Most data
+        # Go prints the addresses of pointers, our engine prints a constant. Most data
         # contains none, so that the results can be compared.
         if self.chance(70):
             entries = {
                 name: data for name, data in entries.items() if not data.type.startswith("*")
             }
-        else:
-            entries["fn"] = Data("func")
         return as_json(Data("map[string]any", entries))
 
     def anything(self, depth: int) -> Data:
@@ -316,7 +311,6 @@ class Grammar:
             "uint64": (0, 5, (1 << 64) - 1),
             "uint8": (0, 1, 2, 65, 200, 255),
             "float64": _FLOATS,
-            "float32": _FLOAT32S,
             "bool": (True, False),
             "string": _STRINGS,
             "Label": _STRINGS,
@@ -329,7 +323,7 @@ class Grammar:
             return complex(self.one(*_FLOATS), self.one(*_FLOATS))
         if of in ("Host", "KVPair"):
             return self.struct(of)
-        if of[0] in "[*m" and of != "[3]int" and self.chance(12):
+        if of[0] in "[m" and self.chance(12):
             return None
         return self.container("[]string" if of == "Labels" else of, depth)
 
@@ -337,10 +331,7 @@ class Grammar:
         if of.startswith("*"):
             return self.value(of[1:], depth)
         if of.startswith("["):
-            length, _, elem = of[1:].partition("]")
-            return [
-                self.value(elem, depth - 1) for _ in range(int(length or self.random.randrange(4)))
-            ]
+            return [self.value(of[2:], depth - 1) for _ in range(self.random.randrange(4))]
         key, _, elem = of[4:].partition("]")
         keys = {
             "string": _KEYS,
@@ -465,7 +456,7 @@ class Grammar:
                 "or .n",
                 "add 1",
                 '.h.Greet "x"',
-                "call .fn",
+                "call .s",
                 "joined .ss",
                 "println",
                 'cat "a"',

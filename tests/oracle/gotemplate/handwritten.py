@@ -13,16 +13,16 @@ _WORLD = as_json(
         "map[string]any",
         {
             "i": Data("int", 7), "w": Data("int64", -5), "u": Data("uint64", 18446744073709551615), "t": Data("uint8", 200),
-            "f": Data("float64", 1.5), "big": Data("float64", 1e6), "g": Data("float32", 0.1), "s": Data("string", "héllo"),
+            "f": Data("float64", 1.5), "big": Data("float64", 1e6), "g": Data("float64", 0.1), "s": Data("string", "héllo"),
             "bad": Data("string", "a\udcffb"), "o": Data("bool", True), "c": Data("complex128", 1 + 2j), "n": Data("nil"),
             "ss": Data("[]string", ["x", "y", "z"]), "as": Data("[]any", [Data("int", 1), Data("string", "two"), Data("nil"), Data("float64", 3.0)]),
             "m": Data("map[string]any", {"b": Data("int", 2), "a": Data("map[string]any", {"x": Data("string", "deep")}), "nil": Data("nil")}),
             "ms": Data("map[string]string", {"k": "v"}), "mi": Data("map[int]string", {2: "two", 1: "one"}), "nm": Data("map[string]any"),
             "ns": Data("[]string"), "h": Data("Host", {"Name": "n01", "Port": 80, "Tags": ["a"], "Level": 2}),
-            "hp": Data("*Host", {"Name": "p01", "Port": 81}), "nh": Data("*Host"), "k": Data("KVPair", {"Key": "/a", "Value": "1"}),
+            "hp": Data("*Host", {"Name": "p01", "Port": 81}), "k": Data("KVPair", {"Key": "/a", "Value": "1"}),
             "ks": Data("[]KVPair", [{"Key": "/a", "Value": "1"}, {"Key": "/b", "Value": "2"}]), "l": Data("Level", 3),
-            "b": Data("Label", "label"), "bs": Data("Labels", ["p", "q"]), "by": Data("[]uint8", [104, 105]), "ar": Data("[3]int", [1, 2, 3]),
-            "ip": Data("*int", 5), "fn": Data("func"),
+            "b": Data("Label", "label"), "bs": Data("Labels", ["p", "q"]), "by": Data("[]uint16", [104, 105]), "ar": Data("[]int", [1, 2, 3]),
+            "ip": Data("*int", 5),
         },
     )
 )  # fmt: skip
@@ -93,7 +93,7 @@ a  {{- 1 -}}  b {{-  2}} c {{/* x */ -}}  d{{- /* y */}}  e
 {{eq .n nil}} {{eq nil .nope}} {{eq .ns nil}} {{eq .nm nil}}
 {{eq .ss .ss}}
 {{eq .m .m}}
-{{eq .ar .ar}} {{eq .k .k}} {{ne .k .h}}
+{{eq .k .k}} {{ne .k .h}}
 {{lt .ss .ss}}
 {{lt true false}}
 {{lt "a" "b"}} {{lt "B" "a"}} {{lt "é" "z"}} {{lt 1.5 2.5}}
@@ -123,22 +123,15 @@ a  {{- 1 -}}  b {{-  2}} c {{/* x */ -}}  d{{- /* y */}}  e
 {{slice .ss .n}}
 {{slice .ss nil}}
 {{slice .ar 1}}
-{{call .fn 4}} {{call .fn .t}} {{4 | call .fn}}
-{{call .fn}}
-{{call .fn "a"}}
 {{call .i 1}}
 {{call nil}}
 {{.b | call}}
 {{.i | call}}
 {{.nope | call}}
-{{.fn}}
 {{html "<a href='x'>\"&" .i}} {{js "a'b\"\\<>&=\n\u2028é"}} {{urlquery "a b&c=d/é" 1}}
-{{.h}} {{.hp}} {{.h.Name}} {{.hp.Name}} {{.h.Address}} {{.hp.Address}} {{.h.Greet "hi" 2}} {{.h.Tags}} {{.h.Next}}
+{{.h}} {{.hp}} {{.h.Name}} {{.hp.Name}} {{.h.Address}} {{.hp.Address}} {{.h.Greet "hi" 2}} {{.h.Tags}}
 {{.h.Nope}}
 {{.hp.Nope}}
-{{.nh.Name}}
-{{.nh.Address}}
-{{.nh}}
 {{.h.Broken}}
 {{.h.Greet "x"}}
 {{.h.Greet 1 2}}

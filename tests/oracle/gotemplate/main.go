@@ -40,7 +40,6 @@ type Host struct {
 	Up     bool
 	Tags   []string
 	Meta   map[string]any
-	Next   *Host
 	Any    any
 	Level  Level
 }
@@ -104,9 +103,6 @@ func must(err error) {
 func value(of typed) any {
 	if of.T == "nil" {
 		return nil
-	}
-	if of.T == "func" {
-		return func(n int) int { return 2 * n }
 	}
 	return build(typeOf(of.T), of.V).Interface()
 }

@@ -21,9 +21,8 @@ _SHORT = 1500
 
 
 def holds_address(data: dict[str, Any]) -> bool:
-    """Whether the data has pointers or functions in it, whose addresses Go prints."""
-    text = json.dumps(data)
-    return any(mark in text for mark in ('"func"', '"*'))
+    """Whether the data has pointers in it, whose addresses Go prints."""
+    return '"*' in json.dumps(data)
 
 
 def write() -> None:

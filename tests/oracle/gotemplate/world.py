@@ -61,16 +61,11 @@ _HOST_METHODS = {
         function_type((k.ANY,), k.STRING, variadic=True), lambda host, *values: sprint(values)
     ),
 }
-# A type cannot contain itself here. `Next` is always nil, so the names of its fields are enough.
-_HOST_NAMES = ("Name", "Port", "Weight", "Up", "Tags", "Meta", "Next", "Any", "Level")
-_NEXT = k.pointer_to(
-    struct_type("main.Host", tuple((name, k.ANY) for name in _HOST_NAMES), _HOST_METHODS)
-)
 HOST = struct_type(
     "main.Host",
     (
         ("Name", k.STRING), ("Port", k.INT), ("Weight", k.FLOAT64), ("Up", k.BOOL), ("Tags", parse_type("[]string")),
-        ("Meta", parse_type("map[string]any")), ("Next", _NEXT), ("Any", k.ANY), ("Level", LEVEL),
+        ("Meta", parse_type("map[string]any")), ("Any", k.ANY), ("Level", LEVEL),
     ),
     _HOST_METHODS,
 )  # fmt: skip
@@ -100,7 +95,7 @@ class Data:
 
 
 def as_json(data: Data) -> dict[str, Any]:
-    if data.type in ("nil", "func"):
+    if data.type == "nil":
         return {"t": data.type}
     return {"t": data.type, "v": _encoded(type_named(data.type), data.value)}
 
@@ -112,7 +107,7 @@ def _encoded(of: GoType | None, value: Any) -> Any:
     match of.kind:
         case Kind.INTERFACE:
             return as_json(value)
-        case Kind.SLICE | Kind.ARRAY:
+        case Kind.SLICE:
             return [_encoded(of.elem, item) for item in value]
         case Kind.MAP:
             return [[_encoded(of.key, key), _encoded(of.elem, item)] for key, item in value.items()]
@@ -133,8 +128,6 @@ def from_json(data: dict[str, Any]) -> Value:
     """The value for our engine. main.go builds the same value from the same JSON."""
     if data["t"] == "nil":
         return None
-    if data["t"] == "func":
-        return function("int -> int", lambda number: wrapped(k.INT, 2 * number))
     return _built(type_named(data["t"]), data["v"])
 
 
@@ -145,7 +138,7 @@ def _built(of: GoType | None, value: Any) -> Value:
     match of.kind:
         case Kind.INTERFACE:
             return from_json(value)
-        case Kind.SLICE | Kind.ARRAY:
+        case Kind.SLICE:
             return Sequenced(of, [_built(of.elem, item) for item in value])
         case Kind.MAP:
             return Mapped(of, {_built(of.key, key): _built(of.elem, item) for key, item in value})
@@ -165,10 +158,6 @@ def _built(of: GoType | None, value: Any) -> Value:
             return complex(*value)
         case kind:
             return made(of, float(value) if kind is Kind.FLOAT else value)
-
-
-def _part(of: GoType, fields: dict[str, Any], name: str) -> Value:
-    return _built(of, fields[name]) if name in fields else zero(of)
 
 
 def _fail(why: str) -> str:

@@ -8,7 +8,7 @@ from urllib.parse import quote_plus
 
 from etcdpilot.libs.gotemplate.fmt import sprint
 from etcdpilot.libs.gotemplate.string_literals import is_escaped_byte
-from etcdpilot.libs.gotemplate.values import NO_VALUE, Pointer, Value, indirect, to_bytes
+from etcdpilot.libs.gotemplate.values import NO_VALUE, Value, indirect, to_bytes
 
 _HTML = str.maketrans(
     {"\0": "\ufffd", '"': "&#34;", "'": "&#39;", "&": "&amp;", "<": "&lt;", ">": "&gt;"}
@@ -54,6 +54,4 @@ def _text(values: Sequence[Value]) -> str:
 
 def printable(value: Value) -> Value:
     """The value to print: the target of a pointer, or Go's text for a missing value."""
-    if isinstance(value, Pointer):
-        return indirect(value)[0]
-    return NO_VALUE.value if value is NO_VALUE or value is None else value
+    return NO_VALUE.value if value is NO_VALUE or value is None else indirect(value)

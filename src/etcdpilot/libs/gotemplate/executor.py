@@ -141,10 +141,7 @@ class _Run:
         if type(value) is str:
             self.write(scope, value)
             return
-        value = printable(value)
-        if isinstance(value, Func):
-            scope.fail(f"can't print {node} of type {value.type.text}")
-        self.write(scope, sprint([value]))
+        self.write(scope, sprint([printable(value)]))
 
     def branch(self, scope: Scope, dot: Value, node: BranchNode) -> Running:
         mark = len(scope.variables)
@@ -159,7 +156,7 @@ class _Run:
 
     def range(self, scope: Scope, dot: Value, node: BranchNode) -> Running:
         outer = len(scope.variables)
-        value, _ = indirect(scope.pipeline(dot, node.pipe))
+        value = indirect(scope.pipeline(dot, node.pipe))
         inner, empty = len(scope.variables), True
         try:
             for key, element in self.elements(scope, node, value):

@@ -10,9 +10,8 @@ from typing import NoReturn
 from etcdpilot.libs.gotemplate import kinds
 from etcdpilot.libs.gotemplate.builtins import BUILTINS
 from etcdpilot.libs.gotemplate.errors import ExecutionError, FunctionError
-from etcdpilot.libs.gotemplate.floats import to_float32
 from etcdpilot.libs.gotemplate.index_functions import call as call_value
-from etcdpilot.libs.gotemplate.kinds import GoType, Kind, Method, assignable, may_be_nil
+from etcdpilot.libs.gotemplate.kinds import GoType, Kind, assignable, may_be_nil
 from etcdpilot.libs.gotemplate.nodes import (
     Anything,
     BoolNode,
@@ -205,18 +204,16 @@ class Scope:
             if inside is receiver and receiver is not None
             else kinds.ANY.text
         )
-        target, is_nil = indirect(inside)
+        target = indirect(inside)
         if target is None:
             self.fail(f"nil pointer evaluating {given}.{name}")
-        of = type_of(target)
-        method = of.elem.methods.get(name) if is_nil and of.elem else of.methods.get(name)
+        method = type_of(target).methods.get(name)
         if method is not None:
-            return self.call(dot, _bound(method, name, target), node, name, arguments)
-        return self.part(name, given, target, is_nil, bool(arguments))
+            bound = Func(method.type, partial(method.call, target))
+            return self.call(dot, bound, node, name, arguments)
+        return self.part(name, given, target, bool(arguments))
 
-    def part(
-        self, name: str, given: str, target: Value, is_nil: bool, has_arguments: bool
-    ) -> Value:
+    def part(self, name: str, given: str, target: Value, has_arguments: bool) -> Value:
         """A struct's field or a map's element."""
         match target:
             case Struct():
@@ -230,8 +227,6 @@ class Scope:
                     self.fail(f"{name} is not a method but has arguments")
                 value = target.entries.get(name, NO_VALUE)
                 return value if value is NO_VALUE else held(value, target.type.elem)
-            case Pointer() if is_nil and _may_have(target.type.elem, name):
-                self.fail(f"nil pointer evaluating {given}.{name}")
         self.fail(f"can't evaluate field {name} in type {given}")
 
     # Calls.
@@ -248,7 +243,7 @@ class Scope:
             values = [unheld(value) for value in values]
         try:
             if called is BUILTINS["call"]:
-                return call_value(str(given[0]) if given else _as_reflect_shows(final), *values)
+                call_value(str(given[0]) if given else _as_reflect_shows(final), *values)
             return _measured(called.call(*values))
         except FunctionError as error:
             self.node = place
@@ -304,7 +299,7 @@ class Scope:
             self.fail(f"expected {name}; found {node}")
         if wanted.kind in kinds.INTEGERS:
             value = wrapped(wanted, value)
-        return made(wanted, to_float32(value) if wanted is kinds.FLOAT32 else value)
+        return made(wanted, value)
 
     def checked(self, value: Value, wanted: GoType) -> Value:
         """The value, if it can be passed as the expected type. If necessary, one pointer is
@@ -319,8 +314,6 @@ class Scope:
         if assignable(of, wanted):
             return value
         if isinstance(value, Pointer) and of.elem is not None and assignable(of.elem, wanted):
-            if value.target is None:
-                self.fail(f"dereference of nil pointer of type {wanted.text}")
             return value.target
         self.fail(f"wrong type for value; expected {wanted.text}; got {of.text}")
 
@@ -331,21 +324,6 @@ def _measured(value: Value) -> Value:
     if type(value) is str and len(value) > LONGEST_TEXT:
         raise FunctionError(f"the result is longer than {LONGEST_TEXT} characters")
     return value
-
-
-def _bound(method: Method, name: str, target: Value) -> Func:
-    """A method as a function of its arguments only. For a nil pointer, this function raises
-    FunctionError."""
-
-    def on_nil(*_: Value) -> NoReturn:
-        of = type_of(target).elem or kinds.ANY
-        raise FunctionError(
-            f"value method {of.text}.{name} called using nil *{of.text.rpartition('.')[2]} pointer"
-        )
-
-    return Func(
-        method.type, on_nil if isinstance(target, Pointer) else partial(method.call, target)
-    )
 
 
 def _looks_like_float(text: str) -> bool:
@@ -376,11 +354,6 @@ def _fitting(wanted: GoType, node: BoolNode | NumberNode | StringNode) -> tuple[
     if kind is Kind.COMPLEX128:
         return "complex", number and number.complex
     return "", None
-
-
-def _may_have(of: GoType | None, name: str) -> bool:
-    """Whether the target type of a nil pointer can have this field."""
-    return of is None or of.kind is not Kind.STRUCT or any(field == name for field, _ in of.fields)
 
 
 def _as_reflect_shows(value: Value) -> str:

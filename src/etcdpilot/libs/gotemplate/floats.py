@@ -4,15 +4,14 @@ number."""
 from __future__ import annotations
 
 import math
-import struct
 from decimal import Decimal
 from fractions import Fraction
 
 SHORTEST = -1
 
 
-def format_float(number: float, verb: str, precision: int, bits: int) -> str:
-    """As `strconv.FormatFloat`; `verb` is one of eEfgGxXb, `bits` are 32 or 64. `precision` may be
+def format_float(number: float, verb: str, precision: int) -> str:
+    """As `strconv.FormatFloat`; `verb` is one of eEfgGxXb. `precision` may be
     SHORTEST, except for eEf."""
     if math.isnan(number):
         return "NaN"
@@ -24,39 +23,23 @@ def format_float(number: float, verb: str, precision: int, bits: int) -> str:
             text = _hexadecimal(size, precision)
             return sign + (text.upper() if verb == "X" else text)
         case "b":
-            return sign + _binary(size, bits)
+            return sign + _binary(size)
         case "e" | "E" | "f":
             return f"{number:.{precision}{verb}}"
         case _:
-            return sign + _general(size, verb, precision, bits)
+            return sign + _general(size, verb, precision)
 
 
-def _general(size: float, verb: str, precision: int, bits: int) -> str:
+def _general(size: float, verb: str, precision: int) -> str:
     if precision != SHORTEST:
         return f"{size:.{precision or 1}{verb}}"
-    shortest = Decimal(repr(size) if bits == 64 else _shortest_of_32(size)).normalize()
+    shortest = Decimal(repr(size)).normalize()
     exponent = shortest.adjusted()
     # So a million from JSON prints as 1e+06, and 100000 as itself.
     if -4 <= exponent < 6:
         return f"{shortest:f}"
     mark = "e" if verb == "g" else "E"
     return f"{shortest.scaleb(-exponent):f}{mark}{exponent:+03d}"
-
-
-def _shortest_of_32(size: float) -> str:
-    for digits in range(1, 10):
-        text = f"{size:.{digits - 1}e}"
-        if to_float32(float(text)) == size:
-            return text
-    return f"{size!r}"
-
-
-def to_float32(number: float) -> float:
-    """The nearest float32."""
-    try:
-        return float(struct.unpack("f", struct.pack("f", number))[0])
-    except OverflowError:
-        return math.copysign(math.inf, number)
 
 
 def _hexadecimal(size: float, precision: int) -> str:
@@ -78,9 +61,9 @@ def _hexadecimal(size: float, precision: int) -> str:
     return f"0x1{'.' if digits else ''}{digits}p{'-' if exponent < 0 else '+'}{abs(exponent):02d}"
 
 
-def _binary(size: float, bits: int) -> str:
+def _binary(size: float) -> str:
     """The mantissa as an integer, and the power of two that it is multiplied by."""
-    mantissa_bits, smallest = (52, -1074) if bits == 64 else (23, -149)
+    mantissa_bits, smallest = 52, -1074
     if not size:
         return f"0p{smallest}"
     exponent = max(math.frexp(size)[1] - 1 - mantissa_bits, smallest)

@@ -19,7 +19,6 @@ from etcdpilot.libs.gotemplate.string_literals import (
 )
 from etcdpilot.libs.gotemplate.values import (
     NO_VALUE,
-    Func,
     Mapped,
     Pointer,
     Sequenced,
@@ -107,12 +106,12 @@ class Printer:
             self.by_kind(value, verb, depth)
 
     def by_method(self, value: Value, verb: str) -> bool:
-        """Print the result of the method Error or String. Returns whether this was done."""
+        """Print the result of the method String. Returns whether this was done."""
         methods = type_of(value).methods
         if verb == "w" and not self.erroring and not self.is_basic(value):
             self.bad_verb(value, verb)
             return True
-        method = methods.get("Error") or methods.get("String")
+        method = methods.get("String")
         if method is None or self.erroring or self.flags.sharp_v or verb not in "vsxXq":
             return False
         self.string(method.call(value), verb)
@@ -121,9 +120,7 @@ class Printer:
     def is_basic(self, value: Value) -> bool:
         """Whether Go prints the value without calling its methods."""
         of = type_of(value)
-        return of.text == "[]uint8" or not (
-            of.named or isinstance(value, Mapped | Struct | Sequenced | Pointer | Func)
-        )
+        return not (of.named or isinstance(value, Mapped | Struct | Sequenced | Pointer))
 
     def by_kind(self, value: Value, verb: str, depth: int) -> None:
         match value:
@@ -139,8 +136,6 @@ class Printer:
                     self.value(target, verb, depth + 1)
                 else:
                     self.pointer(value, verb)
-            case Func():
-                self.pointer(value, verb)
             case _:
                 self.scalar(value, verb)
 
@@ -153,7 +148,7 @@ class Printer:
         elif kind in kinds.INTEGERS:
             self.integer(bare, verb, value)
         elif kind is Kind.FLOAT:
-            self.real(bare, verb, type_of(value).bits, value)
+            self.real(bare, verb, value)
         else:
             self.imaginary(bare, verb, value)
 
@@ -258,21 +253,21 @@ class Printer:
             text += f" '{chr(rune)}'"
         self.pad_with_spaces(text)
 
-    def real(self, number: float, verb: str, bits: int, of: Value) -> None:
+    def real(self, number: float, verb: str, of: Value) -> None:
         match verb:
             case "v":
-                self.float_digits(number, "g", SHORTEST, bits)
+                self.float_digits(number, "g", SHORTEST)
             case "b" | "g" | "G" | "x" | "X":
-                self.float_digits(number, verb, SHORTEST, bits)
+                self.float_digits(number, verb, SHORTEST)
             case "f" | "F" | "e" | "E":
-                self.float_digits(number, verb.replace("F", "f"), 6, bits)
+                self.float_digits(number, verb.replace("F", "f"), 6)
             case _:
                 self.bad_verb(of, verb)
 
-    def float_digits(self, number: float, verb: str, precision: int, bits: int) -> None:
+    def float_digits(self, number: float, verb: str, precision: int) -> None:
         flags = self.flags
         precision = precision if flags.precision is None else flags.precision
-        text = format_float(number, verb, precision, bits)
+        text = format_float(number, verb, precision)
         sign, text = (text[0], text[1:]) if text[0] in "+-" else ("+", text)
         if flags.space and sign == "+" and not flags.plus:
             sign = " "
@@ -295,9 +290,9 @@ class Printer:
             return
         plus = self.flags.plus
         self.write("(")
-        self.real(number.real, verb, 64, of)
+        self.real(number.real, verb, of)
         self.flags.plus = True
-        self.real(number.imag, verb, 64, of)
+        self.real(number.imag, verb, of)
         self.write("i)")
         self.flags.plus = plus
 
@@ -327,17 +322,10 @@ class Printer:
         self.write("}")
 
     def sequence(self, value: Sequenced, verb: str, depth: int) -> None:
-        elem = value.type.elem
-        if elem is not None and (elem.kind, elem.bits) == (Kind.UINT, 8) and verb in "sqxX":
-            data = bytes(plain(item) for item in value.items)
-            self.string(data.decode("utf-8", "surrogateescape"), verb)
-            return
         if self.flags.sharp_v and value.nil:
             self.write(f"{value.type.text}(nil)")
             return
-        # Alone, Go calls it by its short name.
-        name = "[]byte" if depth == 0 and value.type.text == "[]uint8" else value.type.text
-        self.write(f"{name}{{" if self.flags.sharp_v else "[")
+        self.write(f"{value.type.text}{{" if self.flags.sharp_v else "[")
         for place, item in enumerate(value.items):
             self.separator(place)
             self.value(item, verb, depth + 1)
@@ -348,23 +336,16 @@ class Printer:
             self.write(", " if self.flags.sharp_v else " ")
 
     def pointer(self, value: Value, verb: str) -> None:
-        if not isinstance(value, Pointer | Func | Mapped | Sequenced):
+        if not isinstance(value, Pointer | Mapped | Sequenced):
             self.bad_verb(value, verb)
             return
-        nil = (
-            value.target is None
-            if isinstance(value, Pointer)
-            else not isinstance(value, Func) and value.nil
-        )
-        address = 0 if nil else _ADDRESS
+        is_nil = not isinstance(value, Pointer) and value.nil
+        address = 0 if is_nil else _ADDRESS
         match verb:
             case "v" if self.flags.sharp_v:
-                self.write(f"({value.type.text})({'' if address else 'nil'}")
-                if address:
-                    self.hexadecimal(address, with_prefix=True)
+                self.write(f"({value.type.text})(")
+                self.hexadecimal(address, with_prefix=True)
                 self.write(")")
-            case "v" if nil:
-                self.pad(_NIL)
             case "v" | "p":
                 self.hexadecimal(address, with_prefix=not self.flags.sharp)
             case "b" | "o" | "d" | "x" | "X":

@@ -12,23 +12,16 @@ _NAMES: dict[str, GoType] = {
     **{of.text: of for of in kinds.BASIC},
     "any": kinds.ANY,
     "value": kinds.VALUE,
-    "byte": kinds.UINT8,
 }
 
 
 def parse_type(text: str) -> GoType:
-    """A type by its text: `int`, `[]string`, `map[string]any`, `[3]int`, `*int`; raises KeyError
-    for others."""
+    """A type by its text: `int`, `[]string`, `map[string]any`; raises KeyError for others."""
     if text.startswith("[]"):
         return kinds.slice_of(parse_type(text[2:]))
-    if text.startswith("*"):
-        return kinds.pointer_to(parse_type(text[1:]))
     if text.startswith("map["):
         key, _, elem = text[4:].partition("]")
         return kinds.map_of(parse_type(key), parse_type(elem))
-    if text.startswith("["):
-        length, _, elem = text[1:].partition("]")
-        return kinds.array_of(int(length), parse_type(elem))
     return _NAMES[text]
 
 

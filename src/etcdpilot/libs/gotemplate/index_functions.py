@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from typing import NoReturn
+
 from etcdpilot.libs.gotemplate import kinds
 from etcdpilot.libs.gotemplate.errors import FunctionError
-from etcdpilot.libs.gotemplate.kinds import GoType, Kind, assignable, may_be_nil
+from etcdpilot.libs.gotemplate.kinds import GoType, Kind, assignable
 from etcdpilot.libs.gotemplate.values import (
     Boxed,
-    Func,
     Mapped,
     Sequenced,
     Typed,
@@ -31,8 +32,8 @@ def index(item: Value, *places: Value) -> Value:
     if is_nothing(item):
         raise FunctionError("index of untyped nil")
     for place in places:
-        item, is_nil = indirect(item)
-        if is_nil:
+        item = indirect(item)
+        if item is None:
             raise FunctionError("index of nil pointer")
         item = _indexed(item, place)
     return item
@@ -46,9 +47,7 @@ def _indexed(item: Value, place: Value) -> Value:
     if isinstance(item, Sequenced):
         number = _place(place, len(item.items))
         if number == len(item.items):
-            raise FunctionError(
-                f"reflect: {'array' if item.type.kind is Kind.ARRAY else 'slice'} index out of range"
-            )
+            raise FunctionError("reflect: slice index out of range")
         return item.items[number]
     if kind_of(item) is Kind.STRING:
         return _byte(to_bytes(plain(item)), place)
@@ -78,12 +77,9 @@ def _place(place: Value, capacity: int) -> int:
 
 
 def prepared(value: Value, wanted: GoType) -> Value:
-    """A value for a parameter or a key; whole numbers are converted, as an index or an argument of
-    `call`."""
+    """Convert a value to the type of a map's keys."""
     if is_nothing(value):
-        if not may_be_nil(wanted):
-            raise FunctionError(f"value is nil; should be of type {wanted.text}")
-        return zero(wanted)
+        raise FunctionError(f"value is nil; should be of type {wanted.text}")
     of = type_of(value)
     if assignable(of, wanted):
         return value
@@ -98,18 +94,13 @@ def slice_(item: Value, *places: Value) -> Value:
     item, places = unheld(item), tuple(Boxed(None) if place is None else place for place in places)
     if is_nothing(item):
         raise FunctionError("slice of untyped nil")
-    item, is_nil = indirect(item)
-    if is_nil:
-        raise FunctionError("slice of nil pointer")
+    item = indirect(item)
     if len(places) > 3:
         raise FunctionError(f"too many slice indexes: {len(places)}")
     if kind_of(item) is Kind.STRING:
         return _sliced_string(item, places)
     if not isinstance(item, Sequenced):
         raise FunctionError(f"can't slice item of type {type_of(item).text}")
-    if item.type.kind is Kind.ARRAY:
-        _bounds(places, len(item.items), len(item.items))
-        raise FunctionError("reflect.Value.Slice: slice of unaddressable array")
     return _sliced(item, places)
 
 
@@ -138,8 +129,8 @@ def _bounds(places: tuple[Value, ...], length: int, capacity: int) -> tuple[int,
 
 
 def length(item: Value) -> int:
-    item, is_nil = indirect(item)
-    if is_nil:
+    item = indirect(item)
+    if item is None:
         raise FunctionError("len of nil pointer")
     if is_nothing(item):
         raise FunctionError("reflect: call of reflect.Value.Type on zero Value")
@@ -152,26 +143,8 @@ def length(item: Value) -> int:
     raise FunctionError(f"len of type {type_of(item).text}")
 
 
-def call(name: str, called: Value, *arguments: Value) -> Value:
-    """Calls a function that is data; `name` is how the template writes it."""
+def call(name: str, called: Value, *_: Value) -> NoReturn:
+    """Fail as Go does, because no data is a function; `name` is how the template writes it."""
     if is_nothing(called):
         raise FunctionError("call of nil")
-    if not isinstance(called, Func):
-        raise FunctionError(f"non-function {name} of type {type_of(called).text}")
-    of = called.type
-    least = len(of.parameters) - of.variadic
-    if of.variadic and len(arguments) < least:
-        raise FunctionError(
-            f"wrong number of args for {name}: got {len(arguments)} want at least {least}"
-        )
-    if not of.variadic and len(arguments) != least:
-        raise FunctionError(f"wrong number of args for {name}: got {len(arguments)} want {least}")
-    return called.call(*(_call_argument(of, place, value) for place, value in enumerate(arguments)))
-
-
-def _call_argument(of: GoType, place: int, value: Value) -> Value:
-    wanted = of.parameters[min(place, len(of.parameters) - 1)]
-    try:
-        return prepared(value, wanted)
-    except FunctionError as error:
-        raise FunctionError(f"arg {place}: {error}") from None
+    raise FunctionError(f"non-function {name} of type {type_of(called).text}")

@@ -18,7 +18,6 @@ class Kind(Enum):
     FLOAT = auto()
     COMPLEX128 = auto()
     STRING = auto()
-    ARRAY = auto()
     SLICE = auto()
     MAP = auto()
     STRUCT = auto()
@@ -30,7 +29,7 @@ class Kind(Enum):
 
 
 INTEGERS = frozenset({Kind.INT, Kind.UINT})
-NILLABLE = frozenset({Kind.SLICE, Kind.MAP, Kind.POINTER, Kind.FUNC, Kind.INTERFACE})
+NILLABLE = frozenset({Kind.SLICE, Kind.MAP, Kind.INTERFACE})
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -47,13 +46,12 @@ class GoType:
     named: bool = False
     elem: GoType | None = None
     key: GoType | None = None
-    length: int = 0
     fields: tuple[tuple[str, GoType], ...] = ()
     methods: Mapping[str, Method] = field(default_factory=dict)
     parameters: tuple[GoType, ...] = ()
     variadic: bool = False
     result: GoType | None = None
-    bits: int = 64  # of a number
+    bits: int = 64  # of an integer
 
     def __eq__(self, other: object) -> bool:
         return self is other or (
@@ -86,49 +84,22 @@ class Method:
 
 BOOL = GoType("bool", Kind.BOOL)
 INT = GoType("int", Kind.INT)
-INT8 = GoType("int8", Kind.INT, bits=8)
-INT16 = GoType("int16", Kind.INT, bits=16)
-INT32 = GoType("int32", Kind.INT, bits=32)
 INT64 = GoType("int64", Kind.INT)
-UINT = GoType("uint", Kind.UINT)
 UINT8 = GoType("uint8", Kind.UINT, bits=8)
 UINT16 = GoType("uint16", Kind.UINT, bits=16)
-UINT32 = GoType("uint32", Kind.UINT, bits=32)
 UINT64 = GoType("uint64", Kind.UINT)
-FLOAT32 = GoType("float32", Kind.FLOAT, bits=32)
 FLOAT64 = GoType("float64", Kind.FLOAT)
 COMPLEX128 = GoType("complex128", Kind.COMPLEX128)
 STRING = GoType("string", Kind.STRING)
 ANY = GoType("interface {}", Kind.INTERFACE)
 VALUE = GoType("reflect.Value", Kind.VALUE)
 
-BASIC = (
-    BOOL,
-    INT,
-    INT8,
-    INT16,
-    INT32,
-    INT64,
-    UINT,
-    UINT8,
-    UINT16,
-    UINT32,
-    UINT64,
-    FLOAT32,
-    FLOAT64,
-    COMPLEX128,
-    STRING,
-)
+BASIC = (BOOL, INT, INT64, UINT8, UINT16, UINT64, FLOAT64, COMPLEX128, STRING)
 
 
 @cache
 def slice_of(elem: GoType) -> GoType:
     return GoType(f"[]{elem.text}", Kind.SLICE, elem=elem)
-
-
-@cache
-def array_of(length: int, elem: GoType) -> GoType:
-    return GoType(f"[{length}]{elem.text}", Kind.ARRAY, elem=elem, length=length)
 
 
 @cache
@@ -162,8 +133,6 @@ def assignable(have: GoType, want: GoType) -> bool:
     """Whether a value of the first type can be passed to a parameter of the second."""
     if have is want or want is ANY or have == want:
         return True
-    if want.kind is Kind.INTERFACE:
-        return want.text == ANY.text
     # Go lets a named type stand for an unnamed one of the same make, and the other way round.
     return (
         have.kind is want.kind

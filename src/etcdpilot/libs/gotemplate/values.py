@@ -3,7 +3,9 @@
 `bool`, `int`, `float`, `complex` and `str` stand for Go's bool, int, float64, complex128 and
 string; values of other types contain their type. Bytes of a Go string that are not UTF-8 become
 surrogate escapes. `None` is the nil that an `interface{}` can hold; `NO_VALUE` is a missing value,
-such as that of a missing key. It is printed differently."""
+such as that of a missing key. It is printed differently.
+
+No template gets arrays, byte slices, float32, nil pointers or functions as data."""
 
 from __future__ import annotations
 
@@ -38,7 +40,7 @@ class Typed:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Sequenced:
-    """A slice or an array. `spare` is what lies between the slice's length and its capacity."""
+    """A slice. `spare` is what lies between the slice's length and its capacity."""
 
     type: GoType
     items: Sequence[Value]
@@ -65,10 +67,10 @@ class Struct:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Pointer:
-    """A pointer; `target` is None when it is nil."""
+    """A pointer, which is never nil."""
 
     type: GoType
-    target: Value = None
+    target: Value
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -139,16 +141,8 @@ def is_nothing(value: Value) -> bool:
 
 
 def is_nil(value: Value) -> bool:
-    """Nothing, nil, or the nil of a slice, a map or a pointer."""
-    match value:
-        case None | NoValue.NO_VALUE:
-            return True
-        case Sequenced(nil=nil) | Mapped(nil=nil):
-            return nil
-        case Pointer(target=target):
-            return target is None
-        case _:
-            return False
+    """Nothing, nil, or the nil of a slice or a map."""
+    return is_nothing(value) or (isinstance(value, Sequenced | Mapped) and value.nil)
 
 
 def plain(value: Value) -> Any:
@@ -177,15 +171,11 @@ def zero(wanted: GoType) -> Value:
             return made(wanted, "")
         case Kind.SLICE:
             return Sequenced(wanted, (), nil=True)
-        case Kind.ARRAY:
-            return Sequenced(wanted, [zero(wanted.elem or kinds.ANY)] * wanted.length)
         case Kind.MAP:
             return Mapped(wanted, nil=True)
         case Kind.STRUCT:
             return Struct(wanted, tuple(zero(of) for _, of in wanted.fields))
-        case Kind.POINTER:
-            return Pointer(wanted)
-        case Kind.INTERFACE | Kind.FUNC:
+        case Kind.INTERFACE:
             return None
         case Kind.VALUE:
             return NO_VALUE
@@ -205,22 +195,13 @@ def truth(value: Value) -> bool:
             return len(items) > 0
         case Mapped(entries=entries):
             return len(entries) > 0
-        case Pointer(target=target):
-            return target is not None
-        case Struct() | Func():
-            return True
         case _:
             return bool(value)
 
 
-def indirect(value: Value) -> tuple[Value, bool]:
-    """The value at the end of a chain of pointers, and whether this is a nil pointer or a nil
-    interface."""
-    while type(value) is Pointer:
-        if value.target is None:
-            return value, True
-        value = value.target
-    return value, value is None
+def indirect(value: Value) -> Value:
+    """Return the target of a pointer, and any other value as it is."""
+    return value.target if type(value) is Pointer else value
 
 
 def same(left: Value, right: Value) -> bool:
@@ -229,22 +210,16 @@ def same(left: Value, right: Value) -> bool:
         return is_nothing(left) and is_nothing(right)
     if type_of(left) != type_of(right):
         return False
-    match left:
-        case Struct(values=values):
-            return all(same(a, b) for a, b in zip(values, right.values, strict=True))
-        case Sequenced(items=items):
-            return all(same(a, b) for a, b in zip(items, right.items, strict=True))
-        case _:
-            return bool(left == right)
+    if isinstance(left, Struct):
+        return all(same(a, b) for a, b in zip(left.values, right.values, strict=True))
+    return bool(left == right)
 
 
 def comparable(of: GoType) -> bool:
     """Whether Go's == is defined on a type."""
     match of.kind:
-        case Kind.SLICE | Kind.MAP | Kind.FUNC:
+        case Kind.SLICE | Kind.MAP:
             return False
-        case Kind.ARRAY:
-            return comparable(of.elem or kinds.ANY)
         case Kind.STRUCT:
             return all(comparable(part) for _, part in of.fields)
         case _:
