@@ -36,7 +36,7 @@ def mutated_pages(chance, samples):
 
 def mutated_records(chance, samples):
     """With right checksums, so that the damage reaches what reads the entries."""
-    records = [(kind, data) for _, kind, _, data in frames.intact_records(samples[0])]
+    records = [(kind, data) for _, kind, data in frames.intact_records(samples[0])]
     at = chance.randrange(len(records))
     records[at] = records[at][0], mutated_bytes(chance, [records[at][1]])
     checksum, parts = 0, []

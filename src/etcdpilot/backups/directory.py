@@ -37,6 +37,7 @@ from etcdpilot.libs.durable_files import rename_durably, sync
 
 DRAFTS = ".drafts"
 STALE_SECONDS = 24 * 3600
+NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW
 NO_HARD_LINKS = {errno.EPERM, errno.ENOTSUP, errno.EOPNOTSUPP, errno.EMLINK, errno.ENOSYS}
 
 
@@ -58,7 +59,7 @@ class DirectoryStore(SnapshotStore):
         return self.root / DRAFTS
 
     async def put(self, name: str, content: bytes) -> None:
-        await asyncio.to_thread(self._put, require_name(name), content)
+        await asyncio.to_thread(self._put, require_name(name), io.BytesIO(content))
 
     async def put_file(self, name: str, path: Path) -> None:
         await asyncio.to_thread(self._put_file, require_name(name), path)
@@ -103,8 +104,8 @@ class DirectoryStore(SnapshotStore):
     def _place(self, name: str) -> Path:
         return self.root / require_name(name)
 
-    def _put(self, name: str, content: bytes) -> None:
-        draft = self._draft(io.BytesIO(content))
+    def _put(self, name: str, content: IO[bytes]) -> None:
+        draft = self._draft(content)
         try:
             self._take_name(name, draft)
         finally:
@@ -114,13 +115,8 @@ class DirectoryStore(SnapshotStore):
         if path.parent == self.root / DRAFTS:
             self._take_name(name, path)
             return
-        with self._failures(f"write {name}"):
-            with path.open("rb") as content:
-                draft = self._draft(content)
-            try:
-                self._take_name(name, draft)
-            finally:
-                draft.unlink(missing_ok=True)
+        with self._failures(f"write {name}"), path.open("rb") as content:
+            self._put(name, content)
 
     def _replace(self, name: str, content: bytes) -> None:
         draft = self._draft(io.BytesIO(content))
@@ -134,7 +130,9 @@ class DirectoryStore(SnapshotStore):
             make_directory(self.root / DRAFTS)
             path = self.root / DRAFTS / secrets.token_hex(8)
             try:
-                _write_new(path, content)
+                # This fails for an existing file or link, which another user could have created.
+                with os.fdopen(os.open(path, NEW_FILE, 0o600), "wb") as file:
+                    shutil.copyfileobj(content, file, CHUNK)
             except OSError:
                 path.unlink(missing_ok=True)
                 raise
@@ -179,7 +177,9 @@ class DirectoryStore(SnapshotStore):
 
 def give_name(draft: Path, path: Path) -> None:
     """Flush a finished file to the disk, and move it to `path`. AlreadyThere if that exists."""
-    _flush_file(draft, 0o600)
+    with open_handle(draft, os.O_RDONLY | os.O_NOFOLLOW) as handle:
+        os.fchmod(handle, 0o600)
+        os.fsync(handle)
     try:
         _link(draft, path)
     except FileExistsError:
@@ -208,14 +208,11 @@ def _sweep(drafts: Path) -> None:
     Follows no link: if other users can write to the directory, they could make root empty any other
     one.
     """
-    folder = os.open(drafts, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
-    try:
+    with open_handle(drafts, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW) as folder:
         for name in os.listdir(folder):
             with suppress(FileNotFoundError):  # its own save has just removed it
                 if time.time() - os.lstat(name, dir_fd=folder).st_mtime > STALE_SECONDS:
                     os.unlink(name, dir_fd=folder)
-    finally:
-        os.close(folder)
 
 
 def _whole_files(root: Path, prefix: str) -> Iterator[StoredFile]:
@@ -250,25 +247,8 @@ def _link(draft: Path, path: Path) -> None:
             raise
         # A file system without hard links: create an empty file first, which only one process can
         # do.
-        os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600))
+        os.close(os.open(path, NEW_FILE, 0o600))
         rename_durably(draft, path)
-
-
-def _write_new(path: Path, content: IO[bytes]) -> None:
-    """Fails if the file exists, even as a link, which another user could have created."""
-    flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
-    with os.fdopen(os.open(path, flags, 0o600), "wb") as file:
-        shutil.copyfileobj(content, file, CHUNK)
-
-
-def _flush_file(path: Path, mode: int | None = None) -> None:
-    descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW)
-    try:
-        if mode is not None:
-            os.fchmod(descriptor, mode)
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def _reason(error: OSError) -> str:

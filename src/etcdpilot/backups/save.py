@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from itertools import count
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from etcdpilot.backups.catalogue import keep_backup, manifest_bytes, manifest_path, v2_path
 from etcdpilot.backups.directory import give_name
@@ -31,6 +32,9 @@ from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.reports.progress import DownloadProgress, report
 from etcdpilot.model.state.generations import Outdatedness
 from etcdpilot.observing.clock import Clock
+
+if TYPE_CHECKING:
+    from etcdpilot.etcd.client import CoreClient
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,9 +139,10 @@ async def _take(
 ) -> tuple[Manifest, Verdict]:
     taken_at, begun = clock.now(), clock.monotonic()
     endpoint = connection.endpoints[member]
-    status = await connection.client().at(endpoint).maintenance.status(timeout=ANSWER_SECONDS)
+    source = connection.client().at(endpoint)
+    status = await source.maintenance.status(timeout=ANSWER_SECONDS)
     # The status was read before, so the snapshot must have at least its revision.
-    verdict = await _fetch_and_prove(connection, member, drafts, status.revision)
+    verdict = await _fetch_and_prove(source, member, drafts, status.revision)
     snapshot = verdict.snapshot
     if not verdict.sound or snapshot is None:
         raise ClusterFailed(
@@ -150,7 +155,7 @@ async def _take(
         member=member,
         revision=snapshot.current_revision,
         hash=snapshot.hash,
-        keys=await _count(connection, member, drafts.plain.path, snapshot.current_revision),
+        keys=await _count(source, drafts.plain.path, snapshot.current_revision),
         size=verdict.size,
         sha256=verdict.sha256,
         taken_at=taken_at,
@@ -164,10 +169,7 @@ async def _take(
 
 
 async def _fetch_and_prove(
-    connection: ClusterConnection,
-    member: str,
-    drafts: Drafts,
-    at_least: int,
+    source: CoreClient, member: str, drafts: Drafts, at_least: int
 ) -> Verdict:
     """Write the snapshot to its draft, and verify and encrypt it meanwhile. Then compare its
     keys with those of the member."""
@@ -179,12 +181,11 @@ async def _fetch_and_prove(
         )
     )
     try:
-        await _stream(connection, member, drafts, arrival)
+        await _stream(source, member, drafts, arrival)
     finally:
         arrival.end()
         await _outlast(proving, encrypting)
         verdict, _ = await asyncio.gather(proving, encrypting)
-    source = connection.client().at(connection.endpoints[member])
     return await compared_with(source, verdict, draft.path, arrival=arrival)
 
 
@@ -198,15 +199,10 @@ async def _outlast(*threads: asyncio.Task[object]) -> None:
         raise
 
 
-async def _stream(
-    connection: ClusterConnection,
-    member: str,
-    drafts: Drafts,
-    arrival: Arrival,
-) -> None:
+async def _stream(source: CoreClient, member: str, drafts: Drafts, arrival: Arrival) -> None:
     """Write the member's snapshot to its draft. The stream checks its SHA-256."""
     draft, is_temporary = drafts.plain, drafts.is_encrypted
-    stream = connection.client().at(connection.endpoints[member]).maintenance.snapshot()
+    stream = source.maintenance.snapshot()
     try:
         async with WriteBehind(draft.descriptor, arrival.came, is_temporary=is_temporary) as file:
             async for chunk in stream:
@@ -219,11 +215,10 @@ async def _stream(
     arrival.end(Trailer(stream.size, bytes.fromhex(stream.file_sha256), checked, checked))
 
 
-async def _count(connection: ClusterConnection, member: str, draft: Path, revision: int) -> int:
+async def _count(source: CoreClient, draft: Path, revision: int) -> int:
     """The number of live keys, from the member, which is faster, or else from the file."""
     try:
-        client = connection.client().at(connection.endpoints[member])
-        answer = await client.kv.range(
+        answer = await source.kv.range(
             b"\0", range_end=b"\0", revision=revision, count_only=True, serializable=True
         )
         return answer.count

@@ -61,12 +61,8 @@ def worth(status: MemberStatus, foremost: int) -> tuple[bool, bool, bool, int]:
 async def statuses_of(connection: ClusterConnection) -> Mapping[str, Known[MemberStatus] | Unknown]:
     async def of(name: str) -> Known[MemberStatus] | Unknown:
         try:
-            status = (
-                connection.client()
-                .at(connection.endpoints[name])
-                .maintenance.status(timeout=ANSWER_SECONDS)
-            )
-            answer = await status
+            member = connection.client().at(connection.endpoints[name])
+            answer = await member.maintenance.status(timeout=ANSWER_SECONDS)
             return note_cluster(connection, name, answer) or Known(answer)
         except ClusterFailed as error:
             return denial(error.why or error.what, connection)

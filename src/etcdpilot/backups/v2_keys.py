@@ -90,7 +90,8 @@ async def stored_v2_export(
     try:
         if isinstance(place, Path):
             name = str(v2_path(place, is_encrypted=is_encrypted))
-            content = await asyncio.to_thread(read_start, Path(name), most + 1)
+            with Path(name).open("rb") as file:
+                content = await asyncio.to_thread(file.read, most + 1)
         else:
             content = await read_all(place, name, most)
     except (NotThere, FileNotFoundError):
@@ -121,8 +122,3 @@ async def with_v2_keys(
     except SpecError as error:
         return replace(verdict, faults=(*verdict.faults, Fault(FaultKind.V2_KEYS, error.what)))
     return replace(verdict, v2_keys=plain.manifest.v2.keys)
-
-
-def read_start(path: Path, size: int) -> bytes:
-    with path.open("rb") as file:
-        return file.read(size)

@@ -33,6 +33,7 @@ from etcdpilot.pki.names import alternative_names, extended_key_usage, key_usage
 
 # A host whose clock is a little behind must accept a certificate that was just issued.
 CLOCK_TOLERANCE = timedelta(minutes=5)
+authority_key_identifier = x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier
 
 
 @dataclass(frozen=True, slots=True)
@@ -197,10 +198,6 @@ def issuer_key_identifier(issuer: x509.Certificate) -> x509.AuthorityKeyIdentifi
     if identifier is None:
         identifier = x509.SubjectKeyIdentifier.from_public_key(issuer.public_key())
     return authority_key_identifier(identifier)
-
-
-def authority_key_identifier(identifier: x509.SubjectKeyIdentifier) -> x509.AuthorityKeyIdentifier:
-    return x509.AuthorityKeyIdentifier(identifier.digest, None, None)
 
 
 def certificate_builder(

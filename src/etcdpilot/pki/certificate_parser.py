@@ -52,6 +52,7 @@ def facts(certificate: x509.Certificate) -> CertificateFacts:
 
 def _facts(certificate: x509.Certificate) -> CertificateFacts:
     names = extension_of(certificate, x509.SubjectAlternativeName)
+    other_names = _names_of(names, x509.RFC822Name, x509.UniformResourceIdentifier)
     constraints = extension_of(certificate, x509.BasicConstraints)
     usage = extension_of(certificate, x509.KeyUsage)
     extended = extension_of(certificate, x509.ExtendedKeyUsage)
@@ -63,9 +64,9 @@ def _facts(certificate: x509.Certificate) -> CertificateFacts:
         subject=distinguished_name(certificate.subject),
         issuer=distinguished_name(certificate.issuer),
         serial=certificate.serial_number,
-        dns_names=tuple(map(printable, names.get_values_for_type(x509.DNSName))) if names else (),
-        ip_addresses=tuple(map(str, names.get_values_for_type(x509.IPAddress))) if names else (),
-        other_names=_other_names(names),
+        dns_names=tuple(map(printable, _names_of(names, x509.DNSName))),
+        ip_addresses=_names_of(names, x509.IPAddress),
+        other_names=tuple(map(printable, other_names)),
         not_before=certificate.not_valid_before_utc,
         not_after=certificate.not_valid_after_utc,
         key_algorithm=algorithm,
@@ -80,7 +81,7 @@ def _facts(certificate: x509.Certificate) -> CertificateFacts:
         authority_key_id=issuer_id.key_identifier.hex()
         if issuer_id and issuer_id.key_identifier
         else None,
-        signature=_signature(certificate, algorithm),
+        signature=_signature(certificate),
     )
 
 
@@ -97,15 +98,10 @@ def request_facts(pem: bytes) -> RequestFacts:
     """SpecError if it is not a request in PEM."""
     try:
         request = x509.load_pem_x509_csr(certificate_request(pem))
-        names = request.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-        hosts = (
-            *names.get_values_for_type(x509.DNSName),
-            *map(str, names.get_values_for_type(x509.IPAddress)),
-        )
-    except x509.ExtensionNotFound:
-        hosts = ()
+        names = extension_of(request, x509.SubjectAlternativeName)
     except ValueError as error:
         raise SpecError("This is not a certificate request in PEM.", why=str(error)) from error
+    hosts = _names_of(names, x509.DNSName, x509.IPAddress)
     algorithm, size = key_type(request.public_key())
     kind = f"ecdsa-p{size}" if algorithm == "ecdsa" else f"{algorithm}-{size}"
     common = next(
@@ -200,16 +196,13 @@ def ca_constraints(certificate: x509.Certificate) -> x509.BasicConstraints | Non
     return constraints if constraints and constraints.ca else None
 
 
-def _other_names(names: x509.SubjectAlternativeName | None) -> tuple[str, ...]:
-    if names is None:
-        return ()
-    mails = names.get_values_for_type(x509.RFC822Name)
-    return tuple(
-        map(printable, (*mails, *names.get_values_for_type(x509.UniformResourceIdentifier)))
-    )
+def _names_of(
+    names: x509.SubjectAlternativeName | None, *kinds: type[x509.GeneralName]
+) -> tuple[str, ...]:
+    return tuple(str(each.value) for kind in kinds for each in names or () if type(each) is kind)
 
 
-def _signature(certificate: x509.Certificate, own_algorithm: str) -> str:
+def _signature(certificate: x509.Certificate) -> str:
     name = certificate.signature_algorithm_oid._name
     return {
         "sha256WithRSAEncryption": "rsa-sha256",

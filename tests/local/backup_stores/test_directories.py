@@ -188,7 +188,7 @@ async def test_a_file_system_without_hard_links_is_good_enough(
     def no_room(*_: object) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
 
-    monkeypatch.setattr(directory, "_write_new", no_room)
+    monkeypatch.setattr(DirectoryStore, "_draft", no_room)
     await store.put_file("prod/b.db", finished)
     assert await read_all(store, "prod/b.db") == b"y"
 

@@ -70,7 +70,7 @@ async def test_a_data_directory_says_if_nothing_has_confirmed_its_values(tmp_pat
     async with readable(BackupInput(member, "data")) as backup:
         assert UNCHECKED_VALUES not in backup.notes
     log = bytearray(sample("wal"))
-    log[next(end for end, kind, _, _ in intact_records(sample("wal")) if kind == ENTRY) - 20] ^= 1
+    log[next(end for end, kind, _ in intact_records(sample("wal")) if kind == ENTRY) - 20] ^= 1
     next(member.glob("wal/*")).write_bytes(log)
     async with readable(BackupInput(member, "data")) as backup:
         assert UNCHECKED_VALUES in backup.notes

@@ -30,22 +30,19 @@ class ChainMirror:
     _waiting: set[str] = field(default_factory=set)  # names of segments
     _left_out: set[str] = field(default_factory=set)  # they will never be copied
     _bases: set[tuple[str, str]] = field(default_factory=set)
-    _must_compare: bool = True
+    must_compare: bool = True
     _head: SegmentHead | None = None
     _problem: str = ""  # with one file, which must not hold up the others
 
     def add(self, head: SegmentHead) -> None:
         """After a jump, another recorder has written some, and may not have copied them."""
         self._waiting.add(head.name)
-        self._must_compare |= self._head is None or head.number != self._head.number + 1
+        self.must_compare |= self._head is None or head.number != self._head.number + 1
         self._head = head
-
-    def compare_again(self) -> None:
-        self._must_compare = True
 
     async def catch_up(self) -> None:
         """Raises an error unless both stores have everything. The next call continues."""
-        if self._must_compare:
+        if self.must_compare:
             await self._compare()
         for name in sorted(self._waiting):
             if not await self._copy(name, self.first, self.second):
@@ -67,7 +64,7 @@ class ChainMirror:
             lacking = {name for name in lacking if name.split("/")[1] in own}
         self._left_out &= lacking
         self._waiting |= lacking - self._left_out
-        self._must_compare, self._problem, self._bases = False, "", set()
+        self.must_compare, self._problem, self._bases = False, "", set()
 
     async def _copy(self, name: str, source: Chains, target: Chains) -> bool:
         """Return False if the source lacks it. With encryption, no plain one is copied."""

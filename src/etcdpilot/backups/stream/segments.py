@@ -53,7 +53,7 @@ class ChainBase:
     revision: int
     size: int
     etcd: str
-    users: str  # see `following.users_digest`
+    users: str  # see `change_feed.users_digest`
     recipients: str  # see `protection.recipients_digest`
     needs_from: int  # the first segment that can have later revisions
     named_from: int  # the first segment with this base
@@ -75,7 +75,7 @@ class SegmentHead:
     users: str = ""
     hashes: tuple[KeysHash, ...] = ()  # from etcd, for revisions up to `last`
     open_leases: int = 0  # whose TTLs a later segment will bring
-    shape: int = 0  # of the revision `last`: see `following.shape_of`
+    shape: int = 0  # of the revision `last`: see `change_feed.shape_of`
     bytes_since_base: int = 0
     body_sha256: str = ""
     format: int = SEGMENT_FORMAT

@@ -60,13 +60,15 @@ def in_cfssls_words(command: Command) -> Command:
     return wrapped
 
 
-def text_option(name: str, words: str) -> Callable[[Command], Command]:
-    return click.option(f"-{name}", f"--{name}", name.replace("-", "_"), default="", help=words)
+def go_option(name: str, words: str = "", **settings: Any) -> Callable[[Command], Command]:
+    """Declare an option with one dash or two. Unless `settings` differ, it takes a text."""
+    settings.setdefault("default", False if settings.get("is_flag") else "")
+    return click.option(f"-{name}", f"--{name}", help=words, **settings)
 
 
 CA = together(
-    text_option("ca", "CA certificate."),
-    text_option("ca-key", "Key of the CA."),
+    go_option("ca", "CA certificate."),
+    go_option("ca-key", "Key of the CA."),
     click.option(
         "--passphrase-file",
         type=click.Path(),
@@ -75,38 +77,21 @@ CA = together(
     ),
 )
 POLICY = together(
-    text_option("config", "Signing configuration."),
-    text_option("profile", "Profile in the signing configuration."),
+    go_option("config", "Signing configuration."),
+    go_option("profile", "Profile in the signing configuration."),
 )
-HOSTNAME = text_option("hostname", "Hosts, separated by commas, instead of those in the request.")
-BARE = click.option(
-    "-bare",
-    "--bare",
+HOSTNAME = go_option("hostname", "Hosts, separated by commas, instead of those in the request.")
+BARE = go_option(
     "bare",
+    "Write files whose names begin with NAME, instead of printing their contents.",
     metavar="NAME",
-    default="",
-    help="Write files whose names begin with NAME, instead of printing their contents.",
 )
-LOGLEVEL = click.option(
-    "-loglevel", "--loglevel", "loglevel", type=int, default=1, hidden=True, expose_value=False
-)
+LOGLEVEL = go_option("loglevel", default=1, hidden=True, expose_value=False)
 
 
 @click.command()
-@click.option(
-    "-initca",
-    "--initca",
-    "initca",
-    is_flag=True,
-    help="Create a new CA. With -ca-key, it uses an existing key.",
-)
-@click.option(
-    "-renewca",
-    "--renewca",
-    "renewca",
-    is_flag=True,
-    help="Renew the CA certificate with the same lifetime.",
-)
+@go_option("initca", "Create a new CA. With -ca-key, it uses an existing key.", is_flag=True)
+@go_option("renewca", "Renew the CA certificate with the same lifetime.", is_flag=True)
 @together(CA, POLICY, HOSTNAME, BARE, LOGLEVEL)
 @click.argument("request", default="")
 @in_cfssls_words
@@ -149,7 +134,7 @@ def gencert(
 
 @click.command()
 @together(CA, POLICY, HOSTNAME, BARE, LOGLEVEL)
-@text_option("csr", "File with the request.")
+@go_option("csr", "File with the request.")
 @click.argument("request", default="")
 @click.argument("subject", default="")
 @in_cfssls_words
@@ -179,7 +164,7 @@ def sign(
 
 @click.command()
 @together(
-    text_option("cert", "A certificate."), text_option("ca", "Certificate of the signer."), POLICY
+    go_option("cert", "A certificate."), go_option("ca", "Certificate of the signer."), POLICY
 )
 @click.argument("file", default="")
 @in_cfssls_words
@@ -196,11 +181,11 @@ def info(cert: str, ca: str, config: str, profile: str, file: str) -> None:
 
 @click.command()
 @together(
-    text_option("cert", "Certificate."),
-    text_option("key", "Key of the certificate."),
-    text_option("ca-bundle", "Trusted root certificates."),
-    text_option("int-bundle", "Intermediate certificates."),
-    click.option("-flavor", "--flavor", "flavor", default="", hidden=True, expose_value=False),
+    go_option("cert", "Certificate."),
+    go_option("key", "Key of the certificate."),
+    go_option("ca-bundle", "Trusted root certificates."),
+    go_option("int-bundle", "Intermediate certificates."),
+    go_option("flavor", hidden=True, expose_value=False),
     BARE,
     LOGLEVEL,
 )
@@ -308,11 +293,9 @@ def like_cfssl(name: str) -> Iterator[None]:
 def read_passphrase(name: str) -> bytes | None:
     """From a file, $ETCDPILOT_CA_PASSPHRASE or $ETCDPILOT_PASSPHRASE, never from the command line,
     which every user of the machine can read."""
-    from etcdpilot.files.user_files import read_secret
-
     if name:
         with like_cfssl("the file of --passphrase-file"):
-            return read_secret(name)
+            return user_files.read_secret(name)
     return (
         os.environb.get(b"ETCDPILOT_CA_PASSPHRASE")
         or os.environb.get(b"ETCDPILOT_PASSPHRASE")

@@ -31,7 +31,7 @@ from etcdpilot.features.cfssl.x509_layout import CfsslSigner, request_pem, self_
 from etcdpilot.libs.pem import certificate_request
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import name_text
-from etcdpilot.pki.certificate_parser import extension_of, pem
+from etcdpilot.pki.certificate_parser import ca_constraints, extension_of, pem
 from etcdpilot.pki.keys import PrivateKey, load_key, public_key_digest, traditional_key_pem
 from etcdpilot.pki.names import distinguished_name
 
@@ -67,7 +67,7 @@ def init_authority(
     """`gencert -initca`: a CA certificate, its request and its key. With `key_pem` the old key
     signs again."""
     request = read_request(request_text)
-    if not request.has_subject:
+    if not request.subject:
         raise CfsslError(
             REQUEST, "missing subject information", why="A CA needs a CN, or one of names."
         )
@@ -87,8 +87,8 @@ def renew_authority(
     """`gencert -renewca`: the same name and key for as long again."""
     signer = load_signer(certificate_pem, key_pem, passphrase=passphrase)
     old = signer.certificate
-    limits = _constraints(old)
-    if not limits.ca:
+    limits = ca_constraints(old)
+    if limits is None:
         raise CfsslError(CA_MISMATCH, "the certificate to renew is not a CA's")
     lifetime = old.not_valid_after_utc - old.not_valid_before_utc
     return Output(pem(self_signed(old.subject, signer.key, now, lifetime, limits.path_length)))
@@ -147,13 +147,6 @@ def load_private_key(text: bytes, passphrase: bytes | None, source: str) -> Priv
         ) from None
 
 
-def _constraints(certificate: x509.Certificate) -> x509.BasicConstraints:
-    try:
-        return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value
-    except x509.ExtensionNotFound:
-        return x509.BasicConstraints(ca=False, path_length=None)
-
-
 def load_request(text: bytes) -> x509.CertificateSigningRequest:
     try:
         request = x509.load_pem_x509_csr(certificate_request(text))
@@ -190,7 +183,7 @@ def advise_on_leaf(
         warnings.append(
             "the certificate contains no hosts, so clients reject it as a server certificate"
         )
-    if not _constraints(issuer).ca:
+    if not ca_constraints(issuer):
         name = name_text(distinguished_name(issuer.subject))
         warnings.append(f"{name} is not a CA, so its certificates are rejected")
     return tuple(warnings)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 
@@ -136,21 +136,14 @@ def _profile(name: str, section: JsonObject) -> SigningProfile:
     )
 
 
-def _notes(name: str, section: JsonObject, usages: tuple[str, ...]) -> list[str]:
+def _notes(name: str, section: JsonObject, usages: tuple[str, ...]) -> Iterator[str]:
     unknown = [
         word for word in usages if word not in {*KEY_USAGES, *EXTENDED_USAGES, *SAME_EXTENDED_USAGE}
     ]
-    notes = (
-        [f"unknown usages in the profile {name!r} are ignored: {', '.join(unknown)}"]
-        if unknown
-        else []
-    )
-    passed = [key for key in NOT_SUPPORTED if section.values.get(key)]
-    return notes + (
-        [f"unsupported settings in the profile {name!r} are ignored: {', '.join(passed)}"]
-        if passed
-        else []
-    )
+    if unknown:
+        yield f"unknown usages in the profile {name!r} are ignored: {', '.join(unknown)}"
+    if passed := [key for key in NOT_SUPPORTED if section.values.get(key)]:
+        yield f"unsupported settings in the profile {name!r} are ignored: {', '.join(passed)}"
 
 
 def _moment(section: JsonObject, key: str) -> datetime | None:

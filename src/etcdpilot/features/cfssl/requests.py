@@ -56,10 +56,6 @@ class CfsslRequest:
     expiry: timedelta | None
     path_length: int | None
 
-    @property
-    def has_subject(self) -> bool:
-        return len(list(self.subject)) > 0
-
 
 def read_request(text: bytes | str, hostname: str = "") -> CfsslRequest:
     """Read the JSON; `hostname` (separated by commas) takes the place of its hosts. CfsslError says

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
@@ -66,29 +65,21 @@ def signed_leaf(
     return builder.sign(signer.key, signing_hash(signer.key))
 
 
-Extensions = list[tuple[x509.ExtensionType, bool]]
-
-
 def _extensions(
     signer: CfsslSigner, names: list[x509.GeneralName], public_key: object
-) -> Extensions:
-    """With whether each is critical: what every leaf of the signer carries, then the leaf's own."""
-    own: Extensions = [(x509.SubjectKeyIdentifier.from_public_key(public_key), False)]  # type: ignore[arg-type]
-    if names and not signer.profile.is_ca:
-        own.append((x509.SubjectAlternativeName(names), False))
-    return _shared_extensions(signer.certificate, signer.profile) + own
-
-
-@functools.lru_cache(maxsize=8)
-def _shared_extensions(issuer: x509.Certificate, profile: SigningProfile) -> Extensions:
+) -> list[tuple[x509.ExtensionType, bool]]:
+    """List the extensions of a leaf, each with whether it is critical."""
+    profile = signer.profile
     length = profile.path_length if profile.is_ca else None
     found: list[tuple[x509.ExtensionType | None, bool]] = [
         (key_usage(profile.key_usages) if profile.key_usages else None, True),
         (extended_key_usage(profile.extended_usages) if profile.extended_usages else None, False),
         (x509.BasicConstraints(ca=profile.is_ca, path_length=length), True),
-        (issuer_key_identifier(issuer), False),
+        (issuer_key_identifier(signer.certificate), False),
         (_information_access(profile), False),
         (_revocation_list(profile), False),
+        (x509.SubjectKeyIdentifier.from_public_key(public_key), False),  # type: ignore[arg-type]
+        (x509.SubjectAlternativeName(names) if names and not profile.is_ca else None, False),
     ]
     return [(extension, critical) for extension, critical in found if extension is not None]
 

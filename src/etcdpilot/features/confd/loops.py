@@ -46,9 +46,6 @@ class Confd:
         """Every resource one time; whether all went well. Raises EtcdpilotError when etcd cannot be
         read."""
         found = find_resources(self.settings, self.log)
-        return await self._all(found) and not found.failed
-
-    async def _all(self, found: FoundResources) -> bool:
         paths = [path for resource in found.resources for path in resource.paths]
         state = await self.source.state(paths)
         self.failures.clear()
@@ -56,7 +53,7 @@ class Confd:
             processor = self.processor(resource)
             if await processor.process(below(resource, state.entries)) in _WRONG:
                 self.failures.append(processor.reason)
-        return not self.failures
+        return not self.failures and not found.failed
 
     async def at_intervals(self) -> None:
         """Never returns. What failed is tried again before the interval is over, unless

@@ -173,7 +173,7 @@ def this_machine() -> TemplateEnvironment:
         addresses=_addresses,
         services=_services,
         hostname=socket.gethostname,
-        interface_addresses=_interface_addresses,
+        interface_addresses=lambda name: [*_ipv4_of(name), *_ipv6_of(name)],
     )
 
 
@@ -195,11 +195,6 @@ def _services(service: str, protocol: str, name: str) -> Sequence[SrvAnswer]:
     except (dns.exception.DNSException, OSError):
         return ()
     return [SrvAnswer(str(one.target), one.port, one.priority, one.weight) for one in answers]
-
-
-def _interface_addresses(name: str) -> Sequence[str]:
-    """IPv4 of an interface by the kernel's own question; IPv6 from its list."""
-    return [*_ipv4_of(name), *_ipv6_of(name)]
 
 
 def _ipv4_of(name: str) -> list[str]:

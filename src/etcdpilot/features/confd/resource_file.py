@@ -23,17 +23,12 @@ _LARGEST_ID = 2**32 - 2
 def read_resource(text: str, file: str, *, prefix: str = "", compat: bool = False) -> Resource:
     """`prefix` is that of the program: it takes the place of the resource's own. Raises SpecError
     with all problems."""
-    reading = _TemplateTable(_table(text, file), file)
+    table = parse_toml(text, file, CONFD_TOML).get("template")
+    reading = _TemplateTable(table if isinstance(table, dict) else {}, file)
     resource = _resource(reading, prefix, compat)
     if reading.problems:
         raise SpecError(f"{file} cannot be used.", problems=tuple(reading.problems))
     return resource
-
-
-def _table(text: str, file: str) -> Mapping[str, Any]:
-    document = parse_toml(text, file, CONFD_TOML)
-    table = document.get("template", {})
-    return table if isinstance(table, dict) else {}
 
 
 def _resource(reading: _TemplateTable, prefix: str, compat: bool) -> Resource:

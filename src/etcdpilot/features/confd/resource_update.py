@@ -19,10 +19,12 @@ from etcdpilot.features.confd.templates.world import TemplateEnvironment
 from etcdpilot.features.confd.values import ConfdSettings, Resource
 from etcdpilot.files.permissions import SAFE, find_weakness
 from etcdpilot.files.user_files import read_bytes
-from etcdpilot.libs.gotemplate import Limits, Template
+from etcdpilot.libs.gotemplate import Limits
+from etcdpilot.libs.gotemplate.builtins import BUILTINS
 from etcdpilot.libs.gotemplate.errors import FunctionError, ParseError, TemplateError
 from etcdpilot.libs.gotemplate.executor import execute
 from etcdpilot.libs.gotemplate.functions import function
+from etcdpilot.libs.gotemplate.parser import Parsed, parse
 from etcdpilot.libs.gotemplate.string_literals import quote
 from etcdpilot.libs.gotemplate.values import Func, Value
 from etcdpilot.libs.saved_text import NotText, decoded
@@ -229,35 +231,28 @@ class Processor:
 # A confd template: read once, rendered for every state of its keys.
 
 
-def _include(name: str, data: Value) -> str:
-    raise FunctionError("include is known only while rendering")
-
-
-_INCLUDE = function("string, any -> string", _include)
-
-
 @dataclass(frozen=True, slots=True)
 class ConfdTemplate:
-    template: Template
+    parsed: Parsed
 
     @classmethod
     def parse(cls, name: str, text: str) -> ConfdTemplate:
         """`name` is the file's own name, as confd's messages have it. Raises ParseError."""
-        known = {**confd_functions(KeyTree({}), TemplateEnvironment()), "include": _INCLUDE}
-        return cls(Template.parse(name, text, known))
+        known = {*BUILTINS, *confd_functions(KeyTree({}), TemplateEnvironment()), "include"}
+        return cls(parse(name, text, known))
 
     def render(
         self, tree: KeyTree, world: TemplateEnvironment, limits: Limits | None = None
     ) -> str:
         """Raises ExecutionError; a template that ends in an error has written nothing."""
         limits = limits or Limits()
-        known = {**self.template.functions, **confd_functions(tree, world)}
+        known = {**BUILTINS, **confd_functions(tree, world)}
         known["include"] = self._include(known, limits)
-        return execute(self.template.parsed, None, known, limits)
+        return execute(self.parsed, None, known, limits)
 
     def _include(self, known: dict[str, Func], limits: Limits) -> Func:
         """The fork's `include "name" data`: a defined template as text, for a pipeline."""
-        parsed = self.template.parsed
+        parsed = self.parsed
 
         def include(name: str, data: Value) -> str:
             nodes = parsed.definitions.get(name)

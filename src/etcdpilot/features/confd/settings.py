@@ -43,7 +43,6 @@ _OF_OTHER_BACKENDS = frozenset(
         "secret-credentials",
     ]
 )
-_LISTS = {"node": "nodes", "file": "files"}
 _ENVIRONMENT = {
     "CONFD_CLIENT_CERT": "client_cert",
     "CONFD_CLIENT_KEY": "client_key",
@@ -131,11 +130,11 @@ def _set(given: dict[str, Any], name: str, value: str | None, waiting: list[str]
         if not waiting:
             raise UsageError(f"flag needs an argument: -{name}\n{USAGE}")
         value = waiting.pop(0)
-    if name in _LISTS:
-        given[_LISTS[name]] = (*given.get(_LISTS[name], ()), value)
+    if name == "node":
+        given["nodes"] = (*given.get("nodes", ()), value)
     elif name == "interval":
         given["interval"] = _whole_number(name, value)
-    elif name in _MEANINGS:
+    elif name in _MEANINGS and name != "file":
         given[setting] = value
 
 
@@ -171,7 +170,6 @@ def read_settings(
     values: dict[str, Any] = {name: value for layer in layers for name, value in layer.items()}
     for name in ("confdir", *_ENVIRONMENT.values()):
         require_path(values.get(name, ""), name)
-    values.pop("files", None)
     values["compat"] = compat
     if "log_level" in values:  # as logrus reads it
         level = values["log_level"].lower()

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from etcdpilot.features.confd.values import Resource
+from etcdpilot.files.file_locks import open_handle
 from etcdpilot.libs.durable_files import rename_durably, sync
 
 _MADE_WITH = 0o644
@@ -48,11 +49,8 @@ class Staged:
     def install(self) -> bool:
         """Renames it over the destination; False when that is a mount of its own and was written in
         place instead."""
-        handle = os.open(self.path, os.O_RDONLY | os.O_NOFOLLOW)
-        try:
+        with open_handle(self.path, os.O_RDONLY | os.O_NOFOLLOW) as handle:
             os.fchown(handle, *self.owner)
-        finally:
-            os.close(handle)
         try:
             rename_durably(self.path, self.dest)
         except OSError as error:

@@ -138,8 +138,17 @@ class StateMachine:
                 self._alarm(request)
             case _ if kind in AUTH_CHANGES:
                 self._change_auth(kind, request, header)
-            case _:
-                self._change_cluster(kind, request)
+            case "conf_change":
+                self.members.change(request)
+            case "cluster_version":
+                self.members.set_version(request.name)
+            case "member_attributes":
+                self.members.set_attributes(request)
+            case "downgrade":
+                self.members.set_downgrade(request)
+            case "v2" if request.method in V2_WRITES:
+                self.v2_writes += not request.path.startswith(b"/0/")
+                self.members.put_v2(request.path, request.value)
 
     @property
     def _first_revision(self) -> int:
@@ -155,20 +164,6 @@ class StateMachine:
             self.compacted = revision
             meta = self.buckets.setdefault(META, {})
             meta[SCHEDULED] = meta[FINISHED] = record_name(revision, 0)
-
-    def _change_cluster(self, kind: str, request: Parsed) -> None:
-        match kind:
-            case "conf_change":
-                self.members.change(request)
-            case "cluster_version":
-                self.members.set_version(request.name)
-            case "member_attributes":
-                self.members.set_attributes(request)
-            case "downgrade":
-                self.members.set_downgrade(request)
-            case "v2" if request.method in V2_WRITES:
-                self.v2_writes += not request.path.startswith(b"/0/")
-                self.members.put_v2(request.path, request.value)
 
     def _change_auth(self, kind: str, request: Parsed, header: Parsed) -> None:
         is_admin = self.auth.is_admin(header)

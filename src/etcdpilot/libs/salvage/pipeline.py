@@ -71,7 +71,8 @@ def salvage(
                     report = work.finish(out, uncommitted)
                     report = work.audited(report, out, base, uncommitted)
                     if on_key:
-                        work.list_keys(on_key)
+                        for key, is_certain in work.live_keys():
+                            on_key(key, is_certain)
                     return report
         raise AssertionError("a repair that is not hurried is final")
     except sqlite3.OperationalError as error:
@@ -149,7 +150,7 @@ class SalvageWork:
         if not history.last and not state.has_root:
             raise Unsalvageable(self._nothing_found())
         is_repaired &= ending.has_caught_up
-        counts = Counter(is_certain for _, is_certain in self._keys())
+        counts = Counter(is_certain for _, is_certain in self.live_keys())
         tables, notes = finished_tables(history, state, of_base)
         write_snapshot(
             out,
@@ -214,10 +215,6 @@ class SalvageWork:
             is_consistent=False,
             are_values_checked=False,
         )
-
-    def list_keys(self, on_key: KeyListener) -> None:
-        for key, is_certain in self._keys():
-            on_key(key, is_certain)
 
     def _prefer_received(self) -> None:
         """When etcd starts, it replaces its database with a newer one that the leader has sent.
@@ -401,7 +398,7 @@ class SalvageWork:
         if wants_later and self._history.last > state.revision:
             state.gaps, state.is_open = gaps, True
 
-    def _keys(self) -> Iterator[tuple[bytes, bool]]:
+    def live_keys(self) -> Iterator[tuple[bytes, bool]]:
         """Yield each live key, and whether it is certain."""
         state = self._state
         certainty = Certainty(state.gaps, state.finished, state.guesses)

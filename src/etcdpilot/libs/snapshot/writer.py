@@ -68,7 +68,7 @@ class PageWriter:
 
     def write_database(self, buckets: Mapping[bytes, Iterable[Item]]) -> None:
         self._file.seek(2 * PAGE_SIZE)
-        freelist = self._append(page_of(self._pages, FREELIST, [], (), 0, PAGE_SIZE))
+        freelist = self._append(page_of(self._pages, FREELIST, [], (), 0))
         roots = [(name, BUCKET.pack(self._tree(buckets[name]), 0)) for name in sorted(buckets)]
         root = self._tree(roots, BUCKET_FLAG)
         self._file.seek(0)
@@ -94,14 +94,11 @@ class PageWriter:
                 raise ValueError(f"the key {key!r} does not sort after {previous!r}")
             needed, free = LEAF_ELEMENT.size + len(key) + len(value), -used % PAGE_SIZE
             if needed > free and 8 * free <= used + free:
-                yield leaf[0][0], self._append(leaf_page(self._pages, leaf, PAGE_SIZE, flags))
+                yield leaf[0][0], self._append(leaf_page(self._pages, leaf, flags))
                 leaf, used = [], PAGE.size
             leaf.append(item)
             used, previous = used + needed, key
-        yield (
-            leaf[0][0] if leaf else b"",
-            self._append(leaf_page(self._pages, leaf, PAGE_SIZE, flags)),
-        )
+        yield (leaf[0][0] if leaf else b"", self._append(leaf_page(self._pages, leaf, flags)))
 
     def _branches(self, children: Iterable[Child]) -> Iterator[Child]:
         """Each gets at least two children. With one, etcd starts, but panics in a compaction."""
@@ -120,12 +117,12 @@ class PageWriter:
         return number
 
 
-def leaf_page(number: int, items: list[Item], page_size: int, flags: int = 0) -> bytes:
+def leaf_page(number: int, items: list[Item], flags: int) -> bytes:
     elements, position = [], LEAF_ELEMENT.size * len(items)
     for key, value in items:
         elements.append(LEAF_ELEMENT.pack(flags, position, len(key), len(value)))
         position += len(key) + len(value) - LEAF_ELEMENT.size
-    return page_of(number, LEAF, elements, chain.from_iterable(items), position, page_size)
+    return page_of(number, LEAF, elements, chain.from_iterable(items), position)
 
 
 def branch_page(number: int, children: list[Child]) -> bytes:
@@ -133,16 +130,16 @@ def branch_page(number: int, children: list[Child]) -> bytes:
     for key, child in children:
         elements.append(BRANCH_ELEMENT.pack(position, len(key), child))
         position += len(key) - BRANCH_ELEMENT.size
-    return page_of(number, BRANCH, elements, (key for key, _ in children), position, PAGE_SIZE)
+    return page_of(number, BRANCH, elements, (key for key, _ in children), position)
 
 
 def page_of(
-    number: int, kind: int, elements: list[bytes], texts: Iterable[bytes], length: int, size: int
+    number: int, kind: int, elements: list[bytes], texts: Iterable[bytes], length: int
 ) -> bytes:
     """`length` is that of the texts."""
     used = PAGE.size + LEAF_ELEMENT.size * len(elements) + length
-    header = PAGE.pack(number, kind, len(elements), (used - 1) // size)
-    return b"".join((header, *elements, *texts, bytes(-used % size)))
+    header = PAGE.pack(number, kind, len(elements), (used - 1) // PAGE_SIZE)
+    return b"".join((header, *elements, *texts, bytes(-used % PAGE_SIZE)))
 
 
 def meta_page(number: int, meta: Meta) -> bytes:

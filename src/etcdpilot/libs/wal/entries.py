@@ -48,11 +48,10 @@ class RaftEntry(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class WalFault:
-    """`text` follows the name of the file. `after`: the index of the last entry before it."""
+    """`text` follows the name of the file."""
 
     file: str
     text: str
-    after: int
 
 
 class WalEntries:
@@ -149,7 +148,7 @@ class WalEntries:
 
     def _read_records(self, place: int, content: bytes, at: int, checksum: int) -> int:
         """Returns the end of the last intact one."""
-        for end, kind, _, data in intact_records(content, at, checksum):
+        for end, kind, data in intact_records(content, at, checksum):
             if kind == ENTRY:
                 offset = at + 8 + int.from_bytes(content[at : at + 7], "little") - len(data)
                 self._add_entry(data, place << OFFSET_BITS | offset)
@@ -193,7 +192,7 @@ class WalEntries:
             del each[kept:]
 
     def _damaged(self, file: str, text: str) -> None:
-        self.faults.append(WalFault(file, text, self.last))
+        self.faults.append(WalFault(file, text))
         if not self._is_after_damage:
             self._committed_before = self.committed
         self._is_after_damage, self.is_end_certain = True, False
@@ -229,7 +228,7 @@ def next_intact(content: bytes, damaged: int) -> tuple[int, int] | None:
         for end, record in candidates:
             checksum = number(record, 2) & 0xFFFF_FFFF
             following = next(intact_records(content, end, checksum), None)
-            if following and following[3]:
+            if following and following[2]:
                 return end, checksum
     return None
 

@@ -37,8 +37,8 @@ def records(head: bytes, at: int = 0) -> Iterator[tuple[int, bytes]]:
 
 def intact_records(
     content: bytes, at: int = 0, checksum: int = 0
-) -> Iterator[tuple[int, int, int, bytes]]:
-    """End, type, checksum and data of each record from the offset `at` to the first one whose
+) -> Iterator[tuple[int, int, bytes]]:
+    """End, type and data of each record from the offset `at` to the first one whose
     checksum is wrong. `checksum` is that of the record before."""
     for end, record in records(content, at):
         fields = numbers_and_texts(record)
@@ -48,7 +48,7 @@ def intact_records(
         if written >> 32 or (kind != CHECKSUM and extend(checksum, data) != written):
             return
         checksum = written
-        yield end, kind, checksum, data
+        yield end, kind, data
 
 
 def records_after(content: bytes, damaged: int) -> Iterator[tuple[int, bytes]]:

@@ -30,9 +30,7 @@ class WalSummary:
     unbroken_from: int = 0  # no entry is missing between this one and the last
     position: tuple[int, int] = (0, 0)
     term: int = 0
-    vote: int = 0
     committed: int = 0
-    checksum: int = 0
     end: int = 0
     snapshots: list[tuple[int, int]] = field(default_factory=list)  # term, index
     changes: list[tuple[int, bytes]] = field(default_factory=list)  # index, raft's ConfChange
@@ -41,8 +39,8 @@ class WalSummary:
 
 def read_log(content: bytes, wanted: Container[int] = ()) -> WalSummary:
     log = WalSummary()
-    for end, kind, checksum, data in intact_records(content):
-        log.end, log.checksum = end, checksum
+    for end, kind, data in intact_records(content):
+        log.end = end
         if kind == ENTRY:
             index = number(data, 3)
             if not log.unbroken_from <= index <= log.last_entry + 1 or not log.last_entry:
@@ -60,5 +58,5 @@ def read_log(content: bytes, wanted: Container[int] = ()) -> WalSummary:
             log.snapshots.append((number(data, 2), number(data, 1)))
             log.position = max(log.position, log.snapshots[-1])
         elif kind == STATE:
-            log.term, log.vote, log.committed = number(data, 1), number(data, 2), number(data, 3)
+            log.term, log.committed = number(data, 1), number(data, 3)
     return log

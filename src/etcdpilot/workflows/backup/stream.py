@@ -181,7 +181,7 @@ async def keep_copying(mirror: ChainMirror, notes: StreamNotes, pace: Pace) -> N
         await asyncio.sleep(pace.segment)
         if monotonic() - compared_at > pace.audit:
             compared_at = monotonic()
-            mirror.compare_again()
+            mirror.must_compare = True
         try:
             await mirror.catch_up()
             notes.copied(None)

@@ -20,7 +20,6 @@ from etcdpilot.libs.gotemplate.values import (
     Value,
     anything,
     joined,
-    same,
     sorted_keys,
     string_map,
     strings,
@@ -106,10 +105,6 @@ def _ternary(yes: Value, no: Value, condition: bool) -> Value:
     return yes if condition else no
 
 
-def _contains_key(of: Mapped, key: str) -> bool:
-    return any(same(key, known) for known in of.entries)
-
-
 FORK: Mapping[str, Func] = functions(
     {
         "default": ("any, ...any -> any", _default),
@@ -140,7 +135,7 @@ FORK: Mapping[str, Func] = functions(
         ),
         "dict": ("...any -> map[string]any", _dict),
         "list": ("...any -> []any", lambda *items: anything(items)),
-        "hasKey": ("map[string]any, string -> bool", _contains_key),
+        "hasKey": ("map[string]any, string -> bool", lambda of, key: key in of.entries),
         "keys": ("map[string]any -> []string", lambda of: strings(sorted_keys(of))),
         "values": ("map[string]any -> []any", lambda of: anything(_entries(of))),
         "append": ("any, any -> []any", _append),

@@ -4,8 +4,7 @@ included."""
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator, Mapping
-from typing import Protocol
+from collections.abc import Iterator, Mapping
 
 from etcdpilot.features.confd.templates.globs import glob
 from etcdpilot.features.confd.templates.paths import base, clean, dir_
@@ -55,13 +54,7 @@ class KeyTree:
         )
 
 
-class HasItems(Protocol):
-    """What a snapshot of etcd looks like from here."""
-
-    def items(self) -> Iterable[tuple[bytes, bytes]]: ...
-
-
-def tree_of(entries: HasItems, prefix: str) -> KeyTree:
+def tree_of(entries: Mapping[bytes, bytes], prefix: str) -> KeyTree:
     """Keys and values as etcd holds them, the keys without the prefix and with a leading slash."""
     cut = len(prefix) if prefix != "/" else 0
     return KeyTree(
