@@ -111,7 +111,7 @@ SAMPLES = {
         "etcd.yaml",
         f"{POD}        command:\n        - /bin/sh\n        - -ec\n        - |\n"
         f"          NAME=$(hostname)\n          exec etcd \\\n            {FLAGS}\n"
-        "        volumeMounts: [{name: data, mountPath: /var/lib/etcd}]\n",
+        "        volumeMounts: [{name: data, mountPath: /data}]\n",
     ),
     "a pod with only arguments": ("etcd.yaml", f"{POD}        args: [--heartbeat-intervl=100]\n"),
     "a pod with only variables": (

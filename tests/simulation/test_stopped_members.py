@@ -4,13 +4,14 @@ import json
 
 import pytest
 
-from tests.extent import only_long
+from tests.extent import QUICK, long_case, only_long
 from tests.simulation.actions import edit, fault
 from tests.simulation.health import why_unhealthy
 from tests.simulation.sharing import edit_keys
 from tests.simulation.story_steps import must
 from tests.simulation.terminal import KILLED
 
+pytestmark = pytest.mark.skipif(QUICK, reason="not among the quick tests")
 START = "etcdpilot member start etcd-0"
 PLATFORMS = pytest.mark.parametrize("in_pods", [False, True], ids=["hosts", "pods"])
 
@@ -76,11 +77,12 @@ def test_what_needs_the_member_is_refused(begin):
 
 
 @pytest.mark.parametrize("members", [1, 2])
+@only_long
 def test_a_small_cluster_needs_every_member(begin, members):
     assert "the quorum needs it" in must(begin(members=members), "member stop etcd-0", 3)
 
 
-@pytest.mark.parametrize("failure", ["lose", "wipe", "stop"])
+@pytest.mark.parametrize("failure", ["lose", long_case("wipe"), long_case("stop")])
 def test_without_a_quorum_starting_it_is_the_first_advice(begin, failure):
     user = stopped(begin())
     fault(user, failure, 1)
@@ -89,6 +91,7 @@ def test_without_a_quorum_starting_it_is_the_first_advice(begin, failure):
     assert runs(user) and user.world.leader
 
 
+@only_long
 def test_other_members_are_still_repaired_stopped_and_started(begin):
     user = stopped(begin(members=5))
     fault(user, "stop", 1)
@@ -99,6 +102,7 @@ def test_other_members_are_still_repaired_stopped_and_started(begin):
     assert not runs(user)
 
 
+@only_long
 def test_repair_does_not_replace_it_while_its_data_is_away(begin):
     user = stopped(begin())
     fault(user, "wipe", 0)
@@ -136,6 +140,7 @@ def test_both_commands_are_finished_after_a_kill_at_any_moment(begin, in_pods):
     pytest.fail("The commands have more moments than expected.")
 
 
+@only_long
 def test_a_colleague_with_the_shared_state_leaves_it_alone(begin):
     user = begin()
     edit_keys(user, 0)

@@ -17,7 +17,6 @@ from etcdpilot.console.options import yes_i_mean
 from etcdpilot.model.advice import Command
 
 if TYPE_CHECKING:
-    from etcdpilot.model.plans.plans import Plan
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 
@@ -41,15 +40,13 @@ def down(call: Invocation, name: str | None, meant: str | None) -> None:
         str(LOCAL_FOLDER / name / "cluster.yaml") if name else call.file, call.state
     )
 
-    def question(context: ClusterContext, plan: Plan) -> None:
-        if context.wanted.abilities.is_confirmed_by_name:
-            confirm_stop(context, meant)
-
     change = changes.down()
     nothing = f"No member of {chosen.wanted.name} runs on a host that can be reached."
     if not chosen.wanted.abilities.has_separate_machines:
         nothing = f"{chosen.wanted.name} is not running."
-    quiet = Terminal(question, format_for(call), nothing=nothing)
+    quiet = Terminal(
+        lambda context, _: confirm_stop(context, meant), format_for(call), nothing=nothing
+    )
     outcome = asyncio.run(execute(chosen.file, chosen.state, change, quiet))
     if call.wants_json:
         click.echo(json.dumps({"cluster": chosen.wanted.name, "stopped": bool(outcome.steps)}))
@@ -60,6 +57,8 @@ def down(call: Invocation, name: str | None, meant: str | None) -> None:
 
 
 def confirm_stop(context: ClusterContext, meant: str | None) -> None:
+    if not context.wanted.abilities.is_confirmed_by_name:
+        return
     name = context.wanted.name
     refused = f"{name} was not stopped."
     why = "Stopping a cluster that others may use must be confirmed with its name."

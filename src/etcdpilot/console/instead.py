@@ -9,7 +9,7 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.cluster import ClientAccess
-from etcdpilot.model.spec.managers import Manager
+from etcdpilot.model.spec.managers import BEFORE_REBOOT, Manager
 from etcdpilot.model.state.adoptable import with_hosts
 from etcdpilot.model.state.installed import manager_of
 from etcdpilot.observing.installed.own_machine import find_own_etcds, members_at
@@ -32,7 +32,7 @@ def instead_of(command: str, manager: Manager, *, has_file: bool) -> Remedy:
             Remedy("Stop etcd on its hosts, for example with:", manager.stop)
         ),
         "member stop": manager.with_caveat(
-            Remedy(manager.before_reboot, "To stop only etcd, on its host:", manager.stop)
+            Remedy(BEFORE_REBOOT, "To stop only etcd, on its host:", manager.stop)
         ),
         "member start": Remedy("Start etcd on its host, for example with:", manager.resume),
         "restart": Remedy("To restart etcd:", manager.rolling_restart),

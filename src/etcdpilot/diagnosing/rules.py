@@ -106,9 +106,7 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
         found = with_mistakes(found, evidence)
     found = list(without_choosing_starts(found, evidence))
     found = peer_urls.with_moved_members(found, evidence)
-    if evidence.desired is None or not (
-        evidence.desired.restoring or evidence.desired.being_destroyed
-    ):
+    if not (evidence.desired and (evidence.desired.restoring or evidence.desired.being_destroyed)):
         found = membership.with_stops(found, evidence)
     down = {finding.where for finding in found if finding.rule in ("CLU-004", "DATA-001")}
     shown = (finding for finding in found if finding.rule != NOT_SHOWN or finding.where not in down)

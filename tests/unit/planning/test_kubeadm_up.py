@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
+from types import SimpleNamespace
 
+import pytest
+
+from etcdpilot.model.errors import Refused
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.nodes import CONTROL_PLANE
 from etcdpilot.model.steps.node_steps import StartControlPlane
 from etcdpilot.planning.commands.up import start_plan
+from etcdpilot.workflows.members.restart import stop
 from tests.unit.planning.kubeadm_inputs import NAMES, inputs_of, node, steps_of
 
 PARKED = node(active=(), parked=CONTROL_PLANE, api_runs=False)
@@ -24,3 +30,10 @@ def test_the_control_planes_of_running_members_start_with_that_of_the_last_one()
     observed = replace(inputs.observed, membership=Membership.from_states(states))
     started, last = steps_of(start_plan(replace(inputs, observed=observed)))[-2:]
     assert (started.members, last) == (("n3",), StartControlPlane(NAMES))
+
+
+def test_a_single_member_is_left_to_its_node():
+    context = SimpleNamespace(wanted=inputs_of(node(), node(), node()).wanted)
+    with pytest.raises(Refused, match="kubeadm manages n1") as caught:
+        asyncio.run(stop(context, "n1"))
+    assert [each.verb for each in caught.value.advice.commands] == ["status", "member move-leader"]

@@ -55,7 +55,8 @@ def lint(call: Invocation, files: tuple[str, ...], release: str | None, fix: boo
     from etcdpilot.lint.unparsed_lines import unchecked, without_etcd
 
     releases = wanted_releases(release)
-    documents = read_documents(files)
+    with at_most(PATIENCE * len(files)):
+        documents = read_documents(files)
     with at_most(PATIENCE * (1 + sum(len(each.text) for each in documents) / 200_000)):
         texts = read(documents)
         found = findings_in(texts, releases)

@@ -17,6 +17,10 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Placeholder, Remedy, Word
 
 MANIFESTS = "/etc/kubernetes/manifests"
+BEFORE_REBOOT = Remedy(
+    "Before you reboot its host, check that a failure is tolerated: " + Command("status"),
+    "If the member is the leader, hand over: " + Command("member move-leader"),
+)
 BACKUP_FIRST = Remedy(
     "Save a backup, if a member still answers:", Command("backup save before-recovery.db")
 )
@@ -126,15 +130,6 @@ class Manager:
     @property
     def stop(self) -> Command:
         return Command.shell("systemctl stop {}", self.unit)
-
-    @property
-    def before_reboot(self) -> Remedy:
-        return Remedy(
-            "Before you reboot its host, check that the cluster tolerates a failure:",
-            Command("status"),
-            "If the member is the leader, hand over first:",
-            Command("member move-leader"),
-        )
 
     @property
     def resume(self) -> Command:

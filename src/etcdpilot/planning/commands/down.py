@@ -63,5 +63,4 @@ def member_stop_plan(inputs: PlanningInput, name: str) -> Plan:
         whole = Remedy("That takes three members. To stop the whole cluster:", Command("down"))
         remedy = whole if left.voters < 3 else START_FIRST
         refusals.append(Refusal(what, f"Without it, {short_of(left)}.", remedy, "I2"))
-    steps = () if refusals else (*hand_over(name, inputs), stop)
-    return plan_of(inputs, steps, refusals)
+    return plan_of(inputs, [] if refusals else [*hand_over(name, inputs), stop], refusals)

@@ -39,7 +39,8 @@ from etcdpilot.planning.checks.data import set_aside
 from etcdpilot.planning.checks.files import differing
 from etcdpilot.planning.checks.last_runs import last_run_of, releases
 from etcdpilot.planning.checks.ownership import runs_for_another
-from etcdpilot.planning.converge.destroy import free_hosts, is_ours, is_started
+from etcdpilot.planning.checks.stopped import is_started
+from etcdpilot.planning.converge.destroy import free_hosts, is_ours
 from etcdpilot.platforms.member_files import wanted_files
 from etcdpilot.platforms.ownership import is_a_strangers
 from etcdpilot.platforms.registry import platform_of

@@ -19,7 +19,7 @@ from etcdpilot.model.state.observation import DataObservation, HostObservation
 from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.model.steps.steps import DisableService, Step
 from etcdpilot.planning.checks.data import set_aside
-from etcdpilot.planning.converge.destroy import is_started
+from etcdpilot.planning.checks.stopped import is_started
 from etcdpilot.planning.converge.members import is_used_again
 from etcdpilot.platforms.registry import platform_of
 

@@ -219,25 +219,6 @@ async def stop(context: ClusterContext) -> Plan:
     return stop_plan(inputs, because="it was requested")
 
 
-async def restart(context: ClusterContext, only: frozenset[str] = frozenset()) -> Plan:
-    """Plan a rolling restart of all members or `only` these, without those already restarted."""
-    from etcdpilot.planning.commands.restart import restart_plan
-
-    restarted = (step for step in context.done if Trait.RESTARTS in step.traits)
-    done = frozenset(name for step in restarted for name in step.hosts)
-    others = context.wanted.names - only if only else frozenset[str]()
-    inputs = await look(context, record_identity(context))
-    return restart_plan(inputs, done | others)
-
-
-async def move_leader(context: ClusterContext, to: str | None) -> Plan:
-    """Plan to hand the leadership to this member, or to any other voter."""
-    from etcdpilot.planning.commands.move_leader import move_leader_plan
-
-    inputs = await look(context, remember_identity(context.identity))
-    return move_leader_plan(inputs, to)
-
-
 def plan_from_inputs(context: ClusterContext, inputs: PlanningInput) -> Plan:
     """Plan `apply`, and add the refusals and warnings that depend on files of this machine."""
     from etcdpilot.applying.versions import source_refusals

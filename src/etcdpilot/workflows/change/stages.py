@@ -108,11 +108,8 @@ async def write_agreed(context: LockedContext, file: EditedFile, plan: Plan) -> 
     replace_text(file.path, file.before, file.text)
     abandon_destruction(context, plan)
     # Before the start, so that a member which fails to start is repaired like any other.
-    starting = (
-        x for each in plan.steps if Trait.STARTS in each.step.traits for x in each.step.hosts
-    )
-    running = plan.start.voters.difference(plan.start.unusable)
-    forget_stops(context.state, running.union(starting))
+    starts = (each.step.hosts for each in plan.steps if Trait.STARTS in each.step.traits)
+    forget_stops(context.state, plan.start.voters.difference(plan.start.unusable).union(*starts))
 
 
 async def finish_housekeeping(stage: Stage, first: Plan) -> Plan | None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Command
@@ -62,19 +63,21 @@ def down() -> Change:
 def restart(*, member: Sequence[str] = ()) -> Change:
     from etcdpilot.workflows.members.restart import restart
 
-    return restart(frozenset(member))
+    return Change("restart", partial(restart, only=frozenset(member)), goal=Goal.KEEP_HEALTHY)
 
 
 def member_stop(name: str) -> Change:
-    from etcdpilot.workflows.members.restart import stop
+    from etcdpilot.workflows.members.restart import record_stop, stop
 
-    return stop(name)
+    record = partial(record_stop, name=name)
+    return Change(f"member stop {name}", partial(stop, name=name), record=record, goal=Goal.STOP)
 
 
 def member_start(*names: str) -> Change:
     from etcdpilot.workflows.members.restart import start
 
-    return start(tuple(dict.fromkeys(names)))
+    plan = partial(start, names=tuple(dict.fromkeys(names)))
+    return Change(f"member start {' '.join(names)}", plan, goal=Goal.KEEP_HEALTHY)
 
 
 def defrag(
@@ -183,7 +186,7 @@ def repair_first(change: Change) -> Change:
 def member_move_leader(name: str | None = None) -> Change:
     from etcdpilot.workflows.members.restart import move_leader
 
-    return move_leader(name)
+    return Change("member move-leader", partial(move_leader, to=name), goal=Goal.KEEP_HEALTHY)
 
 
 def pki_renew(*, show: Callable[[Renewed], None] = show_nothing) -> Change:

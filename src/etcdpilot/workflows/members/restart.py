@@ -5,60 +5,52 @@ from __future__ import annotations
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.spec.managers import BEFORE_REBOOT
+from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.commands.down import member_stop_plan
-from etcdpilot.planning.commands.up import member_start_plan
+from etcdpilot.planning.commands.move_leader import move_leader_plan
+from etcdpilot.planning.commands.restart import restart_plan
+from etcdpilot.planning.commands.up import member_start_plan, start_plan
 from etcdpilot.state.records import STOPPED
-from etcdpilot.workflows.change import operations
-from etcdpilot.workflows.change.interface import Change, Goal
-from etcdpilot.workflows.change.planning_input import look_at_whole_cluster
+from etcdpilot.workflows.change.planning_input import look, look_at_whole_cluster, record_identity
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 
 
-def restart(names: frozenset[str] = frozenset()) -> Change:
-    """All members, or only these."""
-
-    async def plan(context: ClusterContext) -> Plan:
-        require_members(context, names)
-        return await operations.restart(context, names)
-
-    return Change("restart", plan=plan, goal=Goal.KEEP_HEALTHY)
-
-
-def move_leader(to: str | None) -> Change:
-    """To this member, or to any other voter."""
-
-    async def plan(context: ClusterContext) -> Plan:
-        require_members(context, frozenset(() if to is None else (to,)))
-        return await operations.move_leader(context, to)
-
-    return Change("member move-leader", plan=plan, goal=Goal.KEEP_HEALTHY)
+async def restart(context: ClusterContext, only: frozenset[str] = frozenset()) -> Plan:
+    """Plan a rolling restart of all members or `only` these, without those already restarted."""
+    require_members(context, only)
+    restarted = (step for step in context.done if Trait.RESTARTS in step.traits)
+    done = frozenset(name for step in restarted for name in step.hosts)
+    others = context.wanted.names - only if only else frozenset[str]()
+    inputs = await look(context, record_identity(context))
+    return restart_plan(inputs, done | others)
 
 
-def stop(name: str) -> Change:
+async def move_leader(context: ClusterContext, to: str | None) -> Plan:
+    """Plan to hand the leadership to this member, or to any other voter."""
+    require_members(context, frozenset(() if to is None else (to,)))
+    inputs = await look(context, remember_identity(context.identity))
+    return move_leader_plan(inputs, to)
+
+
+async def stop(context: ClusterContext, name: str) -> Plan:
+    if context.wanted.abilities.follows_manager:
+        what = f"{context.wanted.manager.name} manages {name}, and starts it with its node."
+        raise Refused(what, remedy=BEFORE_REBOOT, code="REF-010")
+    return member_stop_plan(await look_at_voters(context, (name,)), name)
+
+
+def record_stop(context: LockedContext, name: str) -> None:
     """Record the stop before it happens, so that nothing starts the member after a kill."""
-
-    async def plan(context: ClusterContext) -> Plan:
-        if context.wanted.abilities.follows_manager:
-            what = (
-                f"{context.wanted.manager.name} manages {name}, so etcdpilot does not keep it down."
-            )
-            raise Refused(what, remedy=context.wanted.manager.before_reboot, code="REF-010")
-        return member_stop_plan(await look_at_voters(context, (name,)), name)
-
-    def record(context: LockedContext) -> None:
-        member_id = dict(context.identity.member_ids)[name]
-        context.state.write(
-            STOPPED, {**context.state.read(STOPPED), member_id: context.clock.now()}
-        )
-
-    return Change(f"member stop {name}", plan, record=record, goal=Goal.STOP)
+    member_id = dict(context.identity.member_ids)[name]
+    context.state.write(STOPPED, {**context.state.read(STOPPED), member_id: context.clock.now()})
 
 
-def start(names: tuple[str, ...]) -> Change:
-    async def plan(context: ClusterContext) -> Plan:
-        return member_start_plan(await look_at_voters(context, names), names)
-
-    return Change(f"member start {' '.join(names)}", plan, goal=Goal.KEEP_HEALTHY)
+async def start(context: ClusterContext, names: tuple[str, ...]) -> Plan:
+    if context.wanted.abilities.follows_manager:  # its control plane may have to start too
+        return start_plan(await look_at_voters(context, names))
+    return member_start_plan(await look_at_voters(context, names), names)
 
 
 async def look_at_voters(context: ClusterContext, names: tuple[str, ...]) -> PlanningInput:
