@@ -50,7 +50,7 @@ def test_every_command_and_every_data_file_is_packed(unpacked):
     for name in main.list_commands(None):
         done = run(unpacked, name, "--help")
         assert done.returncode == 0, done.stderr
-    for pattern in ("*.toml", "dashboard/files/*"):
+    for pattern in ("*.toml", "*.txt", "dashboard/files/*"):
         for path in (ROOT / "src").rglob(pattern):
             assert (unpacked.parent / "_internal" / path.relative_to(ROOT / "src")).exists()
 
