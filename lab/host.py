@@ -96,8 +96,8 @@ class Host:
         return self._machine.installed
 
     def write_offline(self, path: str, text: str) -> None:
-        """Write a file of the host, which may be on or off. `path` has no leading slash."""
-        (self._machine.mount / path).write_text(text, encoding="utf-8")
+        """Write a file of the host, which may be on or off."""
+        (self._machine.mount / path.lstrip("/")).write_text(text, encoding="utf-8")
 
     def read(self, path: str) -> str:
         return self.output_of(f"cat '{path}'")

@@ -4,14 +4,13 @@ import json
 
 import pytest
 
-from tests.extent import QUICK, long_case, only_long
+from tests.extent import long_case, only_long
 from tests.simulation.actions import edit, fault
 from tests.simulation.health import why_unhealthy
 from tests.simulation.sharing import edit_keys
 from tests.simulation.story_steps import must
 from tests.simulation.terminal import KILLED
 
-pytestmark = pytest.mark.skipif(QUICK, reason="not among the quick tests")
 START = "etcdpilot member start etcd-0"
 PLATFORMS = pytest.mark.parametrize("in_pods", [False, True], ids=["hosts", "pods"])
 

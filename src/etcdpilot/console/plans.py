@@ -67,9 +67,7 @@ def plan_text(plan: Plan, *, details: bool = False) -> str:
 def nothing_text(plan: Plan) -> str:
     if not (unusable := plan.start.unusable):
         return f"Nothing to do: {plan.cluster} matches its cluster file."
-    down = tuple(name for name, each in unusable.items() if each.is_gone)
-    why = f"{listed(down)} cannot be started" if down else described(unusable)
-    return f"No step is possible now, because {clean(why)}."
+    return f"No step is possible now: {clean(described(unusable))}."
 
 
 def refusals_lines(refusals: tuple[Refusal, ...]) -> Iterator[str]:

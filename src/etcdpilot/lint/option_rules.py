@@ -259,7 +259,8 @@ def stray_words(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
             )
         else:
             what = "is not an option and not the value of one"
-            yield LintFinding("LINT-002", place, place.text, what, why, "Remove it.")
+            remedy = "Remove the comment." if place.text == "#" else "Remove it."
+            yield LintFinding("LINT-002", place, place.text, what, why, remedy)
 
 
 def _is_next(one: Place, other: Place) -> bool:

@@ -50,14 +50,15 @@ def data_in_container(start: EtcdStart, container: Container) -> Iterator[LintFi
     path = start.value("data-dir") or ""
     what = f"is {path}, which is not on a volume"
     may_be_set = start.find("data-dir") or start.find("config-file") or not start.is_complete
-    if mounts and not may_be_set and OFFICIAL_IMAGE.search(container.image):
+    may_be_kept = not mounts or any(each.endswith(".etcd") for each in mounts)
+    if not may_be_kept and not may_be_set and OFFICIAL_IMAGE.search(container.image):
         path = scalar(child(node, "workingDir" if is_pod else "working_dir")) or "/var/lib/etcd"
         what = "is not set, so the data is not on a volume"
     is_kept = any(f"{path}/".startswith(f"{mount}/") or "$" in mount for mount in mounts)
     if path.startswith("/") and not is_kept and (mounts or is_pod):
         place = place_of(start.fragment, volumes or child(node, "command") or node)
         why = "The data is deleted with the container, and the member cannot come back."
-        remedy = "Set --data-dir to a path on a volume."
+        remedy = "Set --data-dir to a path on a volume. If it has data, copy that there first."
         yield LintFinding("LINT-006", place, "--data-dir", what, why, remedy)
 
 

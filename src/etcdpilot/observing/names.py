@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.addresses import MemberUrl, is_address
+from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.names import NamesObservation, Otherwise, SrvTarget
 from etcdpilot.model.spec.cluster import ClusterSpec, Dns, MemberSpec
 from etcdpilot.observing.starts.services import look_at_service
@@ -153,8 +154,12 @@ def nameservers(text: str) -> tuple[str, ...]:
 
 def resolver_of(servers: tuple[str, ...]) -> Resolver:
     from dns.asyncresolver import Resolver
+    from dns.resolver import NoResolverConfiguration
 
-    resolver = Resolver(configure=not servers)
+    try:
+        resolver = Resolver(configure=not servers)
+    except NoResolverConfiguration:
+        raise SpecError("No DNS server can be asked: /etc/resolv.conf names none.") from None
     if servers:
         resolver.nameservers = list(servers)
     resolver.lifetime, resolver.cache, resolver.port = SECONDS, None, PORT

@@ -10,6 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import cast
 
+import dns.asyncresolver
 import dns.flags
 import dns.message
 import dns.rcode
@@ -18,6 +19,7 @@ import pytest
 
 from etcdpilot.clusterfile.load import load
 from etcdpilot.hosts.cluster_hosts import ClusterHosts, hosts_of
+from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.names import NamesObservation
 from etcdpilot.observing import names
 from etcdpilot.planning.checks.names import name_findings
@@ -191,3 +193,11 @@ async def test_a_target_that_does_not_resolve(resolv: Path, monkeypatch: pytest.
     async with resolvers(resolv, monkeypatch, lacking):
         _, found = await look()
     assert f"error infra1.{DOMAIN}: it is the target of an SRV record, but has no address" in found
+
+
+def test_a_machine_without_a_dns_server_gets_a_clear_error(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(
+        dns.asyncresolver, "Resolver", partial(dns.asyncresolver.Resolver, "/dev/null")
+    )
+    with pytest.raises(SpecError, match="No DNS server"):
+        names.resolver_of(())

@@ -20,6 +20,7 @@ SERVICE = "services:\n  etcd:\n    image: example.com/coreos/etcd:v3.5.16\n    "
         ("command: etcd --snapshot-count=${N-many}", "--snapshot-count"),
         ("command: etcd --snapshot-count=${N:-10000}", None),
         ("command: etcd --name a\n    volumes: ['data:/etcd-data']", "--data-dir"),
+        ("command: etcd --name a\n    volumes: ['data:/a.etcd']", None),
         ("environment: [ETCD_DATA_DIR=/data]\n    volumes: ['data:/d']", "--data-dir"),
         ("command: etcd --data-dir /d/a\n    volumes: ['${HERE:-.}/data:/d:rw,Z']", None),
         ("command: etcd --data-dir /d\n    volumes: [{source: data, target: /d}]", None),
