@@ -2,12 +2,10 @@
 
 import pytest
 
-from etcdpilot.kube.errors import KubeForbidden
 from tests.extent import only_long
 from tests.simulation.health import why_unhealthy
-from tests.simulation.world.kubernetes.admission import set_quota
+from tests.simulation.world.kubernetes.admission import forbidden, set_quota
 from tests.simulation.world.kubernetes.api import MemoryKube
-from tests.simulation.world.kubernetes.objects import SERVER
 
 
 def ask_for(user, **resources):
@@ -53,7 +51,7 @@ def test_a_quota_needs_no_room_for_the_old_pod_beside_the_new_one(begin):
 def test_a_login_that_may_not_create_pods_restarts_without_the_trial(begin, monkeypatch):
     def deny(self, pod):
         why = 'pods is forbidden: User "ci" cannot create resource "pods" in API group ""'
-        raise KubeForbidden(SERVER, "Cannot create pods.", why=why)
+        raise forbidden(why)
 
     user = begin(in_pods=True)
     monkeypatch.setattr(MemoryKube, "admit", deny)

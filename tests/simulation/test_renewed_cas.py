@@ -23,6 +23,7 @@ def settle(user):
     assert user.type("apply").code == 0, "\n".join(user.transcript[-2:])
     assert "Nothing to do" in user.type("plan").text, "\n".join(user.transcript[-2:])
     assert why_unhealthy(user) == ""
+    assert "TLS-002" not in user.type("doctor").text, user.transcript[-1]
 
 
 def trusted(user):

@@ -6,12 +6,12 @@ from __future__ import annotations
 import asyncio
 import base64
 import json
-import posixpath
 import re
 import time
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import replace
+from posixpath import basename
 
 from etcdpilot.drivers import pod_facts
 from etcdpilot.drivers.host_facts import is_read_again
@@ -96,7 +96,7 @@ class KubernetesDriver(PodData):
         found, shared = await asyncio.gather(self.objects(), self.shared.read())
         found = replace(found, stranger=found.stranger or self.shared.stranger_in(shared))
         is_served = all(shared) and (found.is_labelled_voter or not found.marked_ids)
-        asked = [x for x in files if is_served or key_of(x.path) != pods.SERVICES_FILE]
+        asked = [x for x in files if is_served or basename(x.path) != pods.SERVICES_FILE]
         modes = {file.path: file.mode for file in reversed(asked)}
         texts = {file.path for file in asked if is_read_again(file.content)}
         return await self._describe(found, modes, texts, log=False)
@@ -172,8 +172,8 @@ class KubernetesDriver(PodData):
         """The claim is created by `start`. The ConfigMap is written last, so what was interrupted
         still differs from the cluster file."""
         found = await self.objects_to_change()
-        keys = {key_of(x.path): x.data for x in files if found.is_secret(x.path)}
-        texts = {key_of(x.path): x.data.decode() for x in files if not found.is_secret(x.path)}
+        keys = {basename(x.path): x.data for x in files if found.is_secret(x.path)}
+        texts = {basename(x.path): x.data.decode() for x in files if not found.is_secret(x.path)}
         if text := texts.get(pods.STATEFUL_SET_FILE):
             await require_admission(self.api, replace(found, settings={"data": texts}))
             await require_image(self.api, found, json.loads(text)["spec"]["template"])
@@ -227,16 +227,13 @@ class KubernetesDriver(PodData):
         voter, stored = {VOTER_LABEL: "true"}, await self.objects_to_change()
         if (guarded := data_of(stored.settings) | pods.GUARDED) != data_of(stored.settings):
             await self.api.apply(self._head(CONFIG_MAP, self.own_name) | {"data": guarded})
-        await self._label_voter(found, voter)
-        # A new marker comes last: if this is interrupted, the next plan writes it again.
-        await self._write_settings(found)
-
-    async def _label_voter(self, found: MemberObjects, voter: dict[str, str]) -> None:
         if found.stateful_set and not has_labels(found.stateful_set["spec"]["template"], voter):
             change = {"spec": {"template": {"metadata": {"labels": voter}}}}
             await self.api.patch(STATEFUL_SET, self.namespace, self.own_name, change)
         if found.pod and not has_labels(found.pod, voter):
             await self._patch_pod({"labels": voter})
+        # A new marker comes last: if this is interrupted, the next plan writes it again.
+        await self._write_settings(found)
 
     async def configured_run(self) -> LastRun | None:
         template = (await self.objects()).document(pods.STATEFUL_SET_FILE)["spec"]["template"]
@@ -316,8 +313,7 @@ class KubernetesDriver(PodData):
                 if await self.api.evict(self.namespace, self.pod_name, uid=pod["metadata"]["uid"]):
                     return
             except KubeConflict:
-                now = await self.own_pod()
-                if not is_same(now, pod):
+                if not is_same(await self.own_pod(), pod):
                     return
             await asyncio.sleep(PAUSE_SECONDS)
             await self._require_lock()
@@ -414,10 +410,6 @@ class KubernetesDriver(PodData):
 
     async def route_to(self, url: MemberUrl) -> str:
         return str(url)
-
-
-def key_of(path: str) -> str:
-    return posixpath.basename(path)
 
 
 def is_same(now: KubeObject | None, before: KubeObject) -> bool:

@@ -34,7 +34,7 @@ async def require_admission(api: KubeApi, found: MemberObjects) -> None:
     except KubeConflict:
         return  # the name is checked last
     except (KubeForbidden, KubeRejected) as error:
-        if CANNOT_TRY.search(error.why) or fits_without(pod, error.why):
+        if CANNOT_TRY.search(error.answer) or fits_without(pod, error.answer):
             return
         raise HostFailed(
             found.member.name,

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import base64
 import hashlib
 import json
 import posixpath
 from dataclasses import dataclass
 
 from etcdpilot.drivers.pod_claims import Claim, Claims
+from etcdpilot.hosts.secret_host import contents_of
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.interface import CONFIG_MAP, POD, SECRET, STATEFUL_SET, KubeObject
 from etcdpilot.kube.objects import annotations_of
@@ -71,8 +71,7 @@ class MemberObjects:
         """Of one of its files."""
         key = posixpath.basename(path)
         if self.is_secret(path):
-            encoded = data_of(self.secret).get(key)
-            return None if encoded is None else base64.b64decode(encoded)
+            return contents_of(self.secret).get(key)
         is_ours = posixpath.dirname(path) == self.member.paths.config
         text = data_of(self.settings).get(key) if is_ours else None
         return None if text is None else text.encode()

@@ -9,6 +9,8 @@ from etcdpilot.model.store_errors import StoreSilent, WriteConflict
 class KubeFailed(HostFailed):
     """`host` is the URL of the API server."""
 
+    answer = ""  # its own message
+
 
 class KubeUnreachable(KubeFailed, StoreSilent):
     """No answer, or 5xx. A change may or may not have happened."""

@@ -197,7 +197,9 @@ class KubeTransport:
         elif status in PASSING:
             remedy = "If this has passed, run the same command again."
         why = message or f"{access.server} answers with HTTP status {status}."
-        return BY_STATUS.get(status, usual)(access.server, what, why=why, remedy=remedy)
+        error = BY_STATUS.get(status, usual)(access.server, what, why=why, remedy=remedy)
+        error.answer = message
+        return error
 
 
 def message_in(body: bytes) -> str:

@@ -96,7 +96,7 @@ def lifetime(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> 
         why = f"The clock shows {time_text(now)}, so every handshake is refused."
         cure = "Correct the clock. If it is right, issue the certificate again"
         yield use.blocker("TLS-001", what, why, issue_again(use.issuer, cure))
-    elif leaf.not_after - now >= (leaf.not_after - leaf.not_before) / 3:
+    elif is_fresh(leaf, now):
         return  # also of a short life: it is not time to renew it yet
     elif severity := _urgency(leaf.not_after - now):
         why = ""
@@ -106,6 +106,10 @@ def lifetime(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> 
             why = "New connections are refused. Open connections continue until the next restart."
         ending = use.finding("TLS-001", severity, _end(leaf, now), why, issue_again(use.issuer))
         yield replace(ending, stops=leaf.not_after <= now)
+
+
+def is_fresh(facts: CertificateFacts, now: datetime) -> bool:
+    return facts.not_after - now >= (facts.not_after - facts.not_before) / 3
 
 
 def _end(certificate: CertificateFacts, now: datetime) -> str:
@@ -318,14 +322,14 @@ def authority_lifetime(
     authority: CertificateFacts, use: CertificateContext, now: datetime
 ) -> Iterator[Finding]:
     """The warning comes early: everything that an authority signed expires with it, and replacing
-    it restarts all members several times."""
+    it restarts all members several times. Others, like cert-manager, renew in the last third."""
     days = authority.days_left(now)
     remedy = replace_authority(use.issuer, expired=days < 0)
     if days < 0:
         why = "All certificates that it signed are rejected."
         expired = use.blocker("TLS-002", _end(authority, now), why, remedy)
         yield replace(expired, severity=Severity.CRITICAL)
-    elif days < 365:
+    elif days < 365 and not (use.issuer is IssuedBy.USER and is_fresh(authority, now)):
         severity = Severity.ERROR if days < 90 else Severity.WARNING
         why = "All certificates that it signed expire with it."
         yield use.finding("TLS-002", severity, _end(authority, now), why, remedy)

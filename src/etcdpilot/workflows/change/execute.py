@@ -100,7 +100,8 @@ async def change_after(stage: Stage, outcome: ChangeOutcome) -> Change | None:
 async def next_step_of_ca(stage: Stage, outcome: ChangeOutcome) -> Change | None:
     """Repeat `apply` if its steps have made way for more of what `tls.secrets` has."""
     change, context = stage.change, stage.context
-    if change.command != "apply" or change.expected or not (outcome.steps and context.wanted.pods):
+    given = context.wanted.tls.issuer.provided_files
+    if change.command != "apply" or change.expected or not (outcome.steps and given):
         return None
     from etcdpilot.workflows.context.named_secrets import copy_certificates
 

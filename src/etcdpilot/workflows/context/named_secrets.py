@@ -60,7 +60,7 @@ async def copy_certificates(wanted: ClusterSpec, state: StateFolder | None = Non
     offered = {f"{folder}/{name}/ca.crt": secrets[name].get("ca.crt", b"") for name in named}
     in_use = {x for name in of_members for key, x in secrets[name].items() if "ca.crt" in key}
     if state and in_use and in_use != set(offered.values()):
-        from etcdpilot.workflows.context.renewed_cas import next_copies
+        from etcdpilot.workflows.context.pod_cas import next_copies
 
         clients = [secrets[name].get("tls.crt", b"") for name in pods.client_secrets]
         with suppress(SpecError, PemError):  # the checks report a damaged file

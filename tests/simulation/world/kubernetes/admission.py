@@ -1,7 +1,8 @@
 """The admission of pods by a ResourceQuota, with the messages of the API server."""
 
+from etcdpilot.kube.errors import KubeForbidden
 from etcdpilot.model.spec.pods import amount
-from tests.simulation.world.kubernetes.objects import NAMESPACE, name_of
+from tests.simulation.world.kubernetes.objects import NAMESPACE, SERVER, name_of
 
 
 def set_quota(objects, hard):
@@ -14,9 +15,9 @@ def why_refused(objects, pod):
     """Empty if the pod is admitted."""
     quota = objects.get("ResourceQuota", "quota")
     hard = quota["spec"]["hard"] if quota else {}
-    forbidden = f'pods "{name_of(pod)}" is forbidden'
+    prefix = f'pods "{name_of(pod)}" is forbidden'
     if missing := [name for name in hard if not usage(pod, name)]:
-        return f"{forbidden}: failed quota: quota: must specify {missing[0]} for: etcd"
+        return f"{prefix}: failed quota: quota: must specify {missing[0]} for: etcd"
     used = {name: sum(usage(each, name) for each in objects.all("Pod")) for name in hard}
     over = [x for x in hard if used[x] + usage(pod, x) > round(1000 * amount(hard[x]))]
     if not over:
@@ -24,7 +25,7 @@ def why_refused(objects, pod):
     requested = ",".join(f"{name}={usage(pod, name)}m" for name in over)
     in_use = ",".join(f"{name}={used[name]}m" for name in over)
     limited = ",".join(f"{name}={hard[name]}" for name in over)
-    return f"{forbidden}: exceeded quota: quota, requested: {requested}, used: {in_use}, limited: {limited}"
+    return f"{prefix}: exceeded quota: quota, requested: {requested}, used: {in_use}, limited: {limited}"
 
 
 def usage(pod, resource):
@@ -42,3 +43,9 @@ def note_refusal(objects, stateful_set, why):
     about = {"name": f"{name_of(stateful_set)}.failed", "namespace": NAMESPACE}
     event = {"kind": "Event", "metadata": about, "reason": "FailedCreate", "message": why}
     objects.apply(event | {"involvedObject": {"uid": stateful_set["metadata"]["uid"]}})
+
+
+def forbidden(answer):
+    error = KubeForbidden(SERVER, "Cannot create pods: Kubernetes forbids it.", why=answer)
+    error.answer = answer
+    return error

@@ -3,10 +3,10 @@
 import asyncio
 from contextlib import closing, contextmanager
 
-from etcdpilot.kube.errors import KubeConflict, KubeForbidden, KubeRejected, KubeUnreachable
+from etcdpilot.kube.errors import KubeConflict, KubeRejected, KubeUnreachable
 from etcdpilot.kube.interface import ExecOutcome
 from tests.simulation.world.host import NotSimulated, restored_data
-from tests.simulation.world.kubernetes.admission import why_refused
+from tests.simulation.world.kubernetes.admission import forbidden, why_refused
 from tests.simulation.world.kubernetes.objects import (
     NAMESPACE,
     SERVER,
@@ -79,7 +79,7 @@ class MemoryKube:
     def admit(self, pod):
         objects, name = self.kubernetes.objects, pod["metadata"]["name"]
         if why := why_refused(objects, pod):
-            raise KubeForbidden(SERVER, f"Cannot create pods {name}.", why=why)
+            raise forbidden(why)
         if objects.get("Pod", name):
             raise KubeConflict(SERVER, f"pod/{name} exists.")
 
