@@ -148,3 +148,9 @@ def test_a_colleague_with_the_shared_state_leaves_it_alone(begin):
     assert START in must(user, "apply") and not runs(user)
     must(user, "member start etcd-0")
     assert not why_unhealthy(user)
+
+
+def test_on_hosts_of_others_both_commands_name_what_to_do_there(begin):
+    user = begin(origin="external", tls="off", selection="--endpoints")
+    for verb in ("stop", "start"):
+        assert f"systemctl {verb} etcd" in must(user, f"member {verb} etcd-0", 3)

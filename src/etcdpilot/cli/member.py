@@ -32,7 +32,7 @@ from etcdpilot.console.invocation import (
 from etcdpilot.console.options import ALLOW_REDUCED_REDUNDANCY
 from etcdpilot.console.text import columns
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import SpecError
+from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec, Discovery, Dns
 from etcdpilot.model.spec.managers import PLAIN
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
@@ -239,13 +239,14 @@ def move_leader(call: Invocation, name: str | None) -> None:
 
 @member.command()
 @click.argument("name", shell_complete=complete_members)
-@shared(FILE, CHANGES)
+@shared(FILE, ENDPOINTS, CHANGES)
 def stop(call: Invocation, name: str) -> None:
     """Stop a member for maintenance, unless the quorum needs it. A leader hands over first. It
     stays down until `member start`, also after a reboot."""
     from etcdpilot.workflows.commands import changes
 
-    maintain(call, call.select_cluster(), changes.member_stop(name), f"{name} is stopped already.")
+    cluster = managed_cluster(call, "member stop")
+    maintain(call, cluster, changes.member_stop(name), f"{name} is stopped already.")
     if call.prints_text:
         say(Remedy(f"{name} stays down until you run:", Command("member start {}", name)))
 
@@ -254,12 +255,21 @@ def stop(call: Invocation, name: str) -> None:
 @click.argument(
     "names", metavar="NAME...", nargs=-1, required=True, shell_complete=complete_members
 )
-@shared(FILE, CHANGES)
+@shared(FILE, ENDPOINTS, CHANGES)
 def start(call: Invocation, names: tuple[str, ...]) -> None:
     """Start a stopped member, and wait until it has caught up."""
     from etcdpilot.workflows.commands import changes
 
-    maintain(call, call.select_cluster(), changes.member_start(*names))
+    maintain(call, managed_cluster(call, "member start"), changes.member_start(*names))
+
+
+def managed_cluster(call: Invocation, command: str) -> SelectedCluster:
+    from etcdpilot.console.instead import instead_of
+
+    if isinstance(cluster := call.choose_cluster(), SelectedCluster):
+        return cluster
+    remedy = instead_of(command, cluster.manager, has_file=False)
+    raise Refused("etcdpilot does not manage these hosts.", remedy=remedy, code="REF-010")
 
 
 def choose_member(call: Invocation, name: str) -> tuple[SelectedCluster | ExternalCluster, str]:

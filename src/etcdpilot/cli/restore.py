@@ -49,8 +49,8 @@ tell = partial(say, err=True)
 @click.argument(
     "snapshot_name", metavar="[FILE|NAME|latest]", required=False, shell_complete=complete_backups
 )
-@at_option("Go back to")
-@revision_option("Go back to")
+@at_option("Restore the cluster as it was at")
+@revision_option("Restore the cluster as it was at")
 @IGNORE_HASH
 @click.option(
     "--into",

@@ -6,7 +6,6 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from pathlib import PurePath
 
 from etcdpilot.lint.fragments import Fragment, FragmentKind
 from etcdpilot.lint.settings import OF_MEMBERS, known
@@ -56,10 +55,10 @@ def unchecked(
         if missed is not None:
             why = f"{missed.text} is an option of etcd, but it is not clear how it gets to etcd"
             found.append(Unchecked(document.name, missed.line, why))
-    given = {PurePath(each.name).name for each in texts.documents}
-    given |= {PurePath(each.path).name for each in texts.fragments}
+    given = {each.name.rpartition("/")[2] for each in texts.documents}
+    given |= {each.path.rpartition("/")[2] for each in texts.fragments}
     for start, path in texts.named_files:
-        if not start.fragment.is_example and known(path) and PurePath(path).name not in given:
+        if not start.fragment.is_example and known(path) and path.rpartition("/")[2] not in given:
             why = f"its environment file {path} was not read; pass that too"
             found.append(Unchecked(start.place.document.name, start.place.line, why))
     return found
