@@ -92,6 +92,12 @@ def of_etcd(folder: Path, *, with_shell: bool = False) -> PodImage:
     return PodImage(etcd_name(folder.name, with_shell=with_shell), (layer,), config)
 
 
+def with_tools(image: PodImage, name: str, tools: Iterable[str]) -> PodImage:
+    files = {f"bin/{each}": Path("/usr/bin", each) for each in tools}
+    layer = PackedLayer(files | _libraries(files.values()))
+    return PodImage(name, (*image.layers, layer), image.config)
+
+
 def etcdpilot_name() -> str:
     """Its tag changes with the code of this working copy, and with the dependencies."""
     recipe = hashlib.sha256()

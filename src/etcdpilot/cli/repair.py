@@ -32,6 +32,7 @@ PATH = click.Path(exists=True, resolve_path=True)
 @click.option("--wal-dir", type=FOLDER, help="With --data-dir: the member's separate WAL.")
 @click.option("--etcd-dir", type=FOLDER, help="For an adoption: directory with etcd's binaries.")
 @click.option("--ca-key", type=PATH, help="For an adoption: the key of the cluster's CA.")
+@click.option("--tools-image", default="", help="With --pods: an image with sh and GNU coreutils.")
 @invocation.shared(invocation.ENDPOINTS)
 def repair(
     call: invocation.Invocation,
@@ -43,6 +44,7 @@ def repair(
     wal_dir: str | None,
     etcd_dir: str | None,
     ca_key: str | None,
+    tools_image: str,
     **allowed: bool,
 ) -> None:
     """Repair what `doctor` finds, least loss first. Shows each cause and plan, and asks.
@@ -67,7 +69,7 @@ def repair(
     adoption = AdoptionOptions((), "", ssh.identity, ssh.accept_new, ca_key or "")
     adoption = replace(adoption, user=user or "", password=password, etcd_dir=etcd_dir or "")
     with scratch_folder() if dry_run else nullcontext() as scratch:
-        loop = RepairLoop(call, answers, adoption, scratch, backup, dry_run)
+        loop = RepairLoop(call, answers, adoption, scratch, backup, dry_run, tools_image)
         report = loop.report
         try:
             if data_dir:

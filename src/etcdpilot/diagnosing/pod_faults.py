@@ -3,21 +3,22 @@
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import timedelta
 
-from etcdpilot.diagnosing.cluster_state import quorum_of, standing
+from etcdpilot.diagnosing.cluster_state import quorum_of, standing, statuses_of
 from etcdpilot.diagnosing.starts import OF_CLUSTER, OF_MEMBER, following
 from etcdpilot.diagnosing.thresholds import MANY_RESTARTS
-from etcdpilot.model.advice import Advice, Command, Placeholder, Remedy, mention
+from etcdpilot.model.advice import Advice, Command, Placeholder, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.model.reports.pods import PodCondition, PodReport, PodsEvidence
 from etcdpilot.model.reports.starts import Crash, LogReport, StartFault
-from etcdpilot.model.spec.pod_manager import OLDER_CLAIM, InPods
+from etcdpilot.model.spec.pod_manager import OLDER_CLAIM, InPods, helm_values
 from etcdpilot.model.units import size
 
 RECENTLY = timedelta(days=1)
@@ -29,6 +30,8 @@ OF_IDENTITY = (
     StartFault.MEMBER_LIST,
     StartFault.NOT_ADDED,
 )
+HAS_VOLUME = (PodCondition.RUNNING, PodCondition.ENDED)
+DATA_DENIED = re.compile(r"(data directory|etcd/data|/member\b).*permission denied", re.IGNORECASE)
 FROM_HERE, NOT_A_MEMBER = "CLU-018", "CLU-023"
 LACKING_CREDENTIALS = (
     HandshakeOutcome.WRONG_AUTHORITY,
@@ -43,8 +46,7 @@ def with_pod_faults(
 ) -> list[Finding]:
     """The causes come first. Their consequences follow, and point to them. With a cluster file,
     the driver has explained the members that are down, but not that memory was short."""
-    advisers = [PodAdviser(each, pods, evidence) for each in pods.pods]
-    faults = [(each, fault) for each in advisers if (fault := each.fault())]
+    faults = [(each, fault) for each in advisers_of(evidence) if (fault := each.fault())]
     if evidence.managed:
         return [*found, *(fault for _, fault in faults if fault.rule == "POD-005")]
     causes = {fault.where: fault for x, fault in faults if not x.works}
@@ -55,6 +57,36 @@ def with_pod_faults(
     )
     kept = [with_kubectl(each, evidence, pods, causes) for each in rest if each is not None]
     return [*(fault for _, fault in faults), *kept]
+
+
+def advisers_of(evidence: ClusterEvidence) -> list[PodAdviser]:
+    pods = evidence.pods
+    return [PodAdviser(each, pods, evidence) for each in pods.pods] if pods else []
+
+
+def is_under_repair(evidence: ClusterEvidence) -> bool:
+    return evidence.pods is not None and evidence.pods.is_under_repair
+
+
+def needs_volumes(evidence: ClusterEvidence, *, is_split: bool) -> bool:
+    """Tell whether `repair` can go on with the volumes. Without a quorum it needs all of them."""
+    advisers = advisers_of(evidence)
+    if not advisers or advisers[0].manager.obstacle:
+        return False
+    has_all = all(each.pod.condition in HAS_VOLUME for each in advisers)
+    has_suspect = any(each.is_suspect for each in advisers)
+    return (is_split or has_suspect) and (has_all or quorum_of(evidence).holds)
+
+
+def chart_advice(evidence: ClusterEvidence, *, is_full: bool) -> Advice:
+    """Say what is left to do when `repair` has no further step."""
+    manager = evidence.manager
+    if not isinstance(manager, InPods):
+        return ""
+    if not is_full:
+        return manager.refusal
+    quota = 2 * max((each.db_size for each in statuses_of(evidence).values()), default=0)
+    return f"To keep all keys, set ETCD_QUOTA_BACKEND_BYTES={quota} (Bitnami's `extraEnvVars`), and run this again."
 
 
 def needs_credentials(name: str, evidence: ClusterEvidence) -> bool:
@@ -121,7 +153,7 @@ class PodAdviser:
                 why = "etcd may still run there. Kubernetes starts no second pod until the node is back or deleted."
                 return self.finding("POD-006", what, self.for_silent_node, why)
             case PodCondition.ENDED | PodCondition.RUNNING:
-                return self.after_an_end() or self.while_running()
+                return self.wrong_value() or self.after_an_end() or self.while_running()
             case _:
                 return None
 
@@ -132,6 +164,50 @@ class PodAdviser:
         return Finding(
             code, Severity.WARNING if self.works else severity, self.name, what, why, remedy
         )
+
+    @property
+    def blames_data(self) -> bool:
+        """Tell whether its log rules out its data. With a quorum, a new file also ends a lock."""
+        crash = self.crash or self.log.waiting
+        if crash is None or crash.fault is StartFault.UNKNOWN:
+            return self.pod.is_stranger
+        if crash.fault is StartFault.LOCKED:
+            return quorum_of(self.evidence).holds
+        return crash.fault.spoils_data or crash.fault in OF_IDENTITY
+
+    @property
+    def is_suspect(self) -> bool:
+        """Tell whether its volume may be the cause. A script can wait without an error."""
+        end = self.pod.last_end
+        if self.works or self.pod.condition not in HAS_VOLUME or self.wrong_value():
+            return False
+        is_up = (self.member and self.member.answers) or (self.log.has_served and not end)
+        has_cause = self.crash and self.crash.fault is not StartFault.UNKNOWN
+        return self.blames_data or not (is_up or has_cause or (end and end.is_out_of_memory))
+
+    def wrong_value(self) -> Finding | None:
+        """Report the faults that only the values of the chart cure."""
+        pod, domain = self.pod, self.pods.dns_domain
+        urls = (x.options.get("initial-advertise-peer-urls", "") for x in self.evidence.installed)
+        used = re.search(r"\.svc\.([\w.-]*\w)", " ".join(urls))
+        got_further = self.log.has_served or self.log.awaits_quorum or self.log.waiting
+        if self.works or (got_further and not self.crash):
+            return None
+        if DATA_DENIED.search(pod.last_error):
+            cause = "its user has no permission for its volume, which has another owner or mode"
+            values = ["volumePermissions.enabled=true"]
+        elif pod.lacks_dns and used and used[1] != domain:
+            real = domain or "the one after `svc.` in the /etc/resolv.conf of any pod"
+            cause = f"its names in {used[1]} do not resolve. The cluster domain is {real}"
+            values = [f"clusterDomain={domain or 'DOMAIN'}"]
+        else:
+            return None
+        if self.manager.cluster_state == "new" and not quorum_of(self.evidence).holds:
+            values.append("initialClusterState=new")  # an upgrade would make it `existing`
+        stuck = [each.pod.name for each in advisers_of(self.evidence) if not each.works]
+        remedy = Remedy(helm_values(*values), "Then:", self.kubectl.plus("delete pod {}", stuck))
+        what = f"The pod {pod.name} does not start: {cause}."
+        return self.finding("POD-004", what, remedy, f"Its log says: {pod.last_error}")
 
     def after_an_end(self) -> Finding | None:
         pod, end = self.pod, self.pod.last_end
@@ -197,15 +273,11 @@ class PodAdviser:
             yield "their member list does not show that it has ever started"
 
     def separate_history(self, signs: str) -> Finding:
-        line = self.crash.line if self.crash else self.pod.last_line
         return self.finding(
             "POD-004",
             f"The pod {self.pod.name} is in a crash loop, and its volume may hold a separate history.",
-            Remedy(
-                self.manager.comparison(self.pod.member),
-                f"If you choose the history of the others instead, {mention('member replace')} has the steps.",
-            ),
-            f"Clients may now reach a cluster without their keys: {signs}. Its log says: {line}",
+            self.manager.replacement(self.pod.member),
+            f"Clients may now reach a cluster without their keys: {signs}. Its log says: {self.pod.last_error}",
         )
 
     @property
@@ -214,31 +286,14 @@ class PodAdviser:
 
     @property
     def repair(self) -> Advice:
-        pod, crash = self.pod, self.crash
+        pod = self.pod
         log = self.kubectl.plus("logs {} -c {} --tail 50", pod.name, pod.container)
         if pod.condition is PodCondition.RUNNING and pod.last_end and not self.log.waiting:
             log = log.plus("--previous")
-        if crash and crash.fault.spoils_data and not self.works:
-            if quorum_of(self.evidence).holds:
-                return self.replacement("It cannot go on with its data. To replace it:")
-            return (
-                "Keep its volume: it may have the newest data. First bring the other members back."
-            )
+        if self.blames_data and not self.works:
+            return self.manager.replacement(pod.member)
         place = self.evidence.manager.options_place
         return Remedy("Keep its volume, and correct what its log names:", log, place)
-
-    def replacement(self, introduction: str) -> Remedy:
-        command = Command("member replace {}", self.name)
-        if self.evidence.manager.steps_for(command):
-            return Remedy(introduction, command)
-        is_listed = self.member is not None and self.member.entry is not None
-        return Remedy(
-            introduction,
-            self.manager.comparison(self.pod.member),
-            "Only if you choose the history of the others instead:",
-            command if is_listed else Command("member add {} HOST", self.name),
-            "Keep the old data. Let its pod start with an empty data directory, and with the options that this prints.",
-        )
 
     @property
     def scheduling(self) -> Remedy:
@@ -246,9 +301,7 @@ class PodAdviser:
             "Give it what this names: a node with room, or its volume. For the details:",
             self.kubectl.plus("describe pod {}", self.pod.name),
             self.kubectl.plus("get pvc"),
-            self.replacement("If its volume is gone with its node, replace the member:")
-            if self.has_run and quorum_of(self.evidence).holds
-            else None,
+            self.manager.new_volume(self.pod.name) if self.has_run else None,
         )
 
     @property
@@ -269,9 +322,7 @@ class PodAdviser:
         return Remedy(
             "Bring the node back. Do not delete the pod with --force. To see the state of the node:",
             self.kubectl.plus("describe node {}", self.pod.node),
-            self.replacement("If the node is gone for good, replace the member:")
-            if quorum_of(self.evidence).holds
-            else None,
+            self.manager.new_volume(self.pod.name) if quorum_of(self.evidence).holds else None,
         )
 
     @property

@@ -10,9 +10,10 @@ from dataclasses import dataclass
 
 from etcdpilot.drivers.pod_facts import condition, status_of
 from etcdpilot.drivers.pod_namespace import InNamespace
+from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeFailed, KubeForbidden, KubeUnreachable
 from etcdpilot.kube.interface import POD, ExecOutcome, KubeObject
-from etcdpilot.model.advice import Advice, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.spec.cluster import MemberSpec
@@ -59,7 +60,8 @@ class HelperPods(InNamespace):
             pod = await self._create(helper_pod(self.wanted, self.member, name, *parts))
             if files:
                 await self.api.create(secret_of_pod(self.wanted, pod, files))
-            yield await self._started(name, image_advice)
+            events = pods_of(self.wanted).kubectl("events --for pod/{}", name)
+            yield await started(self.api, self.namespace, name, self.failed, events, image_advice)
         finally:
             with suppress(KubeFailed):  # the next command removes it
                 await self.api.delete(POD, self.namespace, name)
@@ -117,26 +119,36 @@ class HelperPods(InNamespace):
         return done
 
     def failed(self, doing: str, why: str, remedy: Advice = "") -> HostFailed:
-        name = self.member.name
-        what = f"A temporary pod of {name} failed while {doing}."
-        return HostFailed(name, what, why=why, remedy=Remedy(remedy, AGAIN))
+        return helper_failure(self.member.name, doing, why, remedy)
 
-    async def _started(self, name: str, image_advice: Advice) -> KubeObject:
-        deadline = asyncio.get_running_loop().time() + START_SECONDS
-        while True:
-            pod = await self.api.get(POD, self.namespace, name)
-            if pod is None or "deletionTimestamp" in pod["metadata"]:
-                raise self.failed("starting", f"Somebody has deleted {name}.")
-            if "running" in status_of(pod).get("state", {}):
-                return pod
-            reason, why = obstacle_of(pod)
-            has_ended = pod["status"].get("phase") in ("Failed", "Succeeded")
-            if has_ended or reason in HOPELESS or asyncio.get_running_loop().time() > deadline:
-                events = pods_of(self.wanted).kubectl("events --for pod/{}", name)
-                is_image = reason in NO_IMAGE or reason == "StartError"
-                advice = (image_advice if is_image else "") or Remedy("Its events:", events)
-                raise self.failed("starting", why, advice)
-            await asyncio.sleep(LOOK_SECONDS)
+
+def helper_failure(member: str, doing: str, why: str, remedy: Advice = "") -> HostFailed:
+    what = f"A temporary pod of {member} failed while {doing}."
+    return HostFailed(member, what, why=why, remedy=Remedy(remedy, AGAIN))
+
+
+async def started(
+    api: KubeApi,
+    namespace: str,
+    name: str,
+    failed: Callable[..., HostFailed],
+    events: Command,
+    image_advice: Advice,
+) -> KubeObject:
+    deadline = asyncio.get_running_loop().time() + START_SECONDS
+    while True:
+        pod = await api.get(POD, namespace, name)
+        if pod is None or "deletionTimestamp" in pod["metadata"]:
+            raise failed("starting", f"Somebody has deleted {name}.")
+        if "running" in status_of(pod).get("state", {}):
+            return pod
+        reason, why = obstacle_of(pod)
+        has_ended = pod["status"].get("phase") in ("Failed", "Succeeded")
+        if has_ended or reason in HOPELESS or asyncio.get_running_loop().time() > deadline:
+            is_image = reason in NO_IMAGE or reason == "StartError"
+            advice = (image_advice if is_image else "") or Remedy("Its events:", events)
+            raise failed("starting", why, advice)
+        await asyncio.sleep(LOOK_SECONDS)
 
 
 def obstacle_of(pod: KubeObject) -> tuple[str, str]:

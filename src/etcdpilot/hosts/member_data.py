@@ -8,6 +8,8 @@ can it open it.
 from __future__ import annotations
 
 import posixpath
+from datetime import UTC, datetime
+from io import BytesIO
 from pathlib import Path
 from typing import BinaryIO
 
@@ -21,13 +23,14 @@ from etcdpilot.model.reports.starts import StartQuestion
 PIECE = 128 * BLOCK
 PATIENCE = 600.0
 
-# $1 the data directory, $2 that of the WAL, $3 the user.
+# $1 the data directory, $2 that of the WAL, $3 the user, $4 the volume of Bitnami's chart.
 PLACES = r"""
 set -eu
 umask 077
-data=$1 wal=$2 user=$3 snap=$1/member/snap new=$1/member.repair
+data=$1 wal=$2 user=$3 volume=$4 snap=$1/member/snap new=${4:-$1}/member.repair
 blocker=$wal/ffffffffffffffff-0000000000000000.wal
-shift 3
+shift 4
+tell_chart() { [ -z "$volume" ] || { echo "$1" >"$data/member_id" && rm -f -- "$volume/member_removal.log"; }; }
 enter() { [ ! -L "$new" ] && cd -- "$new" && [ -O . ] || { echo "$new is not ours" >&2; exit 1; }; }
 """
 LOOK = r"""
@@ -55,7 +58,7 @@ mkdir -p -- "$blocker" && sync -f -- "$wal"
 """
 SWAP = r"""
 enter
-old=$data/member.$(cat stamp)
+old=${volume:-$data}/member.$(cat stamp)
 if [ ! -e moved ]; then
     if [ ! -e "$old" ]; then
         truncate -s 64000000 -- *.wal # as etcd allocates it
@@ -73,9 +76,24 @@ if [ ! -e moved ]; then
 fi
 for each in db *.snap; do [ ! -e "$each" ] || mv -fT -- "$each" "$snap/$each"; done
 for each in *.wal; do [ ! -e "$each" ] || mv -fT -- "$each" "$wal/$each"; done
+[ ! -e id ] || tell_chart "$(cat id)"
 touch -- "$data/member" && sync -f -- . "$wal"
 rmdir -- "$blocker" && sync -f -- "$wal"
 """
+# $1 the place for the old data, $2 the new member ID.
+BEGIN_ANEW = r"""
+enter
+mkdir -p member/snap member/wal
+truncate -s 64000000 log && mv log member/wal/0000000000000000-0000000000000000.wal && sync -f .
+[ ! -e "$data/member" ] || mv -T -- "$data/member" "$1"
+tell_chart "$2"
+mv -T -- member "$data/member"
+sync -f . && rmdir -- "$new"
+"""
+
+
+def new_stamp() -> str:
+    return f"aside-{datetime.now(UTC):%Y%m%dT%H%M%S.%f}Z"
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,12 +110,22 @@ class MemberData:
 
     run_script: RunScript
     place: StartQuestion
+    bitnami_volume: str = ""  # has the old data, because the script empties the data directory
+
+    def aside(self, stamp: str) -> str:
+        return f"{self.bitnami_volume or self.place.data}/member.{stamp}"
+
+    async def begin_anew(self, stamp: str, member_id: int, wal: bytes) -> None:
+        await self.run("cleaning", CLEAR)
+        await self.send("log", BytesIO(wal))
+        await self.run("replacing the data in", BEGIN_ANEW, self.aside(stamp), f"{member_id:x}")
 
     def start_question(self) -> StartQuestion:
         return self.place
 
     async def run(self, doing: str, script: str, *arguments: str, stdin: bytes = b"") -> bytes:
-        words = (PLACES + script, self.place.data, self.place.wal, self.place.user, *arguments)
+        places = (self.place.data, self.place.wal, self.place.user, self.bitnami_volume)
+        words = (PLACES + script, *places, *arguments)
         doing = f"{doing} {self.place.data}"
         return await self.run_script(doing, *words, stdin=stdin, seconds=PATIENCE)
 

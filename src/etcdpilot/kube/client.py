@@ -40,7 +40,7 @@ Address = tuple[KubeKind, str, str, str]  # with the namespace, the name and the
 PAGE = 500
 WATCH_SECONDS = 240  # then the server ends it, so a longer silence is a broken connection
 LONGEST_LOG, LONGEST_STDERR = 16 << 20, 1 << 16
-STDOUT, STDERR, STATUS = 1, 2, 3
+STDIN, STDOUT, STDERR, STATUS = 0, 1, 2, 3
 
 
 def path_of(kind: KubeKind, namespace: str, name: str = "", part: str = "") -> str:
@@ -326,17 +326,22 @@ class KubeApi:
         *,
         container: str = "",
         stdout: Callable[[bytes], Awaitable[None]] | None = None,
+        stdin: bytes = b"",
     ) -> ExecOutcome:
-        """`stdout` runs in the caller's loop, in constant memory. There is no time limit."""
+        """`stdout` runs in the caller's loop, in constant memory. There is no time limit.
+        `stdin` is never closed, so the command must know its length."""
         from etcdpilot.kube.channels import V4, V5, ChannelSocket
 
         address = (POD, namespace, pod, "exec")
         doing = described("get", *address)
         query = {"container": container, "command": tuple(command), "stdout": True, "stderr": True}
+        query["stdin"] = bool(stdin)
         channels = await there(
             ChannelSocket.open(self._transport, doing, path_of(*address), query, f"{V5}, {V4}")
         )
         try:
+            with suppress(ConnectionError):  # the outcome says why
+                await there(channels.send(STDIN, stdin))
             return await self._outcome(doing, channels, stdout)
         finally:
             begin(channels.close())

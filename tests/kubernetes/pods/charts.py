@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 
 import trustme
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
+from lab.etcd_binaries import etcd_folder
+from lab.kubernetes import pod_images
 from lab.kubernetes.namespaces import Namespace
 from lab.probes import until
 
@@ -22,18 +25,25 @@ SECURITY = {
     "seccompProfile": {"type": "RuntimeDefault"},
 }
 POD_NAME = {"name": "POD", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}
-# Like Bitnami's script, it takes the password from a variable or a file, and adds a member again
-# that was removed while its pod went on running.
-BITNAMI_SCRIPT = """
-if [ -n "$ETCD_ROOT_PASSWORD_FILE" ]; then secret=$(cat "$ETCD_ROOT_PASSWORD_FILE"); else secret=$ETCD_ROOT_PASSWORD; fi
-trap 'kill $!; wait $!; exit' TERM
-etcd & wait $!
-etcdctl --endpoints "$SERVICE" --user "root:$secret" member add "$ETCD_NAME" --peer-urls "$ETCD_INITIAL_ADVERTISE_PEER_URLS"
-"""
+SCRIPTS = "/opt/bitnami/scripts/etcd"
+TOOLS = (
+    *("chmod", "chown", "cut", "dd", "dirname", "getent", "grep", "head", "id", "ls", "mv"),
+    *("readlink", "rm", "rmdir", "sed", "stat", "sync", "tail", "touch", "tr", "truncate"),
+)
+
+
+def image_with_tools(namespace: Namespace) -> str:
+    playground = namespace.playground
+    name = playground.etcd_image("3.5").replace("etcd:", "etcd-with-tools:")
+    for node in playground.nodes:
+        if not pod_images.has_image(node, name):
+            base = pod_images.of_etcd(etcd_folder() / playground.release("3.5"), with_shell=True)
+            pod_images.load(pod_images.with_tools(base, name, TOOLS), node)
+    return name
 
 
 def document(kind: str, name: str, **rest: Any) -> dict[str, Any]:
-    version = {"StatefulSet": "apps/v1"}.get(kind, "v1")
+    version = {"StatefulSet": "apps/v1", "Job": "batch/v1"}.get(kind, "v1")
     return {"apiVersion": version, "kind": kind, "metadata": {"name": name}, **rest}
 
 
@@ -88,6 +98,7 @@ def bitnami(
     name: str = "etcd",
     replicas: int = 3,
     *,
+    chart: int = 12,
     tls: bool = False,
     password_file: bool = False,
     more: Mapping[str, str] | None = None,
@@ -113,8 +124,11 @@ def bitnami(
         "ETCD_AUTO_COMPACTION_MODE": "revision",
         "ETCD_AUTO_COMPACTION_RETENTION": "100000",
         "ETCD_BCRYPT_COST": "4",  # every command logs in
-        "SERVICE": f"http://{own}:2379",
+        "ETCD_CLUSTER_DOMAIN": domain,
+        "CHART": str(chart),
     }
+    if chart < 11:
+        values["ETCD_INITIAL_CLUSTER_STATE"] = "new"
     signing = rsa.generate_private_key(65537, 2048).private_bytes(
         serialization.Encoding.PEM,
         serialization.PrivateFormat.TraditionalOpenSSL,
@@ -140,17 +154,24 @@ def bitnami(
         source = {"secretKeyRef": {"name": name, "key": "etcd-root-password"}}
         variables.append({"name": "ETCD_ROOT_PASSWORD", "valueFrom": source})
     container = {
-        "image": namespace.playground.etcd_image("3.5").replace("etcd:", "etcd-with-shell:"),
-        "command": ["sh", "-c", BITNAMI_SCRIPT.replace("$(", "$$(")],
+        "image": image_with_tools(namespace),
+        "command": [f"{SCRIPTS}/entrypoint.sh"],
         "env": variables,
         "readinessProbe": {"tcpSocket": {"port": 2379}, "periodSeconds": 1},
         "volumeMounts": [
             {"name": "data", "mountPath": "/bitnami/etcd"},
+            {"name": "scripts", "mountPath": SCRIPTS},
             *({"name": volume, "mountPath": secrets[x][0]} for volume, x in mounted.items()),
         ],
     }
     volumes = [{"name": volume, "secret": {"secretName": x}} for volume, x in mounted.items()]
+    volumes.append({"name": "scripts", "configMap": {"name": name, "defaultMode": 0o555}})
+    script = Path(__file__).with_name("bitnami.sh").read_text()
+    scripts = dict.fromkeys(("entrypoint.sh", "prestop.sh", "preupgrade.sh"), script)
+    if chart < 11 and replicas > 1:
+        container["lifecycle"] = {"preStop": {"exec": {"command": [f"{SCRIPTS}/prestop.sh"]}}}
     return [
+        document("ConfigMap", name, data=scripts),
         *(secret(each, content) for each, (_, content) in secrets.items()),
         service(name, labels),
         service(f"{name}-headless", labels, headless=True),

@@ -25,9 +25,9 @@ from tests.unit.planning.chart_inputs import InstalledChart, halfway, planned
 from tests.unit.pod_evidence import CRASHED, failing
 from tests.unit.rancher_servers import Server, follow
 
-VOLUME = MemberVolume("m2", "m2", "disk-m2", "/data", "image", "{}")
+VOLUME = MemberVolume("m2", "m2", "disk-m2")
 CHART = InPods(workload="statefulset/m", joins_itself=True, volumes=(VOLUME,))
-NO_STEPS = {"copying", "with_caveat", "through_adoption", "comparison"}
+NO_STEPS = {"copying", "with_caveat", "through_adoption", "new_volume"}
 
 
 def all_steps(manager):
@@ -46,7 +46,9 @@ def all_steps(manager):
 
 @pytest.mark.parametrize("manager", [K3s(), Rke2(), K0s(), CHART], ids=lambda each: each.name)
 def test_steps_that_never_ran_say_so_link_to_the_maker_and_begin_with_a_copy(manager):
-    only_ours = {"rescue", "restoring", "recovery"} if manager is CHART else {"rescue"}
+    only_ours = (
+        {"rescue", "restoring", "recovery", "replacement"} if manager is CHART else {"rescue"}
+    )
     checked = {name: steps for name, steps in all_steps(manager) if name not in only_ours}
     assert len(checked) >= 10
     for name, steps in checked.items():
@@ -101,13 +103,9 @@ def test_the_steps_name_their_preconditions():
     assert "initialClusterState: existing" in str(CHART.joining)
 
 
-@pytest.mark.parametrize("state", ["", "new", "existing"])
-def test_a_replacement_fits_the_chart_and_keeps_the_volume(state):
-    steps = str(replace(CHART, cluster_state=state).replacement("m2"))
-    before = steps[: steps.index("&& kubectl -n default delete pvc disk-m2")]
-    assert "Retain" in before and "backup show m2.db" in before
-    assert ("member remove m2" in before) == bool(state)
-    assert ("STATE=existing" in before) == (state == "new")
+def test_a_claim_is_released_only_after_its_volume_is_kept():
+    steps = str(CHART.new_volume("m2"))
+    assert "Retain" in steps[: steps.index("&& kubectl -n default delete pvc disk-m2")]
 
 
 @pytest.mark.parametrize("is_older", [True, False], ids=["older claim", "member not found"])
@@ -115,7 +113,7 @@ def test_doctor_gives_up_nothing_of_a_pod_that_may_have_a_separate_history(is_ol
     manager = replace(CHART, volumes=(replace(VOLUME, is_older=is_older),))
     crashed = replace(CRASHED, is_stranger=not is_older)
     findings = diagnose(failing(crashed, shown_manager=manager))
-    assert "separate history" in findings[0].what and "backup show m2.db" in str(findings[0].remedy)
+    assert "separate history" in findings[0].what and "etcdpilot repair" in str(findings[0].remedy)
     assert not [each for each in findings if "delete pvc" in str(each.remedy)]
 
 
@@ -134,7 +132,7 @@ def test_a_claim_is_older_if_a_quorum_came_after_it(days, older):
 def test_a_plan_for_a_pod_without_a_script_warns_of_a_separate_history(tmp_path):
     plan = planned(tmp_path)
     warned = with_comparison(plan, replace(CHART, joins_itself=False), "m2")
-    assert "backup show m2.db" in str(warned.warnings[-1])
+    assert "Keep its volume" in str(warned.warnings[-1])
     assert with_comparison(plan, PLAIN, "m2") == plan
 
 

@@ -155,7 +155,8 @@ def test_with_a_cluster_file_the_advice_changes_that():
 def test_no_volume_is_given_up_without_a_quorum():
     found = diagnose(in_pods(CRASHED, failed=(member(1, read=NO_LEADER), dead(2), dead(3))))
     (crash,) = (each for each in found if each.rule == "POD-004")
-    assert "Keep its volume" in str(crash.remedy) and not Remedy(crash.remedy).commands
+    assert "Keep its volume" in str(crash.remedy)
+    assert [each.verb for each in Remedy(crash.remedy).commands] == ["repair"]
 
 
 @pytest.mark.parametrize(

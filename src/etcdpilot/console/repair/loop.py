@@ -90,6 +90,7 @@ class RepairLoop:
     scratch: Path | None  # for the adoption of a dry run
     backup: str | None
     dry_run: bool
+    tools_image: str = ""
     report: RepairReport = field(default_factory=RepairReport)
     # A repair is tried once for each set of faults.
     tried: dict[frozenset[str], list[Repair]] = field(default_factory=lambda: defaultdict(list))
@@ -199,12 +200,26 @@ class RepairLoop:
         if self.dry_run and repair.command != REPAIR:
             asyncio.run(self.preview(repair))
             raise LeftUnhealthy("A repair is needed. This dry run has changed nothing.")
-        if repair.command == REPAIR and (rebuild := rebuild_of(diagnosis.evidence.installed)):
-            self.tried_for(diagnosis).append(repair)
-            self.rebuild(rebuild)
+        rebuild = rebuild_of(diagnosis.evidence.installed)
+        if repair.command == REPAIR and (rebuild or not diagnosis.evidence.manager.allows_repair):
+            if rebuild or cause is not external.INTERRUPTED:
+                self.tried_for(diagnosis).append(repair)
+            if rebuild:
+                self.rebuild(rebuild)
+            else:
+                self.repair_chart(diagnosis)
             self.settled_at = time.monotonic() + LOADING_SECONDS
         else:
             self.attempt(repair, diagnosis)
+
+    def repair_chart(self, diagnosis: Diagnosis) -> None:
+        from etcdpilot.console.repair.pods import ChartDialog
+        from etcdpilot.workflows.repair.pods import ChartRepair
+
+        repair = ChartRepair(click.get_current_context().meta[endpoints.IN_PODS], self.tools_image)
+        options = (self.call, self.answers, self.backup, self.dry_run)
+        dialog = RebuildDialog(*options, self.report, repair.rebuild)
+        asyncio.run(ChartDialog(repair, dialog, self.config, diagnosis).run())
 
     def rebuild(self, rebuild: Rebuild, *, is_directory: bool = False) -> RebuildDialog:
         options = (self.call, self.answers, self.backup, self.dry_run)

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import sys
-from contextlib import AsyncExitStack
-from dataclasses import dataclass, field
+from contextlib import AbstractContextManager, AsyncExitStack
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -46,15 +46,22 @@ class RebuildDialog:
     report: RepairReport
     rebuild: Rebuild
     is_directory: bool = False  # the user has named the data, and stops and starts its member
+    answering: tuple[str, ...] = ()  # members that run, although no lock of theirs can be seen
     left_out: tuple[str, ...] = ()
     shown: list[str] = field(default_factory=list)
 
-    async def run(self) -> None:
+    def lock(self) -> AbstractContextManager[object]:
         places = [each.place for each in self.rebuild.members.values()]
         home = Path(self.call.state) if self.call.state else state_home()
         state = StateFolder(home / "hosts" / min(x.host or "this machine" for x in places))
+        return locked(state, "repair", datetime.now(UTC))
+
+    async def run(self) -> None:
+        with self.lock():
+            await self.replace_data()
+
+    async def replace_data(self) -> None:
         async with AsyncExitStack() as self.stack:
-            self.stack.enter_context(locked(state, "repair", datetime.now(UTC)))
             work = self.stack.enter_context(scratch_folder())
             stamp = await self.rebuild.unfinished()
             if stamp and await self.rebuild.has_blocked_all(stamp):
@@ -62,8 +69,9 @@ class RebuildDialog:
             elif not (stamp := await self.rebuild.prepare(partial(self.choose, work), work)):
                 return
             await self.rebuild.finish(stamp)
-        self.report.changes += [f"replace the data in {each.data}" for each in places]
-        self.report.kept += [(each.host, f"{each.data}/member.{stamp}") for each in places]
+        for member in self.rebuild.members.values():
+            self.report.changes.append(f"replace the data in {member.place.data}")
+            self.report.kept.append((member.place.host, member.aside(stamp)))
 
     async def choose(self, work: Path) -> NewCluster | None:
         members = self.rebuild.members
@@ -73,6 +81,8 @@ class RebuildDialog:
         for error in remains.uncopied.values():
             raise error
         remains.drop_empty()
+        for at, each in enumerate(remains.found):
+            remains.found[at] = replace(each, running=each.running or each.name in self.answering)
         best, source, lost = await self.source_from(remains)
         is_wanted = self.backup or REBUILD in self.answers or not self.is_directory
         if not (is_wanted or remains.damage or source.alarms):
@@ -102,6 +112,7 @@ class RebuildDialog:
         best = loses_least(remains.found) if remains.found else None
         named = [each for each in remains.found if ("--member", each.name) in self.answers]
         is_split = any(rule in SEPARATE for rule, _ in self.report.causes)
+        is_split |= not (named or self.is_directory) and any("--member" in x for x in self.answers)
         if best and (is_split or remains.has_rivals(best)):
             if not named:
                 say(survivors_text(remains, None))
@@ -143,7 +154,8 @@ class RebuildDialog:
                 ways = (AGAIN.option("--member", each.name) for each in stored)
                 remedy = Remedy("Name the member, or pass a snapshot of it with --backup.", *ways)
                 raise Refused("The data does not show its peer URL.", remedy=remedy, code="REF-001")
-            peer_urls[name] = entry.peer_urls if entry else members[name].place.peer_urls
+            known = entry if entry and not self.rebuild.trusts_options else members[name].place
+            peer_urls[name] = known.peer_urls
             stored = tuple(each for each in stored if each != entry)
         self.left_out = tuple(each.name or f"{each.id:x}" for each in stored)
         return peer_urls

@@ -70,6 +70,11 @@ def raft_files(own: StoredMember, members: Sequence[StoredMember]) -> dict[str, 
     }
 
 
+def empty_wal(member: int, cluster: int) -> bytes:
+    """Return the WAL of a member that has just joined. The leader sends it all the rest."""
+    return framed((CHECKSUM, b""), (METADATA, message(member, cluster)), (SNAPSHOT, message(0, 0)))
+
+
 def member_json(member: StoredMember) -> bytes:
     return as_json({"id": member.id, "peerURLs": member.peer_urls, "name": member.name})
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from datetime import datetime
 from enum import Enum, auto
 
@@ -9,6 +10,8 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import LogReport
 from etcdpilot.model.spec.pod_manager import Kubectl
+
+UNRESOLVED = re.compile(r"does not have an IP per initial member|no such host|failed to resolve")
 
 
 class PodCondition(Enum):
@@ -71,6 +74,15 @@ class PodReport:
     data_volume: str = ""
     is_stranger: bool = False  # its log says that the others do not know its member or its cluster
 
+    @property
+    def last_error(self) -> str:
+        crash = self.log.value.crash if isinstance(self.log, Known) else None
+        return crash.line if crash else self.last_line
+
+    @property
+    def lacks_dns(self) -> bool:
+        return bool(UNRESOLVED.search(self.last_error)) and '"level":"warn"' not in self.last_error
+
 
 @dataclass(frozen=True, slots=True)
 class PodBudget:
@@ -88,6 +100,8 @@ class PodsEvidence:
     pods: tuple[PodReport, ...] = ()
     budgets: Known[tuple[PodBudget, ...]] | Unknown = Unknown("they were not read")
     unread: tuple[str, ...] = ()
+    is_under_repair: bool = False
+    dns_domain: str = ""  # of Kubernetes; read only if a pod lacks DNS
 
     def of(self, member: str) -> PodReport | None:
         """The newest pod, if an old one is still stopping."""

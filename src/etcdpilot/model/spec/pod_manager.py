@@ -8,10 +8,20 @@ from dataclasses import replace
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Placeholder, Remedy, ShellSyntax, Word
 from etcdpilot.model.spec.managers import BACKUP_FIRST, Manager, copy_first, name_of
+from etcdpilot.model.spec.pods import GROUP
 
 RETAIN = '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'
-ON_DELETE = '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}'
+UNDER_REPAIR = f"{GROUP}/repair"  # its value: the replicas to come back to, or REJOINING
+REJOINING = "rejoining"
+REPAIR = Command("repair")
 OLDER_CLAIM = "its claim is older than those of most members"
+
+
+def helm_values(*values: str) -> Remedy:
+    return Remedy(
+        "Add this to your `helm upgrade`. The names are Bitnami's. In a subchart, put `etcd.` before them:",
+        Command.shell("--no-hooks").option("--set", *values),
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,9 +45,6 @@ class MemberVolume:
     member: str
     pod: str
     claim: str
-    data: str
-    image: str  # with sleep and tar
-    reader: str  # a pod that mounts the claim read-only, as JSON
     is_older: bool = False  # a quorum may have formed without it
 
 
@@ -52,6 +59,7 @@ class InPods(Manager):
     joins_itself: bool = False
     cluster_state: str = ""  # ETCD_INITIAL_CLUSTER_STATE, which Bitnami's chart sets before 11
     volumes: tuple[MemberVolume, ...] = ()
+    obstacle: str = ""  # why `repair` leaves the volumes alone
 
     @property
     def page(self) -> str:
@@ -140,68 +148,27 @@ class InPods(Manager):
     def volume_of(self, member: Word) -> MemberVolume | None:
         return next((each for each in self.volumes if member in (each.member, each.pod)), None)
 
-    def comparison(self, member: Word) -> Remedy:
-        """Show the history on a member's volume beside that of the running members."""
-        volume = self.volume_of(member)
-        archive, snapshot = f"{name_of(member)}.tar", f"{name_of(member)}.db"
-        sign = f": {OLDER_CLAIM}" if volume and volume.is_older else ""
-        return Remedy(
-            BACKUP_FIRST,
-            f"The volume of {name_of(member)} may hold a separate history{sign}. A quorum does not prove that the "
-            f"others have its keys. Unless it is gone, pack its data directory into {archive}.",
-            self._packing(volume, archive) if volume else None,
-            "See the number of keys and the last revision of each history. --keys lists the keys:",
-            Command("recover data {} --out {}", archive, snapshot, selects=False),
-            Command("backup show {}", snapshot, selects=False),
-            Command("backup show before-recovery.db", selects=False),
-            f"If you need the keys of {name_of(member)}, keep its volume, and use {snapshot} as FILE.",
-            self.restoring,
-        )
-
-    def _packing(self, volume: MemberVolume, archive: str) -> Remedy:
-        kubectl, reader = self.kubectl.command, f"read-{volume.pod}"
-        return Remedy(
-            kubectl.plus("run {} --image {} --overrides {}", reader, volume.image, volume.reader),
-            kubectl.plus("wait pod/{} --for condition=Ready --timeout 3m", reader),
-            kubectl.plus("exec {} -- tar -cf - -C {} member > {}", reader, volume.data, archive),
-            kubectl.plus("delete pod {}", reader),
-        )
-
-    @copy_first
     def replacement(self, member: Word) -> Remedy:
-        volume = self.volume_of(member)
+        if not self.obstacle:
+            return Remedy("Keep its volume. This compares the data, and repairs it:", REPAIR)
         return Remedy(
-            self.comparison(member),
-            "Go on only if you choose the history of the others instead, and they have a quorum.",
-            self._preparation(member) if self.cluster_state else None,
-            "Keep the old volume, and let a new pod join with an empty one:",
-            self._releasing(volume.claim) if volume else None,
-            self.kubectl.command.plus("delete pod {}", volume.pod if volume else member),
-            "When it has joined, upgrade the chart with `initialClusterState: existing`, and set the "
-            "`updateStrategy` of the StatefulSet back."
-            if self.cluster_state == "new"
-            else None,
+            f"Keep the volume of {name_of(member)}: a quorum does not prove that the others have its keys.",
+            self.refusal,
         )
 
-    def _preparation(self, member: Word) -> Remedy:
-        """Before chart 11, the script keeps an old entry, and with `new` it does not join."""
-        removal = Remedy("Remove the member, if it is listed:", Command("member remove {}", member))
-        if self.cluster_state != "new":
-            return removal
-        kubectl = self.kubectl.command
-        return Remedy(
-            removal,
-            "Let empty pods join, without restarting the others:",
-            kubectl.plus("patch {} -p {}", self.owner, ON_DELETE),
-            kubectl.plus("set env {} ETCD_INITIAL_CLUSTER_STATE=existing", self.owner),
-        )
+    @property
+    def refusal(self) -> str:
+        return self.obstacle and f"etcdpilot does not repair these pods: {self.obstacle}."
 
-    def _releasing(self, claim: str) -> Command:
+    def new_volume(self, pod: str) -> Remedy:
         """Delete the claim only if Kubernetes has agreed to keep its volume."""
-        kubectl = self.kubectl.command
+        kubectl, volume = self.kubectl.command, self.volume_of(pod)
+        claim = volume.claim if volume else Placeholder("CLAIM")
         name = kubectl.plus("get pvc {} -o {}", claim, "jsonpath={.spec.volumeName}")
         keep = kubectl.plus("patch pv {} -p {}", ShellSyntax(f'"$({name.line()})"'), RETAIN)
-        return keep.plus("&& {} delete pvc {} --wait=false", kubectl.words, claim)
+        release = keep.plus("&& {} delete pvc {} --wait=false", kubectl.words, claim)
+        when = "If its volume is gone for good with its node, delete that node. Then:"
+        return Remedy(when, release, kubectl.plus("delete pod {}", pod), self.refusal or REPAIR)
 
     @property
     def restoring(self) -> Remedy:
@@ -214,7 +181,7 @@ class InPods(Manager):
 
     @property
     def recovery(self) -> Remedy:
-        return Remedy(BACKUP_FIRST, self.restoring)
+        return Remedy(BACKUP_FIRST, self.restoring) if self.obstacle else Remedy(REPAIR)
 
     def steps_for(self, command: Command) -> Remedy | None:
         if command.verb in ("member add", "member replace") and not self.joins_itself:

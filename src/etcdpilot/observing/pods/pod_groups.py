@@ -9,11 +9,11 @@ from contextlib import suppress
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeFailed, KubeForbidden
 from etcdpilot.kube.interface import POD, SERVICE, STATEFUL_SET, KubeObject
-from etcdpilot.kube.objects import items, name_of, owner_of, part, selector_text
+from etcdpilot.kube.objects import annotations_of, items, name_of, owner_of, part, selector_text
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.spec.pod_manager import Kubectl
+from etcdpilot.model.spec.pod_manager import UNDER_REPAIR, Kubectl
 
 ETCD_IMAGE = re.compile(r"(^|/)[^/]*etcd[^/]*$")
 OF_SERVER = re.compile(r"(listen|advertise)[-_]client[-_]urls", re.IGNORECASE)
@@ -27,6 +27,10 @@ class PodGroup:
     selector: str
     pods: tuple[KubeObject, ...]
     stateful_set: KubeObject | None = None
+
+    @property
+    def repair_note(self) -> str:
+        return annotations_of(self.stateful_set).get(UNDER_REPAIR, "")
 
 
 def etcd_container(pod: KubeObject) -> KubeObject | None:
@@ -86,7 +90,9 @@ async def group_of(api: KubeApi, stateful_set: KubeObject) -> PodGroup:
     listed = await api.list(POD, namespace, labels=selector)
     own = {name_of(x): x for x in listed if owner_of(x).get("name") == name_of(stateful_set)}
     first = part(spec, "ordinals").get("start", 0)
-    for ordinal in range(first, first + spec.get("replicas", 1)):
+    note = annotations_of(stateful_set).get(UNDER_REPAIR, "")
+    replicas = spec.get("replicas", 1) or (int(note) if re.fullmatch("[0-9]{1,2}", note) else 0)
+    for ordinal in range(first, first + replicas):
         planned = planned_pod(stateful_set, ordinal)
         own.setdefault(name_of(planned), planned)
     return PodGroup(selector, with_etcd(list(own.values())), stateful_set)

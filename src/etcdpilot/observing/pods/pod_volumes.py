@@ -1,19 +1,21 @@
-"""Finds the claims that have the data of somebody else's pods, and how to read them."""
+"""Finds the claims that have the data of somebody else's pods, and how to reach them."""
 
 from __future__ import annotations
 
-import json
+import re
 from collections.abc import Iterator, Sequence
 from datetime import timedelta
 
 from etcdpilot.kube.interface import KubeObject
 from etcdpilot.kube.objects import items, name_of, part, time_in
 from etcdpilot.model.spec.pod_manager import MemberVolume
-from etcdpilot.model.spec.pods import USUAL_TOOLS
+from etcdpilot.model.spec.pods import CLUSTER_LABEL, CONTAINER
 from etcdpilot.observing.pods.pod_settings import PodSettings
 
 TOGETHER = timedelta(seconds=30)  # one installation makes its claims within this time
-INHERITED = ("nodeName", "securityContext", "imagePullSecrets", "tolerations")
+INHERITED = ("nodeName", "nodeSelector", "securityContext", "imagePullSecrets", "tolerations")
+GNU_TOOLS = "debian:stable-slim"
+OFFICIAL_IMAGE = re.compile(r"/(coreos|etcd-development)/etcd[:@]")
 
 
 def member_volumes(
@@ -25,16 +27,8 @@ def member_volumes(
     for pod in filter(claim_of, pods):
         own = created.get(claim_of(pod))
         newer = [time for time in times if own and time - own > TOGETHER]
-        image = pod.container["image"] if pod.is_bitnami else USUAL_TOOLS
-        yield MemberVolume(
-            member=pod.options.get("name", pod.name),
-            pod=pod.name,
-            claim=claim_of(pod),
-            data=pod.options["data-dir"],
-            image=image,
-            reader=json.dumps(reader_of(pod, image), separators=(",", ":")),
-            is_older=len(newer) > len(pods) // 2,
-        )
+        is_older = len(newer) > len(pods) // 2
+        yield MemberVolume(pod.options.get("name", pod.name), pod.name, claim_of(pod), is_older)
 
 
 def data_volume(pod: PodSettings) -> KubeObject:
@@ -45,17 +39,51 @@ def claim_of(pod: PodSettings) -> str:
     return str(part(data_volume(pod), "persistentVolumeClaim").get("claimName", ""))
 
 
-def reader_of(pod: PodSettings, image: str) -> KubeObject:
+def mount_point(pod: PodSettings) -> str:
+    paths = (str(each["mountPath"]).rstrip("/") for each in items(pod.container, "volumeMounts"))
+    return max(each for each in paths if f"{pod.options['data-dir']}/".startswith(f"{each}/"))
+
+
+def helper_spec(pod: PodSettings, image: str) -> KubeObject:
     """Describe a pod that only mounts the data. A copy of the member's would have its hooks."""
     volume = data_volume(pod)
     mounts = [x for x in items(pod.container, "volumeMounts") if x["name"] == volume["name"]]
+    requests = {"requests": {"cpu": "10m", "memory": "32Mi"}}
     container = {
-        "name": "read",
-        "image": image,
-        "command": ["sleep", "3600"],
+        "name": CONTAINER,
+        "image": image or (pod.container["image"] if pod.is_bitnami else GNU_TOOLS),
+        "command": ["sleep", "7200"],
         "securityContext": part(pod.container, "securityContext"),
-        "volumeMounts": [each | {"readOnly": True} for each in mounts],
+        "resources": part(pod.container, "resources") | requests,
+        "volumeMounts": mounts,
     }
     spec = {key: value for key, value in pod.pod["spec"].items() if key in INHERITED}
-    spec |= {"containers": [container], "volumes": [volume], "terminationGracePeriodSeconds": 1}
-    return {"spec": spec}
+    spec |= {"restartPolicy": "Never", "terminationGracePeriodSeconds": 1}
+    return spec | {"containers": [container], "volumes": [volume]}
+
+
+def obstacle_to_repair(stateful_set: KubeObject | None, pod: PodSettings) -> str:
+    """Say why the volume of this pod must be left alone, or return an empty text."""
+    if stateful_set is None:
+        return "they are not those of one StatefulSet"
+    for owner in items(stateful_set, "metadata", "ownerReferences"):
+        return f"the operator of the {owner['kind']} {owner['name']} owns them"
+    if CLUSTER_LABEL in part(stateful_set, "metadata", "labels"):
+        return "they have a cluster file, which -f must name"
+    if not has_known_start(pod):
+        return "it does not know how they start etcd"
+    if not claim_of(pod) or pod.options.get("wal-dir"):
+        return "their data is not in one directory on a claim"
+    is_named = pod.name in pod.options.get("initial-advertise-peer-urls", "")
+    if stateful_set["spec"]["replicas"] > 1 and not is_named:
+        return "their peer URLs do not have the names of the pods"
+    return ""
+
+
+def has_known_start(pod: PodSettings) -> bool:
+    words = [*(pod.container.get("command") or ()), *(pod.container.get("args") or ())]
+    if pod.options.get("force-new-cluster", "false") != "false":
+        return False
+    if not words:
+        return pod.is_bitnami or bool(OFFICIAL_IMAGE.search(pod.container.get("image", "")))
+    return bool(re.fullmatch(r"(.*/)?etcd|/opt/bitnami/scripts/etcd/entrypoint\.sh", words[0]))

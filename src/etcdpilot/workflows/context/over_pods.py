@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import posixpath
+import re
 from collections.abc import Awaitable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -15,7 +16,7 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.kube import api_factory
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeFailed, KubeForbidden
-from etcdpilot.kube.interface import CLAIM, KubeObject
+from etcdpilot.kube.interface import CLAIM, CONFIG_MAP, KubeObject
 from etcdpilot.kube.objects import name_of, part
 from etcdpilot.kube.port_forward import through_pods
 from etcdpilot.libs.values import dataclass
@@ -31,7 +32,7 @@ from etcdpilot.observing.pods import pod_access
 from etcdpilot.observing.pods.pod_access import PodLogin
 from etcdpilot.observing.pods.pod_groups import PodGroup, find_group, workload_of
 from etcdpilot.observing.pods.pod_settings import NamespaceValues, PodSettings
-from etcdpilot.observing.pods.pod_volumes import member_volumes
+from etcdpilot.observing.pods.pod_volumes import member_volumes, obstacle_to_repair
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +61,7 @@ def reaching(asked: PodsAsked, given: ClientConfig) -> Iterator[FoundPods]:
     endpoints = [pod_access.endpoint_of(x, listener_of(x, kubectl), hosts) for x in pods]
     api.blocking(require_forwarding(api, pods[0], endpoints[0].port))
     volumes = tuple(member_volumes(pods, readable_claims(api, kubectl.namespace)))
-    installed = tuple(installed_member(each, kubectl, volumes) for each in pods)
+    installed = tuple(installed_member(each, kubectl, volumes, group) for each in pods)
     login = None if given.user else pod_access.login_of(pods[0])
     credentials, used = None, list[str]()
     if endpoints[0].secure:
@@ -139,7 +140,7 @@ def readable_claims(api: KubeApi, namespace: str) -> Sequence[KubeObject]:
 
 
 def installed_member(
-    pod: PodSettings, kubectl: Kubectl, volumes: tuple[MemberVolume, ...]
+    pod: PodSettings, kubectl: Kubectl, volumes: tuple[MemberVolume, ...], group: PodGroup
 ) -> InstalledMember:
     manager = InPods(
         pod.name,
@@ -148,6 +149,7 @@ def installed_member(
         joins_itself=pod.is_bitnami,
         cluster_state=pod.options.get("initial-cluster-state", ""),
         volumes=volumes,
+        obstacle=obstacle_to_repair(group.stateful_set, pod),
     )
     of_etcdctl = ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY")
     return InstalledMember(
@@ -190,7 +192,19 @@ async def look_again(
     )
     found = await evidence_of(api, kubectl, group.selector, group.pods, members, has_failure)
     reports = (replace(x, data_volume=short_lived_volume(pods[x.name])) for x in found.pods)
-    return replace(found, pods=tuple(reports))
+    found = replace(found, pods=tuple(reports), is_under_repair=bool(group.repair_note))
+    if any(each.lacks_dns for each in found.pods):
+        return replace(found, dns_domain=await dns_domain(api))
+    return found
+
+
+async def dns_domain(api: KubeApi) -> str:
+    try:
+        settings = part(await api.get(CONFIG_MAP, "kube-system", "coredns"), "data")
+    except KubeFailed:
+        return ""
+    zone = re.search(r"(?m)^\s*kubernetes\s+([\w.-]*\w)", settings.get("Corefile", ""))
+    return zone[1] if zone else ""
 
 
 def short_lived_volume(pod: PodSettings) -> str:

@@ -105,7 +105,7 @@ def with_comparison(plan: Plan, manager: Manager, name: str) -> Plan:
     if not isinstance(manager, InPods) or not plan.steps:
         return plan
     choice = "Go on only if you choose the history of the others instead. Keep the old data."
-    return replace(plan, warnings=(*plan.warnings, Remedy(manager.comparison(name), choice)))
+    return replace(plan, warnings=(*plan.warnings, Remedy(manager.replacement(name), choice)))
 
 
 async def joinable(plan: Plan, context: ClusterContext) -> Plan:

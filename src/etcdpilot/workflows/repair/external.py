@@ -9,6 +9,7 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
+from etcdpilot.diagnosing.pod_faults import chart_advice, is_under_repair, needs_volumes
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.advice import REPAIR_ON_HOSTS, Advice, AdvisedEdit, Command, Remedy
@@ -27,9 +28,7 @@ from etcdpilot.workflows.members.in_place import preview_correction, unfinished_
 from etcdpilot.workflows.repair.candidates import question_about_history
 from etcdpilot.workflows.repair.containers import FULL, SEPARATE, larger_quota, rebuild_of
 
-REPAIR = Command(
-    "repair"
-)  # as the command of a step, it is an adoption, or a rebuild of containers
+REPAIR = Command("repair")  # as the command of a step: an adoption, or work on volumes
 BY_API = ("recover nospace", "defrag", "member update", "member promote")
 WITH_FILE = ("repair", "adopt", "recover quorum", "recover data", "restore", "pki rescue")
 NO_LOGIN = "AUTH-004"
@@ -48,7 +47,8 @@ async def next_external_step(
     config: ClientConfig, diagnosis: Diagnosis, tried: Collection[Repair] = ()
 ) -> NextStep | None:
     """Return None if nothing needs a repair. The repairs in `tried` have not helped."""
-    if (rebuild := rebuild_of(config.installed)) and await rebuild.unfinished():
+    rebuild = rebuild_of(config.installed)
+    if is_under_repair(diagnosis.evidence) or (rebuild and await rebuild.unfinished()):
         return Repair(INTERRUPTED, Remedy("Finish it:", REPAIR), REPAIR)
     faults = [x for x in diagnosis.findings if x.severity.is_bad or x.rule == STUCK_LEARNER]
     if not faults and not unfinished_edits(config):
@@ -72,6 +72,7 @@ async def next_external_step(
             obstacle = obstacle or Remedy(f"{error.what} {error.why}", error.advice)
     if rebuild and faults[0].rule in FULL:
         obstacle = Remedy(obstacle, larger_quota(diagnosis.evidence))
+    obstacle = Remedy(obstacle, chart_advice(diagnosis.evidence, is_full=faults[0].rule in FULL))
     lacks_hosts = len(config.installed) < max(diagnosis.quorum.voters, 1)
     access = MORE_ACCESS if lacks_hosts and diagnosis.evidence.manager.allows_repair else None
     follow = f"Follow the finding {faults[0].rule} of {faults[0].where}."
@@ -110,6 +111,9 @@ def candidates(
             yield question_about_history(fault)
     if rebuild_of(config.installed) and needs_rebuild(diagnosis, faults):
         yield Repair(faults[0], Remedy("Rebuild it from the data that is left:", REPAIR), REPAIR)
+    is_split = any(each.rule in SEPARATE for each in faults)
+    if faults[0].rule != NO_LOGIN and needs_volumes(diagnosis.evidence, is_split=is_split):
+        yield Repair(faults[0], Remedy("Compare the volumes, and repair them:", REPAIR), REPAIR)
     if has_hosts and not in_containers and needs_adoption(diagnosis, faults):
         yield Repair(faults[0], Remedy("Adopt the cluster, and repair it:", REPAIR), REPAIR)
     if diagnosis.quorum.holds and is_allowed:

@@ -10,13 +10,12 @@ from __future__ import annotations
 import secrets
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from io import BytesIO
 from pathlib import Path
 from typing import Protocol
 
 from etcdpilot.files.atomic_writes import writing
-from etcdpilot.hosts.member_data import BLOCK_STARTS, CLEAR, SWAP, MemberData, SwapState
+from etcdpilot.hosts.member_data import BLOCK_STARTS, CLEAR, SWAP, MemberData, SwapState, new_stamp
 from etcdpilot.libs.identifiers import member_id
 from etcdpilot.libs.salvage.new_member import raft_files, write_database
 from etcdpilot.libs.snapshot.table_values import StoredMember
@@ -43,6 +42,7 @@ class NewCluster:
 class Rebuild:
     members: Mapping[str, MemberData]
     supervisor: MemberSupervisor
+    trusts_options: bool = False  # their peer URLs count, and not those in the data
 
     async def look(self) -> dict[str, SwapState]:
         return {name: await each.look() for name, each in self.members.items()}
@@ -74,7 +74,7 @@ class Rebuild:
 
     async def stage(self, new: NewCluster, database: Path) -> str:
         """The new IDs keep members with old data out."""
-        token, stamp = secrets.token_hex(), f"aside-{datetime.now(UTC):%Y%m%dT%H%M%S.%f}Z"
+        token, stamp = secrets.token_hex(), new_stamp()
         founders = [
             StoredMember(member_id(urls, token), name, urls, (), False)
             for name, urls in new.peer_urls.items()
@@ -86,7 +86,8 @@ class Rebuild:
             member = self.members[founder.name]
             with database.open("rb") as file:
                 await member.send("db", file)
-            for name, content in {**raft_files(founder, founders), "stamp": stamp.encode()}.items():
+            notes = {"id": b"%x" % founder.id, "stamp": stamp.encode()}
+            for name, content in (raft_files(founder, founders) | notes).items():
                 await member.send(name, BytesIO(content))
         return stamp
 

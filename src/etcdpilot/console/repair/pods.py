@@ -1,0 +1,130 @@
+"""Leads through a repair of somebody else's StatefulSet: members rejoin, or all are rebuilt."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+
+from etcdpilot.console.advice import say
+from etcdpilot.console.repair.questions import ACCEPT_LOSS, Option
+from etcdpilot.console.repair.rebuild import AGAIN, RebuildDialog
+from etcdpilot.console.text import clean
+from etcdpilot.diagnosing.pod_faults import advisers_of
+from etcdpilot.drivers.chart_pods import ready_names
+from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.cluster_connection import ClientConfig
+from etcdpilot.kube.errors import KubeFailed
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.errors import EtcdpilotError, Refused
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.starts import DataReport
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.pod_manager import REJOINING
+from etcdpilot.observing.keys.separate_histories import data_served_by
+from etcdpilot.workflows.context.external import open_members
+from etcdpilot.workflows.repair.containers import SEPARATE
+from etcdpilot.workflows.repair.pods import ChartRepair, is_contained, patiently
+
+
+@dataclass
+class ChartDialog:
+    repair: ChartRepair
+    dialog: RebuildDialog
+    config: ClientConfig
+    diagnosis: Diagnosis
+
+    async def run(self) -> None:
+        chart = self.repair.chart
+        if self.dialog.dry_run:
+            self.dialog.ask("Temporary pods will read the volumes. The plan depends on them.", {})
+        with self.dialog.lock():
+            try:
+                await self.choose()
+            finally:
+                with suppress(KubeFailed):  # the next repair removes them
+                    await chart.remove_helpers()
+            await chart.mark(None)
+
+    async def choose(self) -> None:
+        repair, evidence = self.repair, self.diagnosis.evidence
+        was_stopped = repair.found.group.repair_note.isdecimal()
+        if was_stopped and not (repair.chart.is_stopped or await repair.rebuild.unfinished()):
+            return None  # the members are starting, so the next round judges them
+        advisers = advisers_of(evidence)
+        self.dialog.answering = tuple(each.name for each in evidence.members if each.answers)
+        suspects = [each for each in advisers if each.is_suspect]
+        is_split = any(each.rule in SEPARATE for each in self.diagnosis.findings)
+        if was_stopped or (is_split and not suspects):
+            return await self.rebuild()
+        say("… reading the volumes of the members that do not work")
+        unusable = await repair.unusable_data(suspects)
+        working = [each for each in advisers if each.works]
+        if working and self.diagnosis.quorum.holds:
+            async with open_members(self.config) as (_, connection):
+                client = connection.client().at(connection.endpoints[working[0].name])
+                await self.with_quorum(client, [each.pod.member for each in working], unusable)
+        elif unusable:
+            usable = [each for each in advisers if each.pod.member not in unusable]
+            if len(usable) <= max(len(advisers), self.diagnosis.quorum.voters) // 2:
+                await self.rebuild()
+
+    async def rebuild(self) -> None:
+        chart = self.repair.chart
+        self.repair.require_safe_stop()
+        try:
+            await self.dialog.replace_data()
+        except EtcdpilotError:
+            if chart.is_stopped and not await self.repair.rebuild.unfinished():
+                await chart.start()
+            raise
+        await chart.start()
+        await chart.remove_helpers()
+        say("… waiting for the pods")
+        await chart.wait_until("started", lambda pods: len(ready_names(pods)) >= chart.replicas)
+
+    async def with_quorum(
+        self, client: CoreClient, working: list[str], unusable: dict[str, DataReport]
+    ) -> None:
+        """A quorum is no proof that the others have the data, so compare it first."""
+        repair, report = self.repair, self.dialog.report
+        verdicts = {name: await is_contained(client, data) for name, data in unusable.items()}
+        chosen = {name for name in repair.members if ("--member", name) in self.dialog.answers}
+        if any(not verdicts[name] for name in chosen & verdicts.keys()):
+            return await self.rebuild()
+        apart = {name: data for name, data in unusable.items() if verdicts[name] is False}
+        if apart and chosen.isdisjoint(working):
+            raise choice_between({**apart, working[0]: await data_served_by(client)})
+        for name in working if repair.found.group.repair_note else ():
+            await patiently(partial(repair.promote, client, name))
+        if not unusable:
+            return None
+        needs: dict[Option, str] = {}
+        if doubtful := tuple(name for name in verdicts if verdicts[name] is None):
+            needs[ACCEPT_LOSS,] = f"{listed(doubtful)} may have writes that the others lack."
+        self.dialog.ask(
+            f"{listed(tuple(unusable))} will join anew, with the data of {listed(tuple(working))}. "
+            "The old data is set aside on its volume. The other pods keep running.",
+            needs,
+        )
+        await repair.chart.mark(REJOINING)
+        for name in unusable:  # etcd adds no member while another is down
+            await patiently(partial(repair.remove, client, name))
+        for name, data in unusable.items():
+            say(clean(f"… letting {name} join"))
+            aside = await repair.rejoin(client, name)
+            report.changes.append(f"let {name} join anew")
+            report.kept += [(name, aside)] if data.has_wal or data.damage else []
+
+
+def choice_between(histories: dict[str, DataReport]) -> Refused:
+    sizes = (
+        f"{name}: keys {data.keys}, revision {data.revision}."
+        if data.revision
+        else f"{name}: damaged."
+        for name, data in histories.items()
+    )
+    ways = (AGAIN.option("--member", name) for name in histories)
+    remedy = Remedy("Choose whose data is kept. The other is set aside:", *ways)
+    what = "The members have separate histories."
+    return Refused(what, why=" ".join(sizes), remedy=remedy, code="CLU-002")

@@ -1,0 +1,114 @@
+"""Stops and starts the pods of somebody else's StatefulSet, and reaches their volumes.
+
+Its template is never changed. An annotation records an unfinished repair, for any machine.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
+from etcdpilot.drivers.helper_pods import AGAIN, START_SECONDS, helper_failure, started
+from etcdpilot.drivers.pod_facts import condition, is_ending
+from etcdpilot.kube.client import KubeApi
+from etcdpilot.kube.interface import POD, STATEFUL_SET, KubeObject
+from etcdpilot.kube.objects import name_of, owner_of, selector_text
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.spec.pod_manager import UNDER_REPAIR, Kubectl
+from etcdpilot.model.spec.pods import CONTAINER
+
+OTHER_IMAGE = "Pass --tools-image with an image that has sh and GNU coreutils."
+
+
+@dataclass
+class ChartPods:
+    """Is the `MemberSupervisor` of a StatefulSet, which stops and starts all members at once."""
+
+    api: KubeApi
+    kubectl: Kubectl
+    stateful_set: KubeObject
+    replicas: int
+    helpers: dict[str, str] = field(default_factory=dict)  # by the pod whose volume they have
+
+    @property
+    def is_stopped(self) -> bool:
+        return not self.stateful_set["spec"]["replicas"]
+
+    async def mark(self, note: str | None, **spec: int) -> None:
+        change = {"metadata": {"annotations": {UNDER_REPAIR: note}}, "spec": spec}
+        address = (STATEFUL_SET, self.kubectl.namespace, name_of(self.stateful_set))
+        self.stateful_set = await self.api.patch(*address, change)
+
+    async def stop(self, name: str) -> bool:
+        await self.mark(str(self.replicas), replicas=0)
+        for pod in await self.pods():  # `OrderedReady` would wait for those that crash
+            await self.delete(name_of(pod))
+        await self.wait_until("stopped", lambda pods: not pods)
+        return True
+
+    async def start(self, name: str = "") -> None:
+        if self.is_stopped:
+            await self.mark(str(self.replicas), replicas=self.replicas)
+
+    async def delete(self, pod: str) -> None:
+        await self.api.delete(POD, self.kubectl.namespace, pod)
+
+    async def pods(self) -> list[KubeObject]:
+        labels = selector_text(self.stateful_set["spec"]["selector"])
+        pods = await self.api.list(POD, self.kubectl.namespace, labels=labels)
+        return [each for each in pods if owner_of(each).get("name") == name_of(self.stateful_set)]
+
+    async def wait_until(self, state: str, holds: Callable[[list[KubeObject]], bool]) -> None:
+        for _ in range(int(START_SECONDS)):
+            if holds(await self.pods()):
+                return
+            await asyncio.sleep(1)
+        name = name_of(self.stateful_set)
+        remedy = Remedy("See why:", self.kubectl.command.plus("get pods -o wide"), AGAIN)
+        raise HostFailed(name, f"The pods of {name} have not {state}.", remedy=remedy)
+
+    async def run_script(
+        self,
+        pod: str,
+        spec: KubeObject,
+        doing: str,
+        script: str,
+        *arguments: str,
+        stdin: bytes = b"",
+        seconds: float = 0,
+    ) -> bytes:
+        """Run it beside the volume of `pod`. The first call starts a helper with `spec`."""
+        namespace, failed = self.kubectl.namespace, partial(helper_failure, pod)
+        if pod not in self.helpers:
+            name = self.helpers[pod] = f"{pod}-repair-{secrets.token_hex(2)}"
+            labels = {UNDER_REPAIR: name_of(self.stateful_set)}
+            about = {"name": name, "namespace": namespace, "labels": labels}
+            helper = {"apiVersion": "v1", "kind": "Pod", "metadata": about, "spec": spec}
+            await self.api.create(helper)
+            events = self.kubectl.command.plus("events --for pod/{}", name)
+            await started(self.api, namespace, name, failed, events, OTHER_IMAGE)
+        target = (namespace, self.helpers[pod], ("sh", "-c", script, "sh", *arguments))
+        try:
+            async with asyncio.timeout(seconds or START_SECONDS):
+                outcome = await self.api.exec(*target, container=CONTAINER, stdin=stdin)
+        except TimeoutError:
+            raise failed(doing, "It has stalled.") from None
+        if outcome.code:
+            raise failed(doing, outcome.stderr.decode(errors="replace").strip())
+        return outcome.stdout
+
+    async def remove_helpers(self) -> None:
+        """Also remove those of a killed command: they keep their volumes on their nodes."""
+        labels = f"{UNDER_REPAIR}={name_of(self.stateful_set)}"
+        for pod in await self.api.list(POD, self.kubectl.namespace, labels=labels):
+            await self.delete(name_of(pod))
+        self.helpers.clear()
+
+
+def ready_names(pods: Sequence[KubeObject]) -> set[str]:
+    staying = (each for each in pods if not is_ending(each))
+    return {name_of(x) for x in staying if condition(x, "Ready").get("status") == "True"}

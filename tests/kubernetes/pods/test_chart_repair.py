@@ -1,0 +1,193 @@
+"""`repair --pods` heals a StatefulSet that Helm has made, and Helm can upgrade it afterwards."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import re
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+
+from lab.kubernetes.namespaces import Namespace
+from tests.extent import only_long
+from tests.helm import needs_helm
+from tests.kubernetes.pods import charts
+from tests.kubernetes.pods.chart_release import PATIENCE, ChartRelease, eventually
+
+pytestmark = [needs_helm, pytest.mark.timeout(900)]
+DATABASE = "data/member/snap/db"
+KILLED_AFTER = """
+import os, pkgutil, sys
+from etcdpilot.__main__ import run
+owner, _, name = sys.argv.pop(1).rpartition(".")
+owner = pkgutil.resolve_name(f"etcdpilot.{owner}")
+method = getattr(owner, name)
+async def die(*arguments):
+    await method(*arguments)
+    os.kill(os.getpid(), 9)
+setattr(owner, name, die)
+run()
+"""
+
+
+def kill_repair(release: ChartRelease, after: str, *words: str) -> None:
+    command = [sys.executable, "-c", KILLED_AFTER, after, "repair", "--yes", *release.selection]
+    laptop = release.namespace.laptop
+    done = laptop.lab.controller(
+        [*command, *words], cwd=laptop.folder, check=False, timeout=PATIENCE
+    )
+    assert done.returncode in (-9, 137), done.stdout + done.stderr
+
+
+def old_data(namespace: Namespace, ordinal: int) -> list[Path]:
+    return list(namespace.volume_of(f"data-etcd-{ordinal}").glob("member.aside-*/wal/*.wal"))
+
+
+def remove_member(release: ChartRelease, ordinal: int) -> None:
+    member = re.findall(rf"(\w+), started, etcd-{ordinal}", release.etcdctl(0, "member", "list"))[0]
+    eventually(lambda: "removed" in release.etcdctl(0, "member", "remove", member))
+
+
+def lose_volume(release: ChartRelease, ordinal: int) -> None:
+    volume = release.namespace.volume_of(f"data-etcd-{ordinal}")
+    (volume / "data").rename(volume / "lost")
+    release.crash(ordinal)
+
+
+def test_a_lost_volume_is_filled_while_the_other_pods_keep_running(namespace: Namespace) -> None:
+    release = ChartRelease(namespace, 10)
+    release.install()
+    lose_volume(release, 1)
+    release.first_finding("The pod etcd-1")
+    before = namespace.get("statefulset", "etcd")
+    release.repair()
+    release.require_key()
+    after = namespace.get("statefulset", "etcd")
+    for field in ("generation", "annotations"):
+        assert after["metadata"][field] == before["metadata"][field]
+    eventually(lambda: len(namespace.list("pods")) == 3)
+
+
+@only_long
+def test_a_removed_member_joins_although_the_repair_is_killed(namespace: Namespace) -> None:
+    release = ChartRelease(namespace, 10)
+    release.install()
+    charts.enable_auth(namespace, "etcd-0")
+    remove_member(release, 2)
+    release.first_finding("The pod etcd-2")
+    kill_repair(release, "etcd.cluster:Cluster.add_learner")
+    kill_repair(release, "hosts.member_data:MemberData.begin_anew")
+    release.repair()
+    release.require_upgradable()
+    assert old_data(namespace, 2)
+
+
+@only_long
+def test_a_lost_quorum_is_rebuilt_although_the_repair_is_killed(namespace: Namespace) -> None:
+    release = ChartRelease(namespace, 10)
+    release.install()
+    charts.enable_auth(namespace, "etcd-0")
+    remove_member(release, 1)
+    lose_volume(release, 2)
+    release.first_finding("removed")
+    assert "--rebuild" in release.repair(code=3).stderr
+    kill_repair(release, "drivers.chart_pods:ChartPods.stop", "--rebuild")
+    kill_repair(release, "drivers.chart_pods:ChartPods.start", "--rebuild")
+    release.repair("--rebuild")
+    release.require_upgradable()
+    assert old_data(namespace, 0)
+
+
+@only_long
+def test_only_the_user_chooses_between_the_only_copy_and_a_quorum(namespace: Namespace) -> None:
+    release = ChartRelease(namespace, 10)
+    release.install("replicaCount=1")
+    release.upgrade("initialClusterState=new")
+    eventually(lambda: "OK" in release.etcdctl(1, "put", "later", "1"))
+    release.crash(0)  # if it has started before the others, it serves its own cluster
+    release.first_finding("separate history")
+    refusal = release.repair("--accept-data-loss", "--rebuild", code=3).stderr
+    assert "--member etcd-0" in refusal and not old_data(namespace, 0)
+    release.repair("--member", "etcd-0", "--rebuild")
+    release.require_upgradable()
+
+
+@only_long
+def test_a_locked_and_a_damaged_database_are_set_aside(namespace: Namespace) -> None:
+    release = ChartRelease(namespace, 12)
+    release.install()
+    database = namespace.volume_of("data-etcd-1") / DATABASE
+    copy = Path(shutil.copy(database, database.with_name("copy")))
+    os.chown(copy, 1001, 1001)
+    with copy.open() as held:
+        fcntl.flock(held, fcntl.LOCK_EX)
+        copy.rename(database)
+        release.crash(1)
+        release.first_finding("another process")
+        release.repair()
+    database = namespace.volume_of("data-etcd-2") / DATABASE
+    database.unlink()
+    database.write_bytes(b"damaged " * 4096)
+    os.chown(database, 1001, 1001)
+    release.crash(2)
+    release.first_finding("The pod etcd-2")
+    release.repair()
+    release.require_upgradable()
+    assert old_data(namespace, 1) and old_data(namespace, 2)
+
+
+def follow_values(release: ChartRelease, cause: str) -> None:
+    values, restart = (each["line"] for each in release.first_finding(cause)["commands"])
+    assert values in release.repair(code=1).stdout
+    release.upgrade(*values.split())
+    release.namespace.shell(restart)
+
+
+@only_long
+def test_the_printed_values_correct_the_domain(namespace: Namespace) -> None:
+    release = ChartRelease(namespace, 10)
+    release.upgrade("clusterDomain=other.local")
+    follow_values(release, "do not resolve")
+    release.write()
+
+
+@only_long
+def test_the_printed_values_correct_the_owner(namespace: Namespace) -> None:
+    namespace.allow_root()
+    release = ChartRelease(namespace, 12)
+    release.has_fs_group = False
+    release.upgrade()
+    follow_values(release, "another owner")
+    release.write()
+
+
+@only_long
+def test_a_full_database_is_freed(namespace: Namespace) -> None:
+    release = ChartRelease(namespace, 12)
+    release.install("replicaCount=1", "ETCD_QUOTA_BACKEND_BYTES=1000000")
+    eventually(lambda: "OK" not in release.etcdctl(0, "put", "big", "x" * 100_000))
+    assert "NOSPACE" in release.etcdctl(0, "alarm", "list")
+    release.repair("--delete-history")
+    release.write()
+
+
+@only_long
+def test_a_plain_stateful_set_is_repaired_unless_it_has_an_owner(namespace: Namespace) -> None:
+    release = ChartRelease(namespace, 0)
+    namespace.apply(
+        *charts.plain(namespace, "etcd", 3, image=namespace.playground.etcd_image("3.6"))
+    )
+    release.write()
+    remove_member(release, 2)
+    release.first_finding("removed")
+    uid = namespace.get("service", "etcd-headless")["metadata"]["uid"]
+    owner = f"{{apiVersion: v1, kind: Service, name: etcd-headless, uid: {uid}}}"
+    patch = ("patch", "statefulset/etcd", "--type=merge", "-p")
+    namespace.kubectl(*patch, f"metadata: {{ownerReferences: [{owner}]}}")
+    assert "operator" in release.repair(code=1).stderr
+    namespace.kubectl(*patch, "metadata: {ownerReferences: null}")
+    release.repair("--tools-image", charts.image_with_tools(namespace))
+    release.require_key()
