@@ -107,12 +107,16 @@ def test_only_the_user_chooses_between_the_only_copy_and_a_quorum(namespace: Nam
     release.install("replicaCount=1")
     release.upgrade("initialClusterState=new")
     eventually(lambda: "OK" in release.etcdctl(1, "put", "later", "1"))
-    release.crash(0)  # if it has started before the others, it serves its own cluster
+    release.first_finding("2 different clusters")
+    assert "--member etcd-0" in release.repair("--rebuild", code=3).stderr
+    # The real chart gives a single member another token, and so an ID that the others do not know.
+    (namespace.volume_of("data-etcd-0") / "data/member_id").write_text("1234")
+    release.crash(0)
     release.first_finding("separate history")
     refusal = release.repair("--accept-data-loss", "--rebuild", code=3).stderr
     assert "--member etcd-0" in refusal and not old_data(namespace, 0)
     release.repair("--member", "etcd-0", "--rebuild")
-    release.require_upgradable()
+    release.require_key()
 
 
 @only_long

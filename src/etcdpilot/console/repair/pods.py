@@ -55,7 +55,7 @@ class ChartDialog:
         self.dialog.answering = tuple(each.name for each in evidence.members if each.answers)
         suspects = [each for each in advisers if each.is_suspect]
         is_split = any(each.rule in SEPARATE for each in self.diagnosis.findings)
-        if was_stopped or (is_split and not suspects):
+        if was_stopped or is_split:
             return await self.rebuild()
         say("… reading the volumes of the members that do not work")
         unusable = await repair.unusable_data(suspects)
