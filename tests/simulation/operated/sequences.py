@@ -122,8 +122,9 @@ def happen(owner, name, pick=0):
         owner.world.kubernetes.used_up = QUOTAS[name]
     elif name in FAULTS:
         owner.notes.add("fault")
-        if name == "fill" and (leader := owner.world.leader) and not leader.store.is_full:
-            # It takes many writes to fill a database.
+        if name == "fill" and (leader := owner.world.leader):  # it takes many writes
+            if leader.store.is_full:
+                return
             leader.data.store = leader.store.next(revision=leader.store.revision + 100_000)
             owner.world.settle()
         actions.fault(owner, name, pick)

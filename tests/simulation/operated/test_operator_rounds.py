@@ -79,6 +79,31 @@ def test_a_new_spec_ends_the_wait_for_a_pod(owner):
     settle(owner)
 
 
+@pytest.mark.parametrize(
+    "refused", [("refused release",), ("five members", "delete claim")], ids=" ".join
+)
+def test_a_stopped_member_is_started_although_the_spec_is_refused(owner, refused):
+    happen(owner, "stop", 1)
+    after(owner, *refused)
+    assert "etcd-1" in {each.options["name"] for each in owner.world.processes}
+    settle(owner)
+
+
+def test_a_restore_is_proposed_if_no_member_has_data(owner):
+    for member in range(3):
+        happen(owner, "wipe", member)
+    status = after(owner)
+    assert status["approval"]["request"].startswith("restore")
+    assert status["approval"]["digest"] in status["nextStep"]
+    settle(owner)
+
+
+def test_a_repair_that_did_not_last_is_proposed(owner):
+    after(owner, "fill")
+    assert after(owner, "fill")["approval"]["request"] == "nospace"
+    settle(owner)
+
+
 def test_a_failed_restore_needs_a_new_approval(owner):
     after(owner, "request")
     after(owner, "approve")

@@ -23,7 +23,6 @@ from etcdpilot.workflows.context.resources import last_valid_spec
 
 UNSEEN = dict.fromkeys(("workingVoters", "tolerance", "version", "leader", "members", "nextStep"))
 MOST_PROBLEMS = 10
-STATE_LOST = "StateLost"
 Document = dict[str, Any]
 
 
@@ -86,7 +85,7 @@ def destroyed(name: ResourceName) -> StatusProblem:
 
 def state_lost(name: ResourceName) -> StatusProblem:
     return StatusProblem(
-        STATE_LOST,
+        "StateLost",
         f"The Secret {name.name}-state is gone.",
         "The members are left as they are. Without their keys, nothing is backed up or renewed.",
         Remedy(
@@ -213,10 +212,5 @@ def problems_of(status: Status) -> list[StatusProblem]:
     if found or status.healthy:
         return found
     states = ", ".join(f"{row.name} is {row.state}" for row in status.members if not row.is_fine)
-    return [
-        StatusProblem(
-            "Unhealthy",
-            f"The cluster is not healthy: {states or 'it has no leader'}.",
-            remedy=Remedy("To see the cause:", Command("doctor")),
-        )
-    ]
+    what = f"The cluster is not healthy: {states or 'it has no leader'}."
+    return [StatusProblem("Unhealthy", what, remedy=Remedy("To see the cause:", Command("doctor")))]

@@ -44,7 +44,7 @@ def with_kubectl(name: ResourceName, command: Command) -> Remedy | None:
         case "upgrade" | "member add" | "member remove":
             return Remedy(f"Change the spec ({words}):", name.kubectl("edit"))
         case "down":
-            return Remedy(name.annotate(PAUSED, "true"), command)
+            return Remedy(name.annotate(PAUSED, "true"), command, name.annotate(PAUSED, None))
     with suppress(SpecError):
         request = read_request(words.replace("restore FILE", "restore latest"))
         unique = ShellSyntax(shlex.quote(f"{REQUEST}={request.text} # ") + "$(date +%s)")

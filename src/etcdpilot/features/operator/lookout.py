@@ -7,8 +7,9 @@ from collections.abc import Awaitable
 from contextlib import suppress
 
 from etcdpilot.features.operator import conditions
-from etcdpilot.features.operator.status_writer import CalledOff, ResourceReport
+from etcdpilot.features.operator.status_writer import ResourceReport
 from etcdpilot.kube.errors import KubeFailed
+from etcdpilot.model.errors import Busy
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.change.status import status_of_cluster
@@ -19,13 +20,13 @@ LOOK_SECONDS = 5.0
 
 
 async def watched(work: Awaitable[None], report: ResourceReport, cluster: SelectedCluster) -> None:
-    """Do the work. Raises CalledOff if a step was interrupted, which every plan must survive."""
+    """Do the work. Raises Busy if a step was interrupted, which every plan must survive."""
     try:
         async with asyncio.timeout(None) as limit:
             looking = asyncio.create_task(keep_looking(report, cluster, limit))
             await work
     except TimeoutError:
-        raise CalledOff("A wait was ended, because the resource has changed.") from None
+        raise Busy("A wait was ended, because the resource has changed.") from None
     finally:
         looking.cancel()
         await asyncio.gather(looking, return_exceptions=True)

@@ -29,7 +29,7 @@ from etcdpilot.features.operator.status_writer import ResourceReport, StatusDial
 from etcdpilot.kube.interface import CLAIM, KubeObject
 from etcdpilot.kube.objects import annotations_of
 from etcdpilot.model.codec import encode
-from etcdpilot.model.errors import EtcdpilotError, NamedRefusal, StalePlanError
+from etcdpilot.model.errors import EtcdpilotError, StalePlanError
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.survivors import RECOVER_QUORUM
 from etcdpilot.model.spec.pods import CLUSTER_LABEL, GROUP
@@ -47,16 +47,10 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.resources import is_paused
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.members.destroy import destroy
-from etcdpilot.workflows.upkeep.unattended import change_for
+from etcdpilot.workflows.upkeep.unattended import Proposed, change_for
 
 WAITING, RUNNING = ApprovalState.WAITING, ApprovalState.RUNNING
 LIFETIME = timedelta(hours=1)  # of an approval whose plan was interrupted while it could go back
-
-
-class AwaitsApproval(NamedRefusal):
-    """The plan is in the status now."""
-
-    code = "REF-004"
 
 
 @dataclass
@@ -86,7 +80,7 @@ class ApprovalGate(StatusDialog):
                 return
         elif known is not None and known.state is WAITING and is_same:
             if self.report.annotation(APPROVE) != known.digest:
-                raise AwaitsApproval("The plan still waits for a person.")
+                raise Proposed("The plan still waits for a person.")
             record(self.report, replace(known, state=RUNNING), version)
             self.report.event("Approved", f"The plan {known.digest} begins: {known.request}")
             return
@@ -111,9 +105,10 @@ class ApprovalGate(StatusDialog):
         losses = (*restore.source.accepted_loss, *self.wish.warnings) if restore else ()
         if before and before.state is ApprovalState.EXPIRED and before.asked == self.wish.asked:
             losses += before.warnings
-        proposed = replace(
-            self.wish,
-            state=WAITING,
+        proposed = Approval(
+            self.wish.request,
+            self.wish.asked,
+            self.wish.change,
             digest=plan_digest(plan, subject, salt),
             salt=salt,
             subject=subject,
@@ -127,7 +122,7 @@ class ApprovalGate(StatusDialog):
             outdated = f"The approved plan {before.digest} is out of date, and was stopped."
             self.report.event("ApprovalOutdated", outdated, is_warning=True)
         self.report.event("ApprovalNeeded", approval_needed(proposed, name).message)
-        raise AwaitsApproval("The plan waits for a person.")
+        raise Proposed("The plan waits for a person.")
 
 
 def wishes_of(resource: dict[str, object]) -> tuple[object, ...]:
@@ -226,7 +221,7 @@ def finish(report: ResourceReport, wish: Approval) -> None:
 async def plan_or_carry_out(
     report: ResourceReport, cluster: SelectedCluster, wish: Approval
 ) -> None:
-    """Raises AwaitsApproval if its plan waits in the status."""
+    """Raises Proposed if its plan waits in the status."""
     state = StateFolder(cluster.state)
     gate = ApprovalGate(report, may_pause=wish.change is not None, wish=wish, state=state)
     if wish.change is not None:

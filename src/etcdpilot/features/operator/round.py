@@ -33,13 +33,7 @@ from etcdpilot.kube import api_factory
 from etcdpilot.kube.interface import STATEFUL_SET
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codec import encode
-from etcdpilot.model.errors import (
-    Busy,
-    EtcdpilotError,
-    Refused,
-    SpecError,
-    StalePlanError,
-)
+from etcdpilot.model.errors import Busy, EtcdpilotError, Refused, SpecError, StalePlanError
 from etcdpilot.model.next_step import ManualTask, first_repair
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.status import Status
@@ -57,6 +51,7 @@ from etcdpilot.workflows.commands import changes
 from etcdpilot.workflows.context.resources import ETCD_CLUSTER, cluster_in_force, is_paused
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.repair.advice import advised_status
+from etcdpilot.workflows.upkeep.unattended import Proposed
 
 SILENT_SECONDS = 3600  # without a step, a round is killed
 PASSING = (Busy, StalePlanError)
@@ -122,7 +117,7 @@ def publish(
     fields = {**fields, "problems": documents or None, "observedGeneration": report.generation}
     approval = conditions.approval_needed(approval_in(report.resource), name)
     report.write({"plan": None, **fields}, *others, degraded, approval)
-    if problems and problems[0].what not in known:
+    if problems and documents[0]["what"] not in known:
         report.event(degraded.reason, degraded.message, is_warning=True)
     elif not problems and before.get("status") != "False":
         report.event("Healthy", "The cluster is healthy.")
@@ -182,6 +177,8 @@ class Round:
             await self.match_spec()
         if self.state.identity() is not None and not self.waits_for:
             await self.publish()  # the maintenance may take long
+            with self.noting("StartFailed"):
+                await self.start_members()
             with self.noting("UpkeepFailed"):
                 await self.maintain()
             with self.noting("ProposalFailed"):
@@ -215,7 +212,7 @@ class Round:
             report.write({"finishedRequest": None})
         approval = approval_in(report.resource)
         if approval and approval.is_open and approval.asked not in ("", asked):
-            proposals.record(report, approval := None)
+            proposals.record(report, None)
         is_open = asked and "finishedRequest" not in report.status
         if not is_open or report.status.get("failedRequest") != asked:
             report.write({"requestSetback": None})
@@ -260,7 +257,7 @@ class Round:
         self.changed, self.status = True, None
         try:
             await proposals.plan_or_carry_out(self.report, self.cluster, wish)
-        except proposals.AwaitsApproval:
+        except Proposed:
             return
         except Exception as error:
             if wish.digest and not isinstance(error, PASSING):
@@ -278,11 +275,8 @@ class Round:
         api, own = self.report.api, f"{CLUSTER_LABEL}={name.name}"
         if api.blocking(api.list(STATEFUL_SET, name.namespace, labels=own)):
             return conditions.state_lost(name)
-        return (
-            conditions.destroyed(name)
-            if is_destroyed or "clusterID" in self.report.status
-            else None
-        )
+        has_existed = is_destroyed or "clusterID" in self.report.status
+        return conditions.destroyed(name) if has_existed else None
 
     async def match_spec(self) -> None:
         """Most rounds only look, and leave the lock to the command line."""
@@ -306,6 +300,14 @@ class Round:
             with self.trying("setback", lambda: dialog.has_begun):
                 require_complete(await execute(cluster.file, cluster.state, change, dialog))
             self.report.write(applied)
+
+    async def start_members(self) -> None:
+        """A spec that is refused must not keep stopped members down."""
+        step = self.status.next_step if self.status else None
+        is_refused = any(each.reason == "Refused" for each in self.problems)
+        if is_refused and step and first_repair(step.remedy) == Command("up"):
+            self.changed, self.status, dialog = True, None, StatusDialog(self.report)
+            await execute(self.cluster.file, self.cluster.state, changes.up(), dialog)
 
     async def maintain(self) -> None:
         is_sick = self.status is None or not self.status.healthy or bool(self.problems)
@@ -368,15 +370,11 @@ class Round:
             step = ManualTask(step.cause, Remedy(how))
         problems = [each.in_line_with(step) for each in problems]
         said = {each.what for each in problems}
-        found = (
-            *conditions.problems_of(status),
-            *upkeep.left_to_people(cluster, is_sick=not status.healthy),
-        )
+        found = conditions.problems_of(status)
+        found += upkeep.left_to_people(cluster, is_sick=not status.healthy)
         problems += {each.what: each for each in found if each.what not in said}.values()
-        available, progressing = (
-            conditions.available(status.quorum, status.alarms),
-            self.progressing(),
-        )
+        available = conditions.available(status.quorum, status.alarms)
+        progressing = self.progressing()
         phase = "Degraded" if problems else "Waiting" if self.waits_for else "Healthy"
         is_sound = not problems
         if self.invalid is not None:

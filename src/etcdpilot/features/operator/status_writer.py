@@ -9,14 +9,8 @@ from datetime import UTC, datetime
 from typing import Any
 
 from etcdpilot.clusterfile.resource import revision_of
-from etcdpilot.features.operator.conditions import (
-    ResourceCondition,
-    available,
-    quorum_fields,
-    timestamp,
-    unknown,
-    with_conditions,
-)
+from etcdpilot.features.operator import conditions
+from etcdpilot.features.operator.conditions import ResourceCondition, available, timestamp, unknown
 from etcdpilot.features.operator.kubectl_advice import LONGEST
 from etcdpilot.features.operator.log import log
 from etcdpilot.features.operator.manifests import NAME
@@ -31,10 +25,6 @@ from etcdpilot.model.state.membership import Quorum
 from etcdpilot.workflows.change.interface import Dialog
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.resources import ETCD_CLUSTER, is_paused
-
-
-class CalledOff(Busy):
-    """A change has ended early, because a person has edited the resource."""
 
 
 @dataclass
@@ -82,13 +72,11 @@ class ResourceReport:
             return [serving, ResourceCondition("Degraded", True, "Unhealthy", serving.message)]
         return [serving, *unknown("Changing", "Degraded")] if is_changing else [serving]
 
-    def write(
-        self, fields: Mapping[str, Any], *conditions: ResourceCondition, version: str = ""
-    ) -> None:
+    def write(self, fields: Mapping[str, Any], *new: ResourceCondition, version: str = "") -> None:
         """Only what differs. None removes a field. With a `version`, KubeConflict if the resource
         has another one."""
         about, before = self.resource["metadata"], self.status.get("conditions", [])
-        merged = with_conditions(before, conditions, about["generation"], datetime.now(UTC))
+        merged = conditions.with_conditions(before, new, self.generation, datetime.now(UTC))
         wanted = {**fields, "conditions": merged}
         changed = {name: each for name, each in wanted.items() if each != self.status.get(name)}
         if not changed:
@@ -140,7 +128,7 @@ class StatusDialog:
         self.steps, quorum = tuple(each.step.title for each in plan.steps), plan.start.quorum
         if plan.steps and not quorum.is_complete:
             with suppress(KubeFailed):
-                self.report.write(quorum_fields(quorum), *self.report.judge(quorum))
+                self.report.write(conditions.quorum_fields(quorum), *self.report.judge(quorum))
 
     async def ask(self, context: ClusterContext, plan: Plan) -> None:
         if self.policy is not None:
@@ -173,7 +161,7 @@ class StatusDialog:
     def require_going_on(self) -> None:
         now = self.report.read_again()
         if self.is_superseded(now) or (now and is_paused(now) and self.may_pause):
-            raise CalledOff("The change was stopped between two steps.")
+            raise Busy("The change was stopped between two steps.")
 
     def is_superseded(self, now: KubeObject | None) -> bool:
         return now is None or revision_of(now) != revision_of(self.report.resource)

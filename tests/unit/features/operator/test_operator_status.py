@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import subprocess
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -10,6 +11,8 @@ import pytest
 from etcdpilot.features.operator import election
 from etcdpilot.features.operator.conditions import ResourceCondition, with_conditions
 from etcdpilot.features.operator.election import Leadership
+from etcdpilot.features.operator.kubectl_advice import for_reader
+from etcdpilot.features.operator.requests import read_request
 from etcdpilot.features.operator.setback import Setback
 from etcdpilot.kube.errors import KubeConflict, KubeUnreachable
 from etcdpilot.model.advice import Command, Remedy
@@ -43,6 +46,14 @@ def test_a_change_that_keeps_failing_is_tried_less_and_less_often():
     assert "etcdpilot doctor -f etcdcluster/shop/demo" in str(
         setback.problem("ChangeFailed").remedy
     )
+
+
+def test_an_advised_restore_is_a_new_request_for_kubectl():
+    line = for_reader(Remedy(Command("restore latest --lost etcd-1")), ResourceName("shop", "demo"))
+    words = subprocess.check_output(["sh", "-c", f"printf '%s\\n' {line}"], text=True).splitlines()
+    request = words[-1].removeprefix("etcdpilot.invalid/request=")
+    assert words[:2] == ["kubectl", "annotate"] and request.rpartition("# ")[2].isdigit()
+    assert read_request(request).text == "restore latest --lost etcd-1"
 
 
 class OneLease:
