@@ -57,7 +57,11 @@ def commands_of(node: ast.expr, scope: ast.AST) -> list[Command]:
             texts = literals(template, scope)
             assert texts, f"the template must be a literal: {ast.unparse(node)}"
             assert {text.count("{}") for text in texts} == {len(values)}, ast.unparse(node)
-            flags = {each.arg: each.value.value for each in keywords if each.arg == "selects"}
+            flags = {
+                each.arg: getattr(each.value, "value", True)
+                for each in keywords
+                if each.arg == "selects"
+            }
             return [Command(text, *[VALUE] * len(values), **flags) for text in texts]
         case ast.Call(ast.Attribute(base, "plus"), [ast.Constant("{}"), _]):  # computed options
             return commands_of(base, scope)
