@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from urllib.parse import urlsplit
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, metrics_of, quorum_of, standing
 from etcdpilot.diagnosing.options import options_of
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.addresses import is_address
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
@@ -132,7 +134,16 @@ def pairs_apart(evidence: ClusterEvidence) -> list[tuple[MemberEvidence, MemberE
         for other, connected in metrics.connected:
             if not connected and other in ids and ids[other].answers:
                 apart.setdefault(frozenset((name, ids[other].name)), (by_name[name], ids[other]))
-    return list(apart.values())
+    return [pair for pair in apart.values() if not has_only_moved(*pair, evidence)]
+
+
+def has_only_moved(one: MemberEvidence, other: MemberEvidence, evidence: ClusterEvidence) -> bool:
+    """If a name gets a new address, a late timeout at the old one leaves etcd's metric at 0."""
+    theirs = metrics_of(evidence).get(other.name)
+    if not (theirs and one.entry and other.entry and quorum_of(evidence).is_complete):
+        return False
+    has_name = not is_address(urlsplit(other.entry.peer_urls[0]).hostname or "")
+    return has_name and (as_hex(one.entry.id), True) in theirs.connected
 
 
 def closed_ports(members: list[MemberEvidence], evidence: ClusterEvidence) -> str:
