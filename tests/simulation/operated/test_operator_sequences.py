@@ -19,6 +19,16 @@ def test_the_corrected_spec_leads_to_a_healthy_cluster_and_the_status_is_always_
         assert run.ending != FAILED, story(seed, draw(seed), run)
 
 
+RARE = {"a learner beside a full database": 727}
+
+
+@only_long
+@pytest.mark.parametrize("situation", RARE)
+def test_the_operator_finds_its_way_in_a_rare_situation(site, situation):
+    run = live(site, draw(RARE[situation]))
+    assert run.ending != FAILED, run.transcript
+
+
 def nothing(*_):
     return asyncio.sleep(0)
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, assert_never
 
 from etcdpilot.clusterfile import edit as edit_file
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import UNSELECTED, Command, Remedy, mention
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, NamedRefusal, Refused
 from etcdpilot.model.selection import Selection
@@ -20,6 +21,7 @@ from etcdpilot.model.spec.upkeep_policy import (
     MadeChange,
     UpkeepPolicy,
 )
+from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.space_steps import CompactHistory
 from etcdpilot.model.units import time_text
 from etcdpilot.observing.clock import Clock, SystemClock
@@ -191,7 +193,11 @@ def change_for(change: AutomaticChange) -> Change:
         case Action.NOSPACE:
 
             async def plan(context: ClusterContext) -> Plan:
-                return await space.make_room(context, up_to=change.revision, prove=False)
+                room = await space.make_room(context, up_to=change.revision, prove=False)
+                is_operated = context.wanted.pods and context.wanted.pods.resource
+                if is_operated and room.refusals and room.start.learners:
+                    return await without_learners(context)
+                return room
 
             return Change(
                 "apply", plan=plan, goal=Goal.KEEP_HEALTHY, shortfall=space.still_nearly_full
@@ -203,6 +209,14 @@ def change_for(change: AutomaticChange) -> Change:
         case _:
             assert_never(change.action)
     return Change("apply", plan=plan, goal=Goal.KEEP_HEALTHY)
+
+
+async def without_learners(context: ClusterContext) -> Plan:
+    """A learner and a full database block each other's repair. The operator adds it again."""
+    inputs = await planning_input.look(context, remember_identity(context.identity))
+    ids = {name: as_hex(entry.id) for name, entry in inputs.entries.items() if entry.is_learner}
+    steps = [RemoveMember(name, ids[name], because="the database is full") for name in ids]
+    return replace(plan_of(inputs, steps), continues=True)
 
 
 def remove_learner(change: AutomaticChange) -> Change:

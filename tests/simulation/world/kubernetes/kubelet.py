@@ -66,6 +66,8 @@ class Sandbox:
         has_rebooted, self.boots = self.boots != self.node.boots, self.node.boots
         if self.started and (has_rebooted or (self.is_member and not self.service.process)):
             self.end(self.service.failure or "killed", 0 if self.service.failure else 137)
+            if has_rebooted:  # as containerd reports it
+                self.ending |= {"reason": "Unknown", "exitCode": 255}
             if self.service.restarts < 2:  # the first restart comes at once
                 self.next_start = 0.0
         if has_rebooted:
