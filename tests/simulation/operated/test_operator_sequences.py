@@ -4,7 +4,8 @@ import asyncio
 
 import pytest
 
-from etcdpilot.features.operator import lookout, proposals, status_writer
+from etcdpilot.features.operator import conditions, lookout, proposals, status_writer
+from etcdpilot.features.operator.round import Round
 from etcdpilot.workflows.context import resources
 from tests.extent import QUICK, only_long
 from tests.simulation.operated.sequences import draw, live
@@ -33,8 +34,16 @@ def nothing(*_):
     return asyncio.sleep(0)
 
 
+def maintain_if_valid(self, real=Round.maintain):
+    return nothing() if self.invalid else real(self)
+
+
 DEFECTS = {
-    "The backups have stopped.": [(resources, "last_valid_spec", lambda _: {})],
+    "The backups have stopped.": [(Round, "maintain", maintain_if_valid)],
+    "After a round, workingVoters is wrong.": [
+        (resources, "last_valid_spec", lambda _: {}),
+        (conditions, "UNSEEN", {}),
+    ],
     "A failed restore has stayed armed.": [(proposals, "expire_after", nothing)],
     "A restore runs without an approval.": [
         (proposals.ApprovalGate, "is_superseded", lambda *_: False)

@@ -120,7 +120,7 @@ class Unattended:
         if self.plan is None:
             history = state.read(HISTORY).recent(now)
             if before := history.earlier(self.change):
-                if context.wanted.pods and context.wanted.pods.resource:  # its operator asks
+                if has_operator(context.wanted):  # it asks a person
                     save_proposal(state, settled(self.change, plan), plan)
                 raise repeated(before)
             if why := reason_to_wait(self.change, policy, history, now):
@@ -133,6 +133,10 @@ class Unattended:
 
     def conclude(self, unhealthy: ClusterFailed | None) -> None:
         self.cluster.verdicts.append(unhealthy)
+
+
+def has_operator(wanted: ClusterSpec) -> bool:
+    return wanted.pods is not None and bool(wanted.pods.resource)
 
 
 def repeated(before: MadeChange) -> Refused:
@@ -194,8 +198,7 @@ def change_for(change: AutomaticChange) -> Change:
 
             async def plan(context: ClusterContext) -> Plan:
                 room = await space.make_room(context, up_to=change.revision, prove=False)
-                is_operated = context.wanted.pods and context.wanted.pods.resource
-                if is_operated and room.refusals and room.start.learners:
+                if has_operator(context.wanted) and room.refusals and room.start.learners:
                     return await without_learners(context)
                 return room
 
@@ -275,7 +278,7 @@ def replace_dead_member(change: AutomaticChange) -> Change:
                     Command("member replace {} HOST", name),
                 ),
             )
-        if context.wanted.pods is not None and context.wanted.pods.resource:
+        if has_operator(context.wanted):
             return found  # its operator would make the other changes anyway, but cannot before this
         return replace(found, refusals=(*found.refusals, *other_changes(found, name)))
 
