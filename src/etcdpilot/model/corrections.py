@@ -83,6 +83,7 @@ class CorrectionFacts:
     may_vote: bool  # its process runs, and it is not known to lack a leader
     unmounted: str = ""
     switches_data: bool = False  # to another directory
+    is_static_pod: bool = False
 
 
 def merged_edits(edits: Iterable[MemberEdit]) -> tuple[MemberEdit, ...]:

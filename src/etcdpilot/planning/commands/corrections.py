@@ -46,15 +46,20 @@ def correction_plan(
     if idle:
         record = record_step(idle)
         steps = (record, CorrectMembers(record.members, record.corrections))
-        return plan_of(
-            inputs, steps, without={**WAS_READ, "login": "No member that votes is touched."}
-        )
+        without: OptOuts = {**WAS_READ, "login": "No member that votes is touched."}
+        return plan_of(inputs, steps, warnings=api_server_warnings(idle), without=without)
     if rejoining:
-        plan = plan_of(inputs, rejoin_steps(rejoining[0], inputs), without=WAS_READ)
+        warnings = api_server_warnings(rejoining[:1])
+        plan = plan_of(inputs, rejoin_steps(rejoining[0], inputs), (), warnings, without=WAS_READ)
         return replace(plan, refusals=(*plan.refusals, *unhealthy_refusals(plan.steps)))
     if refusals or not working:
         return plan_of(inputs, refusals=refusals)
     return rolling_plan(inputs, working, running)
+
+
+def api_server_warnings(members: Sequence[CorrectionFacts]) -> Iterator[str]:
+    for name in (each.correction.name for each in members if each.is_static_pod):
+        yield f"kube-apiserver on the node of {name} is restarted too, if that member is down and is its only etcd."
 
 
 def is_dispensable(member: CorrectionFacts, inputs: PlanningInput) -> bool:
@@ -142,4 +147,5 @@ def rolling_plan(
         steps += hand_over(correction.name, inputs)
         steps.append(CorrectMembers((correction.name,), (correction,)))
     warnings = [PAUSE] if running.voters <= 2 else []
+    warnings += api_server_warnings(silent or members)
     return plan_of(inputs, steps, refusals, warnings, without=WAS_READ)

@@ -102,6 +102,7 @@ async def describe(
         may_vote=is_working or (has_process and not takes_no_part),
         unmounted="" if is_working else start.unmounted,
         switches_data=place.data != question_about(member).data,
+        is_static_pod=not (member.log.unit or member.engine),
     )
 
 
