@@ -58,7 +58,9 @@ def advised_edits(problem):
 
 def edit_as_advised(user, results):
     """Makes the first edit that one of these outputs asks for. False if none changes the file."""
-    problems = (each for result in reversed(results) for each in result.documents.problems)
+    documents = [each.documents for each in reversed(results)]
+    problems = [each for shown in documents for each in shown.problems]
+    problems += [each for shown in documents for each in shown.steps if facts_of(each)]
     return any(edit_for(user, each) for each in problems)
 
 

@@ -41,6 +41,14 @@ def lost_hosts(user):
     return [each for each in user.members if not user.world.machines[each["host"]].is_on]
 
 
+def is_only_pod_lost(user):
+    """After a restore, its new volume may be on another node than its old pod."""
+    pods = user.world.kubernetes.objects.all("Pod") if user.site.variant.in_pods else ()
+    nodes = {each["spec"].get("nodeName") for each in pods} - {None}
+    is_lost = bool(nodes) and not any(user.world.machines[each].is_on for each in nodes)
+    return len(user.members) == 1 and is_lost
+
+
 def has_outside_ca(user):
     """Tell whether etcdpilot lacks the key of the CA, as after an adoption without its host."""
     adopted = user.site.read().get("adopted") if user.site.variant.origin == "adopted" else None
@@ -65,6 +73,11 @@ QUESTIONS = (
         "all-hosts-gone",
         "Which machines shall the backup be restored on?",
         lambda user, _: lost_hosts(user) == user.members,
+    ),
+    Ending(
+        "only-pod-on-lost-node",
+        "Is the node gone for good? Then a second member must be written into the cluster file.",
+        lambda user, end: is_only_pod_lost(user) and code_of(end.last) == "I18",
     ),
     Ending(
         "new-cluster-without-hosts",

@@ -61,7 +61,8 @@ def differences(user, document, store, group):
         yield "auth is not as in the cluster file"
     elif "auth" in document and store.has_auth:
         password = user.site.password_of("web")
-        is_kept = "state lost" in user.notes and not password and "web" in store.users
+        is_state_gone = "state lost" in user.notes or user.counts["destroy", "exit 0"]
+        is_kept = is_state_gone and not password and "web" in store.users
         if store.users.get("web", [None])[0] != password and not is_kept:
             yield "a user has another password than its file"
     if "consumers" in document:

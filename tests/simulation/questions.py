@@ -5,6 +5,7 @@ A code is never enough: the simulated world must confirm that the thing is reall
 
 from tests.simulation import sharing
 from tests.simulation.documents import code_of, facts_of
+from tests.simulation.editing import restore_signer
 from tests.simulation.endings import asks_for_key, has_outside_ca, lost_hosts
 from tests.simulation.health import faults
 
@@ -19,6 +20,8 @@ def is_question(user, result):
                 return bool(lost_hosts(user))
             return any(each["name"] not in result.words for each in lost_hosts(user))
         case "REF-003":  # Was this member left out of the cluster file on purpose?
+            if "--allow-reduced-redundancy" in result.words:  # no repair waits for the answer
+                return not any(faults(user))
             return result.words[0] == "apply" and "--allow-removal" not in result.words
         case "REF-043" | "CLU-001" | "CLU-002":  # Only the copies show a loss, or two histories.
             return result.words[0] == "recover"
@@ -47,6 +50,12 @@ def is_task_for_person(user, result):
         return True
     if is_about_maintenance(user, result.error):  # Is it over?
         return True
+    if lacks_input(user, result.error):
+        return True
+    if facts_of(result.error).get("no_data") is False:  # Start the node, or restore a backup.
+        return user.site.variant.in_pods and any(
+            x["name"] not in result.words for x in lost_hosts(user)
+        )
     if cause == "BAK-001":  # The cluster is healthy. Is its data worth becoming `latest`?
         return not any(faults(user))
     if cause == "TLS-001" and has_outside_ca(user):  # Have the certificates signed.
@@ -60,6 +69,23 @@ def is_task_for_person(user, result):
         return has_run(user, "destroy") or "state lost" in user.notes
     if user.site.variant.origin == "external":  # Start a member, or give access to its host.
         return bool({"there is no quorum", "a member is down"} & set(faults(user)))
+    return False
+
+
+def lacks_input(user, error):
+    """Tell whether it asks for a signer, a CA key or a release that etcdpilot cannot have."""
+    facts = facts_of(error)
+    if facts.get("setting") == "tls.signer":
+        document = user.site.read()
+        restore_signer(user, document, facts["ca"])
+        return document != user.site.read()
+    if facts.get("setting") == "adopted.ca-key":
+        return "state lost" in user.notes and has_outside_ca(user)
+    match next((each["argv"][1:] for each in error["commands"] if each["argv"]), []):
+        case ["upgrade", release, *rest] if "DIR" in rest:
+            machines = (user.world.machines[each["host"]] for each in user.members)
+            is_gone = any(release not in each.releases.values() for each in machines)
+            return is_gone and not user.site.read()["etcd"]["version"].startswith(release)
     return False
 
 

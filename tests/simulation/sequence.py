@@ -16,6 +16,7 @@ from tests.simulation.health import why_unhealthy
 from tests.simulation.questions import is_question
 from tests.simulation.repairs import judge, repair
 from tests.simulation.user import Failure, User
+from tests.simulation.variants import RELEASES
 
 MOST_COMMANDS = 25  # of the advice, at the end
 HEALTHY, FAILED = "healthy", "FAILED"
@@ -144,7 +145,7 @@ def followable(user, result):
 
 
 def filled_in(user, words):
-    """The user only fills in a spare host, the newest backup, or the signed certificates."""
+    """The user only fills in a spare host, the newest backup, signed certificates, or binaries."""
     match words:
         case ("repair", *rest) if "--yes" not in rest:
             return (*words, "--yes")
@@ -152,6 +153,8 @@ def filled_in(user, words):
             return ("restore", "latest", *rest)
         case ("state", "take-over", *_) if needs_recovery_key(user):
             return tuple(f"{user.site.home}/recovery.key" if x == "FILE" else x for x in words)
+        case ("upgrade", release, *_) if not user.world.leader and release in RELEASES:
+            return tuple(str(user.site.binaries(release)) if x == "DIR" else x for x in words)
         case ("member", "update", *_):  # no machine has a new address
             return words
         case ("pki", "import", *rest):

@@ -2,10 +2,12 @@
 
 import pytest
 
+from tests.extent import only_long
+from tests.simulation import disasters
 from tests.simulation.actions import DAY, edit, fault
 from tests.simulation.health import why_unhealthy
 from tests.simulation.sequence import followable, settle
-from tests.simulation.variants import HOSTS, OLD_PATCHED
+from tests.simulation.variants import HOSTS, NEW, OLD, OLD_PATCHED
 
 
 def test_a_destruction_is_finished_without_most_hosts(begin):
@@ -232,4 +234,50 @@ def test_adopted_members_are_not_restarted_with_expired_certificates(begin):
     user.world.pass_time(400 * DAY)
     assert followable(user, user.type("member remove etcd-0"))[0][:2] == ("pki", "rescue")
     settle(user)
+    assert why_unhealthy(user) == ""
+
+
+def test_a_member_leaves_from_the_new_address_at_which_it_was_recovered(begin):
+    user = begin()
+    disasters.renumber(user)
+    assert user.type("recover quorum").code == 0
+    assert user.type("member remove etcd-2").code == 0
+    assert why_unhealthy(user) == ""
+    assert not any(each.is_enabled for each in user.world.machines[HOSTS[5]].services.values())
+
+
+def test_a_learner_that_answers_does_not_hide_the_loss_of_the_only_voter(begin):
+    user = begin(members=1)
+    user.type(f"member add etcd-1 {HOSTS[1]}", killed_at="start etcd-1")
+    fault(user, "lose", 0)
+    assert [each.options["name"] for each in user.world.processes] == ["etcd-1"]
+    assert "No voter answers" in user.type("doctor").text
+    assert user.type("repair --yes").error["facts"]["topic"] == "lost-host"
+
+
+@only_long
+@pytest.mark.parametrize("origin", ["built", "adopted"])
+def test_repair_asks_for_an_overwritten_release_that_the_source_lacks(begin, origin):
+    user = begin(origin=origin)
+    disasters.downgrade(user)
+    document = user.site.read()
+    document["etcd"] |= {"version": NEW, "source": {"directory": str(user.site.binaries(NEW))}}
+    user.site.write(document)
+    first, *_ = user.type("repair --yes").error["commands"]
+    assert first["argv"][1:] == ["upgrade", OLD, "--etcd-dir", "DIR"]
+    assert user.type(f"upgrade {OLD} --etcd-dir {user.site.binaries(OLD)}").code == 0
+    assert why_unhealthy(user) == ""
+
+
+@only_long
+def test_the_only_pod_is_restored_although_its_node_was_lost_unnoticed(begin):
+    user = begin(members=1, in_pods=True)
+    fault(user, "wipe", 0)
+    user.world.pass_time(60)
+    fault(user, "lose", 0)
+    user.type("recover quorum")
+    assert "add a second member" in user.type("restore latest").text
+    user.site.write(user.site.read() | {"members": 2})
+    assert user.type("restore latest --lost etcd-0").code == 0
+    assert user.type("member remove etcd-0").code == 0
     assert why_unhealthy(user) == ""

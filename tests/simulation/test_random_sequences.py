@@ -38,6 +38,22 @@ ON_HOSTS = {
     "an old member runs without a quorum": 120537,
     "a host that was left behind returns": 123101,
     "a damaged member leaves": 123136,
+    "expired certificates and another signer": 300079,
+    "a look deletes leftover copies": 300239,
+    "a restore after a destruction, with users": 300513,
+    "an upgrade over overwritten binaries": 300627,
+    "a removal after a recovery at new addresses": 300662,
+    "a join with another signer": 300726,
+    "an upgrade over overwritten adopted binaries": 300855,
+    "the CA key is lost with its host": 300886,
+    "a state rolled back to before a destruction": 301314,
+    "an adopted member stops during an upgrade": 301616,
+    "new addresses and another signer": 302179,
+    "an expired given certificate during an upgrade": 302232,
+    "a full database and a removed key": 302409,
+    "the only pod is restored beside its lost node": 300803,
+    "a pod is evicted during a recovery": 301528,
+    "only a learner answers": 302415,
 }
 IN_PODS = {
     "a pod without its node": 110024,
@@ -45,12 +61,17 @@ IN_PODS = {
     "two joins block a change of TLS": 110071,
     "the quorum needs a member that leaves": 110185,
     "the only pod without its node": 121062,
+    "a replacement before unconfirmed removals": 300495,
+    "a second node is lost before a recovery": 301140,
+    "the last data is on a lost node without a pod": 301219,
+    "a changed member is scaled down": 301965,
 }
 
 
 @only_long
 @pytest.mark.parametrize("situation", [*ON_HOSTS, *IN_PODS])
-def test_the_advice_holds_in_rare_situations(site, situation):
+def test_the_advice_holds_in_rare_situations(site, situation, monkeypatch):
+    monkeypatch.setattr("tests.simulation.drawing.MAINTAINED", 0)  # it would change the sequences
     run = live(site, draw((ON_HOSTS | IN_PODS)[situation], only_pods=situation in IN_PODS))
     assert run.ending != FAILED, f"{run.problem}\n{run.transcript}"
 

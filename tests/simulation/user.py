@@ -6,6 +6,7 @@ from collections import Counter
 from types import SimpleNamespace
 
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.places import PLAIN_COPIES
 from tests.simulation import advice, company, folder, in_pods, sharing
 from tests.simulation.commands import LOOKING, STOPPING
 from tests.simulation.terminal import KILLED, Result
@@ -136,7 +137,9 @@ class User:
         is_elsewhere = bool(self.site.variant.in_pods or sharing.is_shared(self.site))
         # `env` names certificate files, which it must first copy from an adopted member.
         is_elsewhere |= command == "env" and self.site.variant.origin == "adopted"
-        copies = f"{self.site.state}/" if is_elsewhere else ()
+        # Every command deletes the unencrypted data that a killed one has left, under the lock.
+        names = [""] if is_elsewhere else ["lock", *PLAIN_COPIES]
+        copies = tuple(f"{self.site.state}/{name}" for name in names)
         return {
             *(x for x in folder.fingerprint(self.site.home) if not x[0].startswith(copies)),
             ("the hosts or the cluster", self.world.changes),

@@ -54,8 +54,8 @@ def issuing(name: str, pair: KeptPair, wanted: ClusterSpec) -> Issue:
         f"Nothing can sign for {name}.",
         why="Its key is not in the state, and tls.signer has no command for this CA.",
         remedy=Remedy(
-            "Set tls.signer back in the cluster file. Or, if no other change is waiting, change to the new CA:",
-            Command("pki rotate-ca"),
+            "Set tls.signer back in the cluster file.",
+            "Or, if no other change is waiting, change to the new CA: " + Command("pki rotate-ca"),
         ),
     ).with_facts(setting="tls.signer", ca=name)
 
@@ -126,9 +126,7 @@ def unlock(agreed: Plan, wanted: ClusterSpec, state: StateFolder) -> None:
     for name, pair in kept.items():
         if is_sealed(pair.key):
             load_key(pair.key.encode(), ca_passphrase(), source=f"The key of {name}")
-    if (wanted.tls.sealed and not all(is_sealed(pair.key) for pair in kept.values())) or (
-        wanted.tls.sealed and not kept
-    ):
+    if wanted.tls.sealed and not (kept and all(is_sealed(pair.key) for pair in kept.values())):
         ca_passphrase(new=True)
     for signer in wanted.tls.issuer.signers:
         if signer.key and not kept and is_sealed(key := read(signer.key, is_key=True)):

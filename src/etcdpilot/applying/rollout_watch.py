@@ -127,19 +127,23 @@ async def watch(names: tuple[str, ...], context: StepContext) -> None:
     context.record(replace(context.rollout, watched=watched))
 
 
-async def forgive_reboots(context: StepContext) -> None:
-    """Watch a member anew if it has run without an end since its machine was booted."""
+async def forgive_outside_stops(context: StepContext) -> None:
+    """Watch a member anew if somebody has stopped it, or if it has run since a reboot."""
     started = {name: member for name, member in context.changed.items() if member.process}
     for name, member in () if context.rollout.failure else started.items():
         host = await look_unless_lost(name, context)
+        is_outside = host and platform_of(context.wanted).was_ended_from_outside(host, member.boot)
         if host and host.machine.boot != member.boot and host.runs and not host.service.restarts:
             context.record(replace(context.rollout, watched=()))
             await note_process(name, context)
+        elif host and is_outside and not host.is_enabled and name in context.to_start:
+            context.record(replace(context.rollout, watched=()))
+            context.record_member(name, replace(member, process=""))
 
 
 async def take_up(context: StepContext) -> None:
     """Go on where an earlier plan or command was interrupted."""
-    await forgive_reboots(context)
+    await forgive_outside_stops(context)
     await confirm_none_ended(context)
     restarted = tuple(name for name in context.changed if name not in context.to_start)
     for name in restarted:

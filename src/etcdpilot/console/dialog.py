@@ -160,9 +160,10 @@ def require_named_removals(plan: Plan, named: Collection[str]) -> None:
 
     unnamed = [name for name in voters_given_up(plan) if name not in named]
     if unnamed:
+        them = "them" if len(unnamed) > 1 else "it"
         again = Command("apply", again=True).option("--allow-removal", *voters_given_up(plan))
         raise Refused(
-            f"{', '.join(unnamed)} would leave the cluster, because the cluster file does not contain it any more.",
+            f"{', '.join(unnamed)} would leave the cluster, because the cluster file does not contain {them} any more.",
             why="The line may be missing by mistake, so this needs its own confirmation.",
             remedy=Remedy("To confirm, run:", again),
             code="REF-003",

@@ -68,7 +68,7 @@ def unfinished_restore(evidence: ClusterEvidence) -> Iterator[Finding]:
 def unusable_state(evidence: ClusterEvidence) -> Iterator[Finding]:
     if evidence.desired and evidence.desired.state_problem:
         what, why, remedy = evidence.desired.state_problem
-        why = f"{why} Changes are refused. This diagnosis relies on the last copy on this machine."
+        why = f"{why} Changes are refused. This diagnosis may rely on the copy on this machine."
         yield Finding.warning("TOOL-006", CLUSTER, what, why.strip(), remedy)
 
 

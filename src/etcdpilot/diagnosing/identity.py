@@ -27,7 +27,9 @@ from etcdpilot.model.state.membership import Quorum
 
 def nobody_answers(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Without a single answer nothing is known of the cluster, perhaps because of this client."""
-    if isinstance(evidence.entries, Known) or any(x.answers or x.denied for x in evidence.members):
+    # A learner answers without a quorum, too. But it may be the only endpoint that a user gave.
+    asked = [each for each in evidence.members if each.signs.is_voter or not evidence.managed]
+    if isinstance(evidence.entries, Known) or any(each.answers or each.denied for each in asked):
         return
     if any(standing(each, evidence).runs_in_vain for each in evidence.members):
         return  # `no_quorum` tells
@@ -55,12 +57,13 @@ def all_down(evidence: ClusterEvidence) -> Finding:
     """The hosts tell more than the connections that failed."""
     by_reason: dict[str, list[str]] = defaultdict(list)
     todo = {}
-    for member in evidence.members:
+    for member in (each for each in evidence.members if not each.answers):
         why, todo[member.name] = why_down(member, evidence)
         by_reason[why.removeprefix(", and").lstrip(":,. ")].append(member.name)
     reasons = "; ".join(f"{listed(tuple(names))}: {why}" for why, names in by_reason.items())
+    kind = "voter" if any(each.answers for each in evidence.members) else "member"
     return Finding.critical(
-        "CLU-022", CLUSTER, f"No member answers. {reasons}.", "", next(iter(todo.values()), "")
+        "CLU-022", CLUSTER, f"No {kind} answers. {reasons}.", "", next(iter(todo.values()), "")
     )
 
 

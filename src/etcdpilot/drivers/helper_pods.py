@@ -139,7 +139,7 @@ async def started(
     while True:
         pod = await api.get(POD, namespace, name)
         if pod is None or "deletionTimestamp" in pod["metadata"]:
-            raise failed("starting", f"Somebody has deleted {name}.")
+            raise failed("starting", f"{name} was deleted, or evicted from its node.")
         if "running" in status_of(pod).get("state", {}):
             return pod
         reason, why = obstacle_of(pod)

@@ -73,7 +73,8 @@ def is_on_silent_node(pod: KubeObject) -> bool:
     is_overdue = 0 < deadline < time.time() - OVERDUE_SECONDS
     is_gated = condition(pod, "Ready").get("reason") == "ReadinessGatesNotReady"
     is_taken_back = ready == "False" and containers == "True" and not is_gated
-    return is_overdue or (is_taken_back and not is_ending(pod))
+    is_evicted = condition(pod, "DisruptionTarget").get("reason") == "DeletionByTaintManager"
+    return is_overdue or (is_taken_back and (is_evicted or not is_ending(pod)))
 
 
 def last_ending(pod: KubeObject | None) -> KubeObject:

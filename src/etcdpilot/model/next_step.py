@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import field
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
@@ -63,6 +64,7 @@ class ManualTask:
 
     cause: Finding
     remedy: Remedy
+    facts: dict[str, object] = field(default_factory=dict, compare=False)  # of the obstacle
 
 
 @dataclass(frozen=True, slots=True)

@@ -94,11 +94,8 @@ def checked_directory(directory: Path, version: Version, architecture: str) -> P
 
 def require_release(directory: Path, version: Version) -> Path:
     """The directory. Raises SpecError if it contains another release."""
-    return checked(
-        LocalBinary(directory, version_of(directory / "etcd"), str(directory)),
-        version,
-        str(directory),
-    )
+    binary = LocalBinary(directory, version_of(directory / "etcd"), str(directory))
+    return checked(binary, version, str(directory))
 
 
 def checked(found: LocalBinary | None, version: Version, where: str) -> Path:

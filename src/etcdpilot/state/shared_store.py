@@ -76,11 +76,17 @@ class RecordVault:
 
     def holder(self) -> Holder | None:
         with suppress(HostFailed):
-            return None if self.problem() else self.lease.holder()
+            return None if self.sight().problem else self.lease.holder()
         return None
 
     def problem(self) -> StateUnavailable | None:
-        return self.sight().problem
+        return self._obstacle_in(self.sight())
+
+    def _obstacle_in(self, sight: VaultSight) -> StateUnavailable | None:
+        if sight.problem is not None or sight.stored is None:
+            return sight.problem
+        removed = set(sight.stored.recipients) - set(self.vault.settings.encrypt_to)
+        return problems.keys_differ(self.vault.shelf.url, len(removed)) if removed else None
 
     def forget(self) -> None:
         """The next read asks the store, unless that has just failed to answer."""
@@ -150,11 +156,8 @@ class RecordVault:
     @contextmanager
     def locked(self, holder: Mapping[str, object], now: datetime) -> Iterator[None]:
         with self.exclusive(holder, now) as sight:
-            if sight.problem is not None:
-                raise sight.problem
-            assert sight.stored is not None
-            if removed := set(sight.stored.recipients) - set(self.vault.settings.encrypt_to):
-                raise problems.keys_differ(self.vault.shelf.url, len(removed))
+            if obstacle := self._obstacle_in(sight):
+                raise obstacle
             for name, content in dict(self._edited).items():
                 self.write(name, content)
             yield

@@ -31,6 +31,7 @@ def database_of(store):
         {
             b"alarm": {b"\x08\x01\x10\x01": b""} if store.is_full else {},
             b"auth": {b"authEnabled": bytes([store.has_auth])},
+            b"authRoles": {name.encode(): grants_of(role) for name, role in store.roles.items()},
             b"authUsers": {name.encode(): roles_of(user) for name, user in store.users.items()},
             b"cluster": {b"clusterVersion": b"%d.%d.0" % store.line},
             b"key": dict(store.history),
@@ -47,7 +48,18 @@ def sealed(database):
 
 
 def roles_of(user):
-    return b"".join(b"\x1a" + bytes([len(role)]) + role.encode() for role in sorted(user.roles))
+    return b"".join(short_field(3, role.encode()) for role in sorted(user.roles))
+
+
+def grants_of(role):
+    return b"".join(
+        short_field(2, bytes([8, access]) + short_field(2, key) + short_field(3, end))
+        for access, key, end in sorted(role)
+    )
+
+
+def short_field(number, content):
+    return bytes([number << 3 | 2, len(content)]) + content
 
 
 def compaction(revision):

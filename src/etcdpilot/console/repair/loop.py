@@ -33,11 +33,13 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import BinaryEdit, member_edits, spec_edits
 from etcdpilot.model.errors import (
     Busy,
+    ClusterFailed,
     EtcdpilotError,
     HostFailed,
     LeftUnhealthy,
     LockLost,
     Refused,
+    SpecError,
 )
 from etcdpilot.model.next_step import RESTORES, ManualTask, NextStep, Question, Repair, Topic
 from etcdpilot.model.reports.diagnosis import Diagnosis
@@ -96,6 +98,7 @@ class RepairLoop:
     tried: dict[frozenset[str], list[Repair]] = field(default_factory=lambda: defaultdict(list))
     began_at: float = field(default_factory=lambda: time.monotonic())
     settled_at: float = 0.0
+    obstacle: Remedy | None = None  # an input that the last attempt lacked; no trial shows that
 
     def run(self) -> None:
         """Return when nothing needs a repair. Otherwise raise what is left to do."""
@@ -104,12 +107,8 @@ class RepairLoop:
         except Refused as refusal:
             file = self.report.cluster_file
             is_advised = any(each.selects for each in refusal.advice.commands)
-            if (
-                file
-                and refusal.code in DECLINED
-                and not is_advised
-                and discard_if_unused(Path(file))
-            ):
+            is_needless = refusal.code in DECLINED and not is_advised
+            if file and is_needless and discard_if_unused(Path(file)):
                 self.report.cluster_file = None
             raise
 
@@ -190,7 +189,9 @@ class RepairLoop:
         if isinstance(step, ManualTask):
             self.report.causes.setdefault((cause.rule, cause.where), cause)
             say("\n" + finding_text(replace(cause, remedy="") if diagnosis.inputs else cause))
-            raise LeftUnhealthy("etcdpilot cannot repair this by itself.", remedy=step.remedy)
+            remedy = self.obstacle or step.remedy
+            error = LeftUnhealthy("etcdpilot cannot repair this by itself.", remedy=remedy)
+            raise error.with_facts(**step.facts)
         self.show_causes(step, diagnosis)
         repair = self.answer(step) if isinstance(step, Question) else step
         if repair in self.tried_for(diagnosis):
@@ -239,6 +240,7 @@ class RepairLoop:
     def attempt(self, repair: Repair, diagnosis: Diagnosis) -> None:
         """A failure leads to the next repair, but a failed recovery not to an older backup."""
         self.tried_for(diagnosis).append(repair)
+        self.obstacle = None
         try:
             self.carry_out(repair, diagnosis)
         except Busy as busy:
@@ -255,14 +257,16 @@ class RepairLoop:
                 raise
             is_restore = repair.command is not None and repair.command.verb in RESTORES
             is_declined = isinstance(error, Refused) and error.code in DECLINED
+            has_failed = isinstance(error, HostFailed | ClusterFailed)
             has_fallback = self.backup is not None and isinstance(error, Refused)
             has_fallback |= bool(error.facts.get("no_data"))
-            if is_restore and isinstance(error, HostFailed) and self.has_lost_host(diagnosis):
+            if is_restore and has_failed and self.has_lost_host(diagnosis):
                 self.tried_for(diagnosis).pop()  # it comes before a backup if the host returns
                 has_fallback = True
             if (is_restore and not has_fallback) or is_declined or isinstance(error, LockLost):
                 raise
             say(wrapped("! ", error.summary if REPAIR in error.advice.commands else error.whole))
+            self.obstacle = error.whole if isinstance(error, SpecError) else None
             if error.advice.edits:
                 cause = replace(repair.cause, remedy=error.advice)
                 self.take(question_about_guess(cause), diagnosis)

@@ -11,16 +11,17 @@ from dataclasses import replace
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.etcd_options import available, option, translated
+from etcdpilot.model.etcd.releases import fits_data
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import MemberRole, plain_name, role_of
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster import ClusterSpec, Directory, MemberSpec
 from etcdpilot.model.spec.files import FileSpec
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import Observation
-from etcdpilot.planning.checks.adopted import is_as_found, must_give_way
+from etcdpilot.planning.checks.adopted import has_wrong_binary, is_as_found, must_give_way
 from etcdpilot.platforms.member_files import wanted_files
 from etcdpilot.platforms.registry import platform_of
 
@@ -48,13 +49,12 @@ def recorded_run(inputs: PlanningInput, name: str) -> LastRun | None:
 
 def running_releases(observed: Observation) -> dict[str, Version]:
     """The releases of running members, also of those that still answer at an earlier address."""
-    return {
-        plain_name(name) if role_of(name) is MemberRole.EARLIER else name: Version.parse(
-            status.version
-        )
-        for name, status in observed.etcd.answers.items()
-        if status.version
-    }
+    running = {}
+    for name, status in observed.etcd.answers.items():
+        if status.version:
+            member = plain_name(name) if role_of(name) is MemberRole.EARLIER else name
+            running[member] = Version.parse(status.version)
+    return running
 
 
 def releases(inputs: PlanningInput) -> dict[str, Version]:
@@ -106,8 +106,25 @@ def options_for(member: MemberSpec, release: Version) -> tuple[tuple[str, str], 
     )
 
 
+def overwritten_release_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """Refuse if neither an adopted member nor the cluster file has the release of its data."""
+    wanted = inputs.wanted
+    for name, data in inputs.observed.stored:
+        has_release = fits_data(data.own_release, data.version) or has_wrong_binary(inputs, name)
+        if not has_release and is_as_found(wanted, inputs.observed.reachable[name]):
+            run = recorded_run(inputs, name)
+            is_known = run and str(run.release).startswith(f"{data.version}.")
+            back = Command("upgrade {}", run.release if run and is_known else data.version)
+            back = back.plus("--etcd-dir DIR" if isinstance(wanted.source, Directory) else "")
+            what = f"{name} has etcd {data.own_release}, which cannot use data of {data.version}."
+            why = f"It must start with the release of its data before it gets {wanted.version}."
+            yield Refusal(what, why, Remedy("Install that first:", back), "I19")
+
+
 def missing_release_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     """The directory with the last release of a local member may have been deleted."""
+    if inputs.wanted.abilities.installs_binaries and not inputs.observed.membership.quorum.holds:
+        yield from overwritten_release_refusals(inputs)
     if not inputs.wanted.abilities.runs_binaries_in_place:
         return
     for name, run in behind(inputs).items():

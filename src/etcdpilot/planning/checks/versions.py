@@ -69,7 +69,9 @@ def install_steps(
             isinstance(observed.etcd.members, Known)
             and observed.membership.state_of(name) is not MemberState.DOWN
         )
-        if is_as_found(wanted, host):
+        # The source may lack the last release, so the binary of an adopted member serves once more.
+        has_last_release = release != wanted.version and host.binary == Known(release)
+        if is_as_found(wanted, host) or has_last_release:
             continue
         if name in wanted.names and not host.has_installed(release) and not runs:
             lacking.setdefault(release, []).append(name)

@@ -95,7 +95,7 @@ def again(inputs: PlanningInput, verb: str, lost: tuple[str, ...]) -> Command:
 def quorum_refusals(inputs: PlanningInput, verb: str, lost: tuple[str, ...]) -> Iterator[Refusal]:
     """Refused if the cluster has a quorum, if a host may be back soon, or if no member has data."""
     observed = inputs.observed
-    if observed.membership.quorum.holds:
+    if observed.membership.quorum.holds or observed.membership.is_proven:
         yield still_has_quorum(inputs) if verb == RECOVER_DATA else nothing_to_recover(inputs)
         return
     for name, why in observed.unreachable.items():

@@ -19,12 +19,12 @@ from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import InstallBinaries, StartMembers, Step, WriteFiles
 from etcdpilot.planning.checks.adopted import is_as_found
-from etcdpilot.planning.checks.certificates import operator_due
+from etcdpilot.planning.checks.certificates import authority_steps, operator_due
 from etcdpilot.planning.checks.data import data_refusals, lost_data, lost_refusal, lost_warnings
 from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import NOTHING_TO_DO, OptOuts, plan_of
 from etcdpilot.planning.checks.last_runs import behind, files_as_they_were, missing_release_refusals
-from etcdpilot.planning.checks.lifetimes import renewals_of_leaving
+from etcdpilot.planning.checks.lifetimes import is_ending, renewals_of_leaving
 from etcdpilot.planning.checks.ownership import unreachable_refusals
 from etcdpilot.planning.checks.versions import install_steps
 from etcdpilot.planning.converge.services import enable_steps, installs_of_leaving, start_steps
@@ -150,6 +150,9 @@ def starting_steps(inputs: PlanningInput) -> Iterator[Step]:
         return
     if why := operator_due(inputs):  # otherwise the members would not seem to answer
         yield IssueOperatorCertificate(why)
+    own = inputs.recorded.operator
+    if wanted.tls.issuer.copies_operator and own and is_ending(own, inputs.now):
+        yield from authority_steps(inputs)
     had = behind(inputs)
     stopped = {name for step in start for name in step.members}
     for step in install_steps(wanted, observed, had):

@@ -42,6 +42,8 @@ from etcdpilot.planning.converge.services import (
 )
 from etcdpilot.platforms.registry import platform_of
 
+FILES_DIFFER = "the files on the host differ from the cluster file"
+
 
 def change_steps(before: PlanningInput) -> Iterator[Step]:
     """Yield the steps from the present to the desired cluster. Each part makes the next safer:
@@ -248,9 +250,7 @@ def start_stopped_members(
     if adopted := tuple(name for name in silent if cannot_start_as_found(inputs, name)):
         yield InstallBinaries(adopted, str(wanted.version))
     if silent:
-        yield WriteFiles(
-            tuple(silent.items()), because="the files on the host differ from the cluster file"
-        )
+        yield WriteFiles(tuple(silent.items()), because=FILES_DIFFER)
     yield from stop_outdated(inputs, silent, old_runs)
     yield from installs_of_leaving(inputs)
     yield from start_steps(inputs)
@@ -300,9 +300,7 @@ def writes_without_restart(
         if name not in reasons and observed.membership.state_of(name) is not MemberState.DOWN
     }
     if writes:
-        yield WriteFiles(
-            tuple(writes.items()), because="the files on the host differ from the cluster file"
-        )
+        yield WriteFiles(tuple(writes.items()), because=FILES_DIFFER)
 
 
 def installs_without_restart(

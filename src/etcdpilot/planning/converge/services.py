@@ -184,11 +184,9 @@ def reason_to_restart(inputs: PlanningInput, name: str, changed: tuple[FileSpec,
     needs no restart, but a member that did not restart after a change does. `initial-*` and
     `discovery*` are ignored.
     """
-    wanted, host, status = (
-        inputs.wanted,
-        inputs.observed.reachable[name],
-        inputs.observed.etcd.status(name),
-    )
+    wanted = inputs.wanted
+    host = inputs.observed.reachable[name]
+    status = inputs.observed.etcd.status(name)
     version = wanted.version
     if platform_of(wanted).started_by_hand(host):
         return "it was started by hand, and would not start again after a reboot"
@@ -212,10 +210,7 @@ def reason_to_restart(inputs: PlanningInput, name: str, changed: tuple[FileSpec,
 def reason_in_files(inputs: PlanningInput, name: str, changed: tuple[FileSpec, ...]) -> str:
     """Files that are read only when the member starts."""
     host = inputs.observed.reachable[name]
-    bundle = next((file for file in changed if is_authority(file)), None)
-    if bundle is None:
-        bundle = newer_bundle(inputs, name)
-    if bundle is not None:
+    if any(map(is_authority, changed)) or newer_bundle(inputs, name):
         return "its trusted CAs have changed"
     if awaits_restart(inputs, name):
         return "its configuration was written after it started"

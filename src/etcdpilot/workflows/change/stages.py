@@ -6,6 +6,7 @@ from dataclasses import replace
 from functools import partial
 
 from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.cluster import FileText
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
@@ -13,6 +14,7 @@ from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.planning.commands.apply import unfinished
 from etcdpilot.planning.commands.up import is_housekeeping
 from etcdpilot.state.records import ROLLOUT
+from etcdpilot.state.restores import last_restore
 from etcdpilot.state.stopped_members import forget_stops
 from etcdpilot.state.users import keep_root_password
 from etcdpilot.workflows.change import operations
@@ -25,7 +27,7 @@ from etcdpilot.workflows.change.open_operations import abandon_destruction
 from etcdpilot.workflows.change.outdated_copies import require_current
 from etcdpilot.workflows.change.plan_loop import Stage, follow_plan, follow_plans
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
-from etcdpilot.workflows.context.machines import note_machines
+from etcdpilot.workflows.context.machines import note_machines, note_new_addresses
 
 
 async def run_stage(stage: Stage, file: EditedFile) -> ChangeOutcome:
@@ -50,6 +52,8 @@ async def run_stage(stage: Stage, file: EditedFile) -> ChangeOutcome:
         if remaining is None and not unfinished(wanted, last):
             record_completion(context)
             text = forget_replaced(file.path, file.text, wanted)
+    elif stage.change.command in RESTORES and (restore := last_restore(context.state)):
+        note_new_addresses(context.wanted, context.state, dict(restore.kept))
     await generations.finish(FileText(str(file.path), text))
 
     status = await final_status(stage, last, needs_more=remaining is not None)

@@ -117,6 +117,13 @@ def note_machines(wanted: ClusterSpec, state: LockedState, not_reached: Containe
         state.write(LOGINS, replace(state.read(LOGINS), programs=programs))
 
 
+def note_new_addresses(wanted: ClusterSpec, state: LockedState, rebuilt: Container[str]) -> None:
+    """Record where a restore has found its members, so that they are looked for there to leave."""
+    moved = {x.name: document_of(wanted.member(x.name)) for x in wanted.before if x.name in rebuilt}
+    if moved:
+        state.write(MACHINES, tuple(moved.get(x["name"], x) for x in state.read(MACHINES)))
+
+
 def note_left_machines(
     wanted: ClusterSpec, state: LockedState, not_reached: Container[str]
 ) -> None:

@@ -18,6 +18,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.observing.certificates.member_hosts import look_at_hosts
 from etcdpilot.observing.recorded_state import credentials, open_connection
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.shared_problems import StateFault, StateProblem
 from etcdpilot.workflows.change.returned_members import HOST_SECONDS
 from etcdpilot.workflows.context.adopted_state import assume_member, copy_certificate
 from etcdpilot.workflows.context.store_survey import survey_stores
@@ -45,7 +46,8 @@ async def diagnose_unopened(wanted: ClusterSpec, root: Path, error: EtcdpilotErr
     diagnosis = diagnosis_of(replace(evidence, managed=True, hosts=on_hosts))
     has_data = any(host.value.data.has_member for _, host in seen if isinstance(host, Known))
     is_importing = isinstance(error, Refused) and error.code == "REF-007"
-    if not (has_data or is_importing):
+    can_revert = isinstance(error, StateProblem) and error.fault is StateFault.ROLLED_BACK
+    if not (has_data or is_importing or can_revert):
         error.advice = Remedy((await survey_stores(wanted, root)).advice, error.advice)
     first = Finding.error("TOOL-007", CLUSTER, error.what, error.why, error.advice)
     later = (replace(each, remedy="First solve TOOL-007.") for each in diagnosis.findings)

@@ -29,6 +29,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.returned import BEFORE
+from etcdpilot.model.steps.certificate_steps import CreateAuthorities
 from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.model.steps.steps import RestartMember, StartMembers, WriteFiles
 from etcdpilot.observing.starts.log_endings import log_report
@@ -154,7 +155,8 @@ class Situation:
         joins = (each for each in plan.steps if isinstance(each.step, AddLearner))
         if any(each.relies_on.voters & {*self.gone, *self.spoiled} for each in joins):
             return False  # etcd adds no member while a voter is down
-        if command.verb == "up":  # it would only wait for these
+        renews_login = any(isinstance(each, CreateAuthorities) for each in steps)
+        if command.verb == "up" and not renews_login:  # it would only wait for these
             failing |= {name for name, host in self.inputs.observed.reachable.items() if host.runs}
         start = next((each for each in steps if isinstance(each, StartMembers)), None)
         is_in_vain = start is not None and set(start.members) <= failing & self.members.voters

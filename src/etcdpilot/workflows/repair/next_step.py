@@ -233,8 +233,11 @@ class Choice:
         """Return the first advice that does not begin with a refused command."""
         faults = self.situation.faults
         for command, error in self.refused.items():
+            cause = self.situation.cause_of(command)
+            if "setting" in error.facts and not error.advice.edits:  # only a person has its value
+                ways = (line for line in error.advice.lines() if self.is_open(Remedy(line)))
+                return ManualTask(cause, Remedy(error.what, *ways), error.facts)
             if self.is_open(error.advice) or first_repair(error.advice) == command:
-                cause = self.situation.cause_of(command)
                 return ManualTask(cause, Remedy(error.what, error.advice))
         cause = next((each for each in faults if self.is_open(each.remedy)), faults[0])
         if first_repair(cause.remedy) == REPAIR:

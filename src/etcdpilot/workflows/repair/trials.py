@@ -97,7 +97,9 @@ class Trials:
             if refusal is not None:
                 raise refusal.error
         ids = identity_of(staying(inputs.wanted, lost), ANY_TOKEN)
-        return restore_plan(inputs, Restore(command.verb, ANY_DATA, ANY_TOKEN, *ids, 0, lost))
+        plan = restore_plan(inputs, Restore(command.verb, ANY_DATA, ANY_TOKEN, *ids, 0, lost))
+        require_signers(plan, context.wanted, context.state)
+        return plan
 
 
 async def input_for_trials(context: ClusterContext, diagnosed: PlanningInput) -> PlanningInput:

@@ -123,6 +123,12 @@ class Kubernetes:
         if silence >= EVICTED_SECONDS and not is_ending(pod):
             ago = silence - EVICTED_SECONDS
             pod["metadata"]["deletionTimestamp"] = moment(self.world.now - ago + GRACE_SECONDS)
+            eviction = {
+                "type": "DisruptionTarget",
+                "status": "True",
+                "reason": "DeletionByTaintManager",
+            }
+            pod["status"].setdefault("conditions", []).append(eviction)
 
     def clean_up(self):
         pods = {each["metadata"]["uid"]: each for each in self.objects.all("Pod")}
