@@ -53,12 +53,12 @@ class ChartDialog:
             return None  # the members are starting, so the next round judges them
         advisers = advisers_of(evidence)
         self.dialog.answering = tuple(each.name for each in evidence.members if each.answers)
-        suspects = [each for each in advisers if each.is_suspect]
+        self.dialog.answering += tuple(each.name for each in evidence.copies)
         is_split = any(each.rule in SEPARATE for each in self.diagnosis.findings)
         if was_stopped or is_split:
             return await self.rebuild()
         say("… reading the volumes of the members that do not work")
-        unusable = await repair.unusable_data(suspects)
+        unusable = await repair.unusable_data([each for each in advisers if each.is_suspect])
         working = [each for each in advisers if each.works]
         if working and self.diagnosis.quorum.holds:
             async with open_members(self.config) as (_, connection):
