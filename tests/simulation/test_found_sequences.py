@@ -281,3 +281,14 @@ def test_the_only_pod_is_restored_although_its_node_was_lost_unnoticed(begin):
     assert user.type("restore latest --lost etcd-0").code == 0
     assert user.type("member remove etcd-0").code == 0
     assert why_unhealthy(user) == ""
+
+
+@only_long
+def test_no_node_is_called_lost_if_a_change_keeps_the_pod_from_it(begin):
+    user = begin(in_pods=True)
+    fault(user, "stop", 2)
+    document = user.site.read()
+    document["hosts"]["kubernetes"]["node-selector"] = {"kubernetes.io/hostname": "nowhere"}
+    user.site.write(document)
+    assert "no node can take its pod" in user.type("apply").text
+    assert "gone for good" not in user.type("doctor").text

@@ -54,6 +54,7 @@ ON_HOSTS = {
     "the only pod is restored beside its lost node": 300803,
     "a pod is evicted during a recovery": 301528,
     "only a learner answers": 302415,
+    "a lost password before a change to TLS": 302716,
 }
 IN_PODS = {
     "a pod without its node": 110024,
@@ -65,6 +66,8 @@ IN_PODS = {
     "a second node is lost before a recovery": 301140,
     "the last data is on a lost node without a pod": 301219,
     "a changed member is scaled down": 301965,
+    "damaged data on a lost node": 302785,
+    "a new option for a pod without its node": 302794,
 }
 
 

@@ -168,7 +168,7 @@ def standing_in(
 ) -> tuple[Document, Document]:
     """With the image and on the node of the `running` pod. `volume`: its claim and directory."""
     secrets = {"stand-in": (name, STAND_IN_FILES)}
-    if wanted.encrypted:
+    if any(each["name"] == "tls" for each in running["spec"]["volumes"]):
         secrets["tls"] = (secret_name(wanted.name, plain_name(member.name)), member.paths.tls)
     if token_mounts(options):
         secrets["token"] = (token_secret(wanted.name), TOKEN_PATH)

@@ -225,6 +225,12 @@ def stateful_set(wanted: ClusterSpec, member: MemberSpec, options: Options) -> D
     }
 
 
+def placement(stateful_set_text: str) -> object:
+    """Return all that can decide which nodes take the pod."""
+    spec = json.loads(stateful_set_text)["spec"]["template"]["spec"]
+    return spec | {"containers": [each.get("resources") for each in spec["containers"]]}
+
+
 def token_secret(cluster: str) -> str:
     return f"{cluster}-token"
 

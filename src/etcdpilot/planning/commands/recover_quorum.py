@@ -151,23 +151,18 @@ def majority_refusal(
     # An interrupted change may have removed these already.
     leaving = [name for name in have if name not in inputs.wanted.names]
     recover = again(inputs, verb, lost)
+    remedy = Remedy("Start them:", Command("apply"))
+    if 0 < len(leaving) < len(have):
+        gone = f"If {listed(tuple(leaving))} cannot take part any more, continue with the others:"
+        remedy = Remedy(remedy, gone, recover.option("--lost", *leaving))
+    if len(have) > 1:
+        without = recover.plus("--lost NAME")
+        remedy = Remedy(remedy, "If one of them cannot be started, leave it out:", without)
     return Refusal(
         f"{listed(tuple(have))} still have their data, and they are a quorum."
         if len(have) > 1
         else f"{have[0]} still has its data, and no damage was found in it.",
         f"{len(have)} of {len(voters)} voters; {len(voters) // 2 + 1} are needed. If they start, no data is lost.",
-        Remedy(
-            "Start them:",
-            Command("apply"),
-            Remedy(
-                f"If {listed(tuple(leaving))} cannot take part any more, continue with the others:",
-                recover.option("--lost", *leaving),
-            )
-            if 0 < len(leaving) < len(have)
-            else "",
-            Remedy("If one of them cannot be started, leave it out:", recover.plus("--lost NAME"))
-            if len(have) > 1
-            else "",
-        ),
+        remedy,
         "I2",
     )

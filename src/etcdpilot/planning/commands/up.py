@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.model.plans.plans import Plan, PlanningInput
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import Files, FileSpec, Text
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.membership import MemberState
@@ -79,18 +79,16 @@ def would_not_meet(inputs: PlanningInput) -> bool:
     members has the old ones, and only a quorum can change them. An old address on another host does
     not exist any more."""
     wanted, observed = inputs.wanted, inputs.observed.membership
-    moving = {
-        old.name
-        for old in wanted.before
-        if old.host == wanted.member(old.name).host
-        and old.advertise_peer_urls != wanted.member(old.name).advertise_peer_urls
-    }
+    moving = {x.name for x in with_old_peer_urls(wanted) if x.host == wanted.member(x.name).host}
     staying = observed.voters - moving
-    return (
-        len(observed.voters) > 1
-        and not observed.quorum.holds
-        and len(staying) <= len(observed.voters) // 2
-    )
+    are_too_few = len(staying) <= len(observed.voters) // 2
+    return len(observed.voters) > 1 and not observed.quorum.holds and are_too_few
+
+
+def with_old_peer_urls(wanted: ClusterSpec) -> Iterator[MemberSpec]:
+    for old in wanted.before:
+        if old.advertise_peer_urls != wanted.member(old.name).advertise_peer_urls:
+            yield old
 
 
 def opt_outs_of_a_move(inputs: PlanningInput) -> OptOuts:
@@ -111,15 +109,8 @@ def moves_alone(inputs: PlanningInput) -> bool:
     """Whether the only voter is stopped, and has other peer URLs in the cluster file than in its
     data. It starts anywhere, because it needs no peer."""
     wanted, observed = inputs.wanted, inputs.observed.membership
-    return (
-        len(observed.voters) == 1
-        and not observed.quorum.holds
-        and any(
-            old.advertise_peer_urls != wanted.member(old.name).advertise_peer_urls
-            for old in wanted.before
-            if old.name in observed.voters
-        )
-    )
+    is_moving = any(observed.voters == {old.name} for old in with_old_peer_urls(wanted))
+    return is_moving and not observed.quorum.holds
 
 
 def at_old_addresses(inputs: PlanningInput) -> PlanningInput:

@@ -257,6 +257,5 @@ def is_newer_than_process(path: str, host: HostObservation) -> bool:
 
 
 def is_authority(file: FileSpec) -> bool:
-    return isinstance(file.content, AuthorityBundle) or (
-        isinstance(file.content, ProvidedFile) and file.content.is_authority
-    )
+    is_provided = isinstance(file.content, ProvidedFile) and file.content.is_authority
+    return is_provided or isinstance(file.content, AuthorityBundle)

@@ -81,15 +81,12 @@ class SnapshotRestore:
 
     def record(self, context: LockedContext) -> None:
         assert self.restore is not None
-        if (
-            self.snapshot is not None
-            and self.snapshot.fetched
-            and self.restore.source.path == str(self.snapshot.path.absolute())
-        ):
-            kept = keep_fetched(context.state, self.snapshot.path)
+        file = self.snapshot
+        if file and file.fetched and self.restore.source.path == str(file.path.absolute()):
+            kept = keep_fetched(context.state, file.path)
             self.source = replace(self.restore.source, path=str(kept))
             self.restore = replace(self.restore, source=self.source)
-            self.snapshot = replace(self.snapshot, fetched=False)
+            self.snapshot = replace(file, fetched=False)
         note_restore(context.state, self.restore)
 
 
@@ -191,7 +188,9 @@ class QuorumRecovery:
             return False
         before = unfinished(gathering.state)
         if before is None or not before.started or before.verb not in RECOVERIES:
-            raise refusal.error
+            # Data that could not be copied is not known to be sound.
+            unread = gathering.uncopied.values() if self.options.verb == "recover data" else ()
+            raise next(iter(unread), refusal.error)
         return True
 
     def record(self, context: LockedContext) -> None:

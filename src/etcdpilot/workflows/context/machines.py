@@ -110,10 +110,7 @@ def note_machines(wanted: ClusterSpec, state: LockedState, not_reached: Containe
     if wanted.auth is not None:
         programs: dict[str, tuple[str, ...]] = {}
         for consumer in wanted.consumers:
-            programs[consumer.etcd_user] = (
-                *programs.get(consumer.etcd_user, ()),
-                consumer.title,
-            )
+            programs[consumer.etcd_user] = (*programs.get(consumer.etcd_user, ()), consumer.title)
         state.write(LOGINS, replace(state.read(LOGINS), programs=programs))
 
 

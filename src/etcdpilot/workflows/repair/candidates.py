@@ -27,8 +27,10 @@ from etcdpilot.model.reports.room import COMPACT_ALL, DELETE_HISTORY
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.returned import BEFORE
+from etcdpilot.model.state.rollout import ChangedMember
 from etcdpilot.model.steps.certificate_steps import CreateAuthorities
 from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.model.steps.steps import RestartMember, StartMembers, WriteFiles
@@ -38,6 +40,7 @@ from etcdpilot.planning.checks.scattered import moved_members, new_address_refus
 from etcdpilot.planning.commands.up import is_housekeeping
 from etcdpilot.planning.converge.returned import returned_names
 from etcdpilot.platforms.registry import platform_of
+from etcdpilot.rendering.pods import STATEFUL_SET_FILE, placement
 
 LOSSES = {
     "recover quorum": "Writes that no remaining member has are lost.",
@@ -79,9 +82,10 @@ class Situation:
         """Name the pods that no node takes, unless a change may be at fault."""
         hosts = self.inputs.observed.reachable
         may_be_change = self.members.quorum.holds or not any(x.runs for x in hosts.values())
-        if self.inputs.recorded.rollout and may_be_change:
-            return []
-        return [name for name, x in hosts.items() if x.is_stranded]
+        names = [name for name, x in hosts.items() if x.is_stranded]
+        if (rollout := self.inputs.recorded.rollout) and may_be_change:
+            return [x for x in names if keeps_placement(rollout.changed.get(x), hosts[x])]
+        return names
 
     def votes(self, name: str) -> bool:
         return self.members.state_of(name) is MemberState.VOTING
@@ -253,6 +257,14 @@ def damaged_leaving(inputs: PlanningInput) -> Iterator[str]:
         crash = log_report(host.service.log_tail).crash if host else None
         if crash and crash.fault.spoils_data:
             yield name
+
+
+def keeps_placement(change: ChangedMember | None, host: HostObservation) -> bool:
+    """Tell whether a pod is known to ask the same of a node as before the change."""
+    for old in change.files if change and host.pod and not host.pod.is_outdated else ():
+        if old.path.endswith(STATEFUL_SET_FILE) and (new := host.file(old.path)):
+            return placement(old.text) == placement(new.text)
+    return False
 
 
 def only_restarts(plan: Plan) -> bool:
