@@ -138,12 +138,13 @@ def service_of(found: MemberObjects, log: Sequence[str]) -> ServiceObservation:
     else:
         active = "activating" if found.is_wanted_up else "inactive"
     name = found.stateful_set["metadata"]["name"] if found.stateful_set else ""
+    has_rebooted = last_ending(pod).get("reason") == "Unknown"  # containerd has lost the process
     return ServiceObservation(
         fragment=name and f"statefulset/{name}",
         enabled=found.is_wanted_up,
         active=active,
         result="" if runs(pod) else waiting_of(pod)[0] or last_ending(pod).get("reason", ""),
-        restarts=status_of(pod).get("restartCount", 0),
+        restarts=0 if has_rebooted else status_of(pod).get("restartCount", 0),
         log_tail=tuple(log),
     )
 

@@ -20,7 +20,7 @@ def test_the_corrected_spec_leads_to_a_healthy_cluster_and_the_status_is_always_
         assert run.ending != FAILED, story(seed, draw(seed), run)
 
 
-RARE = {"a learner beside a full database": 727}
+RARE = {"a learner beside a full database": 727, "a node reboots in a rollout": 900}
 
 
 @only_long
