@@ -24,7 +24,6 @@ def test_no_member_stops_for_a_refused_pod_but_a_full_quota_is_enough(namespace:
     for hard, cause in (("limits.cpu=4", "must specify limits.cpu"), ("cpu=39m", "exceeded quota")):
         set_quota(namespace, hard)
         done = cluster.laptop.run("apply", "--yes", code=None)
-        print(done.stdout, done.stderr)
         assert done.returncode and cause in " ".join(done.stderr.split())
         assert cluster.uids() == running
     set_quota(namespace, "pods=3,requests.cpu=60m,memory=96Mi")

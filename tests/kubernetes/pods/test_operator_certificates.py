@@ -98,7 +98,6 @@ def test_cas_with_new_keys_are_rolled_out_while_a_client_writes(namespace, tmp_p
         demo.change(upkeep={"changes-per-day": 9})  # starts a round at once
         demo.wait("the new CAs", is_through)
         demo.wait_until_healthy()
-    print(report["acknowledged"], demo.events("Step"))
     assert report["given_up"] == 0, report["causes"]
     served = namespace.get("secret", "demo-etcd-2-tls")["data"]["server.crt"]
     assert served == namespace.get("secret", "etcd-2-server")["data"]["tls.crt"]
