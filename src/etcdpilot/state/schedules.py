@@ -82,7 +82,7 @@ def has_timer(wanted: ClusterSpec) -> bool:
 
 
 def missing_schedules(wanted: ClusterSpec, state: StateFolder) -> Iterator[MissingSchedule]:
-    if wanted.backup is None or (wanted.pods is not None and wanted.pods.resource):
+    if wanted.backup is None or wanted.is_from_resource:
         return
     noted = state.read(SCHEDULES)
     on_members = noted.members or apply_schedules_members(wanted)

@@ -433,6 +433,10 @@ class ClusterSpec:
         return AdoptedKubeadm() if self.kind is HostKind.KUBEADM else PLAIN
 
     @property
+    def is_from_resource(self) -> bool:
+        return self.pods is not None and bool(self.pods.resource)
+
+    @property
     def has_hosts(self) -> bool:
         return self.abilities.has_hosts
 

@@ -89,7 +89,7 @@ def digest_of(file: FileText) -> str:
 
 def is_tracked(wanted: ClusterSpec) -> bool:
     """There is only one copy of an `EtcdCluster`."""
-    return wanted.has_hosts and not (wanted.pods is not None and wanted.pods.resource)
+    return wanted.has_hosts and not wanted.is_from_resource
 
 
 def needed_edits(

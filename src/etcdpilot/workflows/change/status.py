@@ -139,7 +139,7 @@ def known_backups(context: ClusterContext) -> Backups:
     is_unknown = own is not None and own.public not in signers
     signers = (*signers, own.public) if own is not None and is_unknown else ()
     recording = context.state.read(RECORDING) if backup.stream else None
-    by_operator = context.wanted.pods is not None and bool(context.wanted.pods.resource)
+    by_operator = context.wanted.is_from_resource
     known = Backups(
         newest, age, every, missing, on_members, copy, unencrypted, signers, recording, by_operator
     )

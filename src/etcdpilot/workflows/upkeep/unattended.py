@@ -120,7 +120,7 @@ class Unattended:
         if self.plan is None:
             history = state.read(HISTORY).recent(now)
             if before := history.earlier(self.change):
-                if has_operator(context.wanted):  # it asks a person
+                if context.wanted.is_from_resource:  # it asks a person
                     save_proposal(state, settled(self.change, plan), plan)
                 raise repeated(before)
             if why := reason_to_wait(self.change, policy, history, now):
@@ -133,10 +133,6 @@ class Unattended:
 
     def conclude(self, unhealthy: ClusterFailed | None) -> None:
         self.cluster.verdicts.append(unhealthy)
-
-
-def has_operator(wanted: ClusterSpec) -> bool:
-    return wanted.pods is not None and bool(wanted.pods.resource)
 
 
 def repeated(before: MadeChange) -> Refused:
@@ -198,7 +194,7 @@ def change_for(change: AutomaticChange) -> Change:
 
             async def plan(context: ClusterContext) -> Plan:
                 room = await space.make_room(context, up_to=change.revision, prove=False)
-                if has_operator(context.wanted) and room.refusals and room.start.learners:
+                if context.wanted.is_from_resource and room.refusals and room.start.learners:
                     return await without_learners(context)
                 return room
 
@@ -278,7 +274,7 @@ def replace_dead_member(change: AutomaticChange) -> Change:
                     Command("member replace {} HOST", name),
                 ),
             )
-        if has_operator(context.wanted):
+        if context.wanted.is_from_resource:
             return found  # its operator would make the other changes anyway, but cannot before this
         return replace(found, refusals=(*found.refusals, *other_changes(found, name)))
 
