@@ -61,7 +61,7 @@ class Cluster:
             value, compacted = self.hashes[name]
             return HashOfKeys(self.status(name).header, value, revision, compacted)
 
-        async def read(start, *, range_end, limit, revision, serializable, timeout):
+        async def read(start, *, limit, revision, serializable, range_end=b"\0", **_):
             await self.call("range", name)
             if revision < self.compacted:
                 raise Compacted("Range", "compacted")

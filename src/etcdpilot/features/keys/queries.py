@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING
 
 from etcdpilot.backups.export_lines import End, Head, LeaseLine, Line, Pair
 from etcdpilot.etcd.errors import Compacted
-from etcdpilot.features.keys.tree import Branch, parts_of
+from etcdpilot.etcd.range_pages import FIRST_PAGE
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.etcd.answers import Header, WatchEvent
+from etcdpilot.model.reports.progress import DownloadProgress, report
 
 if TYPE_CHECKING:
+    from etcdpilot.etcd import etcd_pb2 as pb
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.keys.arguments import KeyCluster
+    from etcdpilot.features.keys.tree import Branch
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,10 +85,32 @@ async def each_of(kvs: tuple[KeyValue, ...]) -> AsyncIterator[KeyValue]:
 
 async def tree(client: CoreClient, prefix: bytes, depth: int) -> Branch:
     """Counts and sizes below a prefix, `depth` parts deep."""
-    root = Branch()
-    async for kv in client.kv.scan(prefix):
-        root.add(parts_of(kv.key, prefix, depth), len(kv.key) + len(kv.value))
-    return root
+    from etcdpilot.features.keys.tree import Branch, parts_of
+    from etcdpilot.observing.probes import snapshot_keys
+
+    first = await client.kv.range(prefix, prefix=True, limit=FIRST_PAGE)
+    what, revision = "reading the keys", first.header.revision
+    try:
+        with suppress(*snapshot_keys.USE_RANGE_READS):
+            status = await client.maintenance.status() if first.more else None
+            if status and snapshot_keys.prefers_snapshot(status, prefix, first):
+                root = Branch()
+                sizes = snapshot_keys.measured_keys(client, prefix, revision, first, size_of, what)
+                async for key, size in sizes:
+                    root.add(parts_of(key, prefix, depth), size)
+                return root
+        root = Branch()
+        async for kv in client.kv.scan(prefix) if first.more else each_of(first.kvs):
+            root.add(parts_of(kv.key, prefix, depth), size_of(kv))
+            if root.keys % 1000 == 0:
+                report(DownloadProgress(what, root.size, root.size * first.count // root.keys))
+        return root
+    finally:
+        report(None)
+
+
+def size_of(kv: KeyValue | pb.KeyValue) -> int:
+    return len(kv.key) + len(kv.value)
 
 
 async def watch(

@@ -1,7 +1,7 @@
 """Gets a digest of each member's data, without delaying writes.
 
-Small databases are hashed by etcd. Of the others, the keys are read page by page, which blocks
-nothing. Either way, only one member at a time works for us.
+Small databases are hashed by etcd. Of the others, the keys are read from a snapshot or page by
+page, which blocks nothing. Only one member at a time works for us.
 """
 
 from __future__ import annotations
@@ -11,12 +11,15 @@ import math
 import struct
 import time
 from collections.abc import Mapping
+from functools import reduce
 from typing import TYPE_CHECKING
+
+from google_crc32c import extend
 
 from etcdpilot.etcd.errors import Compacted, Unsupported
 from etcdpilot.etcd.keys import key_range
 from etcdpilot.etcd.probe_deadlines import scaled
-from etcdpilot.etcd.range_pages import Pager
+from etcdpilot.etcd.range_pages import FIRST_PAGE, Pager
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import MemberStatus, RangeResult
@@ -36,7 +39,9 @@ from etcdpilot.model.reports.progress import DownloadProgress, report
 from etcdpilot.observing.members.member_status import cause_of, read_a_key
 
 if TYPE_CHECKING:
+    from etcdpilot.etcd import etcd_pb2 as pb
     from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.libs.key_value import KeyValue
 
 Digests = dict[str, Known[Digest] | Unknown]
 
@@ -113,6 +118,8 @@ async def hashes_at_one_revision(
     is_too_large = max(status.most_in_use for status in statuses) > LARGEST_FOR_BRIEF
     if not is_small and (effort is Effort.NONE or (is_too_large and not is_complete)):
         return dict.fromkeys(members, TOO_LARGE)
+    if is_too_large and len(members) > 1 and (hashes := await hashes_of_snapshots(members)):
+        return hashes
     reading = PageByPage(members, within)
     return await reading.digests(math.inf if is_complete else BRIEF_SECONDS)
 
@@ -132,6 +139,32 @@ async def etcds_hashes(members: Mapping[str, AnsweringMember], within: float) ->
             hashes[name] = Unknown(cause_of(error), error.advice)
     known = known_values(hashes.items())
     return hashes if len(known) < 2 or known in comparable(known) else None
+
+
+async def hashes_of_snapshots(members: Mapping[str, AnsweringMember]) -> Digests | None:
+    """Compute the same hashes as PageByPage. None if that is the better or the only way."""
+    from etcdpilot.observing.probes import snapshot_keys
+
+    revision = min(each.status.revision for each in members.values())
+    first_pages, hashes = {}, Digests()
+    try:
+        for name, member in members.items():
+            first_pages[name] = await member.client.kv.range(
+                b"", prefix=True, limit=FIRST_PAGE, revision=revision, serializable=True
+            )
+            if not snapshot_keys.prefers_snapshot(member.status, b"", first_pages[name]):
+                return None
+        for name, first in first_pages.items():
+            client, value, what = members[name].client, 0, f"reading the keys of {name}"
+            keys = snapshot_keys.measured_keys(client, b"", revision, first, checksum_of, what)
+            async for _, checksum in keys:
+                value = with_checksum(value, checksum)
+            hashes[name] = Known(HashOfPresentKeys(value, revision))
+    except snapshot_keys.USE_RANGE_READS:
+        return None
+    finally:
+        report(None)
+    return hashes
 
 
 class PageByPage:
@@ -181,7 +214,9 @@ class PageByPage:
                 self._give_up(name, Unknown("a member is behind the compaction of the others"))
             return
         for name, page in pages.items():
-            self._hashes[name] = with_page(self._hashes[name], page)
+            self._hashes[name] = reduce(
+                with_checksum, map(checksum_of, page.kvs), self._hashes[name]
+            )
         if first := next(iter(pages.values()), None):
             self._pager.turn(first)
             self._report(first)
@@ -230,12 +265,13 @@ class PageByPage:
         report(DownloadProgress("comparing the keys of the members", self._bytes, expected))
 
 
-def with_page(value: int, page: RangeResult) -> int:
-    from google_crc32c import extend
+def checksum_of(kv: KeyValue | pb.KeyValue) -> int:
+    key, value = kv.key, kv.value
+    numbers = NUMBERS.pack(
+        len(key), len(value), kv.create_revision, kv.mod_revision, kv.version, kv.lease
+    )
+    return extend(extend(0, numbers + key), value)
 
-    for kv in page.kvs:
-        numbers = NUMBERS.pack(
-            len(kv.key), len(kv.value), kv.create_revision, kv.mod_revision, kv.version, kv.lease
-        )
-        value = extend(extend(value, numbers + kv.key), kv.value)
-    return value
+
+def with_checksum(value: int, checksum: int) -> int:
+    return extend(value, checksum.to_bytes(4))
