@@ -6,8 +6,10 @@ import sys
 
 
 def run() -> None:
-    # Most commands are too short to benefit from garbage collection.
-    gc.set_threshold(100_000, 50, 50)
+    # Most commands are too short to benefit from garbage collection. The first one waits until
+    # the imports are done, which make many objects and little garbage.
+    gc.set_threshold(300_000)
+    gc.callbacks.append(lambda *_: gc.set_threshold(100_000, 50, 50))
     try:
         from etcdpilot.cli.main import run as run_program
 

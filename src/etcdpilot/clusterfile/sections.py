@@ -121,7 +121,9 @@ def optional(description: str, default: str | int | None = None) -> Any:
 
 
 class Section(BaseModel):
-    model_config = ConfigDict(extra="forbid", frozen=True, alias_generator=hyphened)
+    model_config = ConfigDict(
+        extra="forbid", frozen=True, alias_generator=hyphened, defer_build=True
+    )
 
 
 class SshSection(Section):

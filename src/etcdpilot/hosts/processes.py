@@ -34,7 +34,8 @@ def is_of(process: Process, script: str, data: str) -> bool:
         *(word.partition("=")[2] for word in arguments if word.startswith("--data-dir=")),
         *(value for flag, value in pairwise(arguments) if flag == "--data-dir"),
     ]
-    scripts = [word for word in arguments if word.endswith(f"/{Path(script).name}")]
+    ending = f"/{Path(script).name}"
+    scripts = [word for word in arguments if word.endswith(ending)]
     return any(is_same(each, data) for each in directories) or any(
         is_same(each, script) for each in scripts
     )

@@ -6,7 +6,7 @@ import re
 import tomllib
 from collections.abc import Mapping, Sequence
 from functools import cache
-from importlib.resources import files
+from pkgutil import get_data
 from typing import NamedTuple
 
 
@@ -22,7 +22,7 @@ class ServiceFailure(NamedTuple):
 
 @cache
 def failures(group: str = "endings") -> dict[str, ServiceFailure]:
-    table = tomllib.loads((files(__package__) / "systemd_failures.toml").read_text("utf-8"))
+    table = tomllib.loads((get_data(__package__, "systemd_failures.toml") or b"").decode())
     return {name: ServiceFailure(name, **row) for name, row in table[group].items()}
 
 

@@ -85,31 +85,30 @@ def comparing(values: Any) -> dict[str, Any]:
 
 def initializer(made: Any, names: tuple[str, ...], defaults: dict[str, Any]) -> Any:
     """`__init__`, which needs the slots of the finished class."""
-    write = [getattr(made, name).__set__ for name in names]
-    count, checked = len(names), hasattr(made, "__post_init__")
-    simple = not checked and not any(isinstance(each, Field) for each in defaults.values())
+    checked = hasattr(made, "__post_init__")
+    simple = not checked and Field not in map(type, defaults.values())
     seldom = iter(range(SELDOM))
 
     def __init__(self: Any, *given: Any, **named: Any) -> None:
         if simple and next(seldom, None) is None:
-            made.__init__ = written_out(names, defaults, write)
-        if named or len(given) != count:
+            made.__init__ = written_out(made, names, defaults)
+        if named or len(given) != len(names):
             given = arguments(made.__name__, names, defaults, given, named)
-        for put, value in zip(write, given, strict=True):
-            put(self, value)
+        for name, value in zip(names, given, strict=True):
+            object.__setattr__(self, name, value)
         if checked:
             self.__post_init__()
 
     return __init__
 
 
-def written_out(names: tuple[str, ...], defaults: dict[str, Any], write: Any) -> Any:
+def written_out(made: Any, names: tuple[str, ...], defaults: dict[str, Any]) -> Any:
     """`__init__` with one line for each field. It takes a quarter of the time of the common one.
     Compiling it takes as long as creating a hundred values."""
     defaulted = [f"{name}=defaults[{name!r}]" if name in defaults else name for name in names]
     lines = [f"    write_{name}(self, {name})" for name in names]
     scope = {"__name__": __name__, "defaults": defaults}
-    scope |= {f"write_{name}": each for name, each in zip(names, write, strict=True)}
+    scope |= {f"write_{name}": getattr(made, name).__set__ for name in names}
     exec("\n".join((f"def __init__(self, {', '.join(defaulted)}):", *lines, "    pass")), scope)  # noqa: S102
     return scope["__init__"]
 

@@ -13,6 +13,8 @@ def clean(text: str) -> str:
 def printable(raw: bytes) -> str:
     """Bytes as text. Escapes what is not printable, so that values cannot control the terminal."""
     decoded = raw.decode("utf-8", errors="backslashreplace")
+    if decoded.isprintable():
+        return decoded
     return "".join(
         each if each.isprintable() else each.encode("unicode_escape").decode() for each in decoded
     )

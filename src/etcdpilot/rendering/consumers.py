@@ -11,6 +11,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import host_part
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.inputs import FLANNEL_PREFIX
 from etcdpilot.model.spec.certificates import split_hosts
 from etcdpilot.model.spec.consumers import Program
 
@@ -56,7 +57,6 @@ FLOORS = (
     ((1, 35), Version(3, 5, 24), Version(3, 5, 24)),
 )
 RELEASE = re.compile(r"v?(\d+)\.(\d+)(?:\.\d+)?")
-FLANNEL_PREFIX = "/k8s/network"  # where `kv flannel` writes, and what `env --for flannel` prints
 
 
 def first_steps(program: Program, access: ConsumerAccess) -> tuple[Advice, ...]:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 from datetime import datetime
 
+from etcdpilot.libs.values import dataclass
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import JOURNAL
 

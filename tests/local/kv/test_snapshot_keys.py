@@ -136,7 +136,7 @@ async def test_a_user_without_the_root_role_gets_range_reads(cluster, etcd, snap
         await etcd.auth.add_user(name, "secret")
         await etcd.auth.add_role(name)
         await etcd.auth.grant_role(name, name)
-    await etcd.auth.grant_permission("reader", Access.READ, "/bulk", prefix=True)
+    await etcd.auth.permit("reader", Access.READ, "/bulk", prefix=True)
     await etcd.auth.enable()
     try:
         async with cluster.client(user="reader", password="secret", timeout=60) as reader:

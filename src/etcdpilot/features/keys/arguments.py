@@ -59,11 +59,13 @@ class KeyCluster:
     @asynccontextmanager
     async def connection(self) -> AsyncIterator[ClusterConnection]:
         from etcdpilot.observing.members.member_status import reconsider_avoided
-        from etcdpilot.workflows.context import cluster_context, external
+        from etcdpilot.workflows.context import cluster_context
 
         chosen = choose_cluster(self.file, self.state, self.external)
         if isinstance(chosen, ExternalCluster):
-            async with external.open_endpoints(chosen.config()) as connection:
+            from etcdpilot.workflows.context.external import open_endpoints
+
+            async with open_endpoints(chosen.config()) as connection:
                 yield connection
         else:
             async with cluster_context.open_cluster(chosen.wanted, chosen.state) as context:

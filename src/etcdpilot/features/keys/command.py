@@ -25,10 +25,9 @@ from etcdpilot.features.keys.undo_command import undo
 from etcdpilot.files.user_files import STANDARD_INPUT, read_bytes, read_text
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.inputs import FLANNEL_NETWORK, KEY_VALUE
+from etcdpilot.model.inputs import FLANNEL_NETWORK, FLANNEL_PREFIX, KEY_VALUE
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.units import size, time_text
-from etcdpilot.rendering.consumers import FLANNEL_PREFIX
 
 
 @click.group(cls=Verbs, commands=[export, import_, diff, undo])

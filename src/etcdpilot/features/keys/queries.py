@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING
 
-from etcdpilot.backups.export_lines import End, Head, LeaseLine, Line, Pair
 from etcdpilot.etcd.errors import Compacted
 from etcdpilot.etcd.range_pages import FIRST_PAGE
 from etcdpilot.libs.key_value import KeyValue
@@ -15,6 +14,7 @@ from etcdpilot.model.etcd.answers import Header, WatchEvent
 from etcdpilot.model.reports.progress import DownloadProgress, report
 
 if TYPE_CHECKING:
+    from etcdpilot.backups.export_lines import Line
     from etcdpilot.etcd import etcd_pb2 as pb
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.keys.arguments import KeyCluster
@@ -143,6 +143,8 @@ async def watch(
 
 async def export(client: CoreClient, prefix: bytes, revision: int = 0) -> AsyncIterator[Line]:
     """The lines of an export: one state of the store, in the order of bytes."""
+    from etcdpilot.backups.export_lines import End, Head, LeaseLine, Pair
+
     found = await get(client, KeySelection(prefix, prefix=True, revision=revision))
     yield Head(prefix, revision or found.header.revision, found.count)
     leases: set[int] = set()

@@ -57,8 +57,11 @@ class Branch:
 
     def below(self) -> Iterator[tuple[bytes, Branch]]:
         """By name. A name can be among both the branches and the leaves."""
+        if not self._branches:
+            yield from self._leaves or ()
+            return
         by_name = itemgetter(0)
-        branches = sorted((self._branches or {}).items(), key=by_name)
+        branches = sorted(self._branches.items(), key=by_name)
         for name, same in groupby(merge(branches, self._leaves or (), key=by_name), by_name):
             branch, *leaves = (each for _, each in same)
             for leaf in leaves:

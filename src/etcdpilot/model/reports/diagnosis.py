@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 class Diagnosis:
     """`findings` are the worst first; `unchecked` says what could not be looked at, and why."""
 
-    evidence: ClusterEvidence
+    evidence: ClusterEvidence = field(repr=False)  # asyncio.run formats its result twice
     quorum: Quorum
     findings: tuple[Finding, ...]
     unchecked: tuple[Advice, ...] = ()

@@ -6,7 +6,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from etcdpilot.drivers.interface import Driver
-from etcdpilot.hosts.consumer_host import open_consumer
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.spec import kubeadm
@@ -24,6 +23,8 @@ LIKELY = f"{kubeadm.USUAL_DIRECTORY}/{kubeadm.API_SERVER}"
 
 async def of_listed_consumer(consumer: ConsumerSpec) -> UsedCertificate | Unknown:
     """The certificate that its settings name, or else the one that etcdpilot writes for it."""
+    from etcdpilot.hosts.consumer_host import open_consumer
+
     usual = default_paths(consumer)[1]
     paths = (*filter(None, [consumer.file]), usual)
     if consumer.file.startswith("/etc/kubernetes/"):

@@ -29,8 +29,8 @@ from etcdpilot.model.reports.progress import DownloadProgress, report
 Measure = Callable[[KeyValue | pb.KeyValue], int]
 USE_RANGE_READS = (ClusterFailed, Corrupt, sqlite3.Error)
 
-# From 10 GiB on, etcd maps a growing file again. That waits for snapshots, and writes wait with it.
-SMALLEST, LARGEST = 256 * 2**20, 9 * 2**30
+SMALLEST = 2**30  # less is usually in the page cache, where range reads are faster
+LARGEST = 9 * 2**30  # from 10 GiB on, a write that grows the file can wait for the snapshot's end
 SURPLUS = 3  # a snapshot may have so many times the bytes and records that are wanted
 RANDOM_READ = 16 * 1024  # bytes that are read in order in the time of one key
 ROWS_AT_ONCE = 200  # each statement hands Python's lock to the thread that receives

@@ -7,9 +7,9 @@ and after it has handed over, and not while another member is down, joining or b
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
 from etcdpilot.model.etcd.space import (

@@ -17,7 +17,6 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.reports.histories import DataCopy, histories_of, with_only_copies_apart
 from etcdpilot.model.reports.starts import DataReport, StartQuestion
-from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.workflows.change.failed_starts import question_about, with_installed_starts
 
@@ -91,6 +90,8 @@ async def located(
     copy: DataCopy, evidence: ClusterEvidence, context: ClusterContext | None
 ) -> DataCopy:
     """Add where the data of a running member is, if that is known."""
+    from etcdpilot.observing.installed.routes import distinct_url
+
     name = machine_name(copy, context.wanted) if context else ""
     if context and context.wanted.abilities.has_shell and name:
         from etcdpilot.drivers.registry import driver_of

@@ -14,7 +14,6 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.model.unreachable import NoAnswer
-from etcdpilot.observing.installed.own_machine import find_own_etcds, members_at
 from etcdpilot.observing.members.external import FoundCluster, find_cluster
 
 OPTIONS = {
@@ -26,6 +25,8 @@ OPTIONS = {
 def config_of(access: ClientAccess, password: str = "") -> ClientConfig:
     """With the contents of the files, and with the members on this machine. SpecError if a file is
     missing or cannot be read."""
+    from etcdpilot.observing.installed.own_machine import find_own_etcds, members_at
+
     if bool(access.cert) != bool(access.key):
         raise SpecError("--cert and --key must be used together.", remedy="Pass both, or neither.")
     credentials = None
