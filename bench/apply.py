@@ -21,12 +21,12 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from bench.harness import Report, command_line, in_turns, scratch, timed
+from bench.harness import RELEASE, Report, command_line, in_turns, release, scratch, timed
 from lab import Lab
 from lab.host import Host
-from tests.hosts.site import ETCD, Site
+from tests.hosts.site import Site
 
-FIRST, AGAIN, DISTANT = 1.5, 0.3, 1.5
+FIRST, AGAIN, DISTANT = 1.3, 0.3, 1.5
 Runs = tuple[float, ...]  # the seconds of the first run, and of a second one without changes
 
 
@@ -82,7 +82,7 @@ def compare(rounds: int, ways: dict[str, Callable[[], Runs]]) -> dict[str, list[
 def apply_twice(lab: Lab, round_trip: float) -> Runs:
     lab.clean(3)
     with scratch() as folder:
-        site = Site(lab, folder).init(bare=True)
+        site = Site(lab, folder).init(etcd=RELEASE, bare=True)
         lab.latency(round_trip / 2)
         return timed(site.apply), timed(site.apply)
 
@@ -98,7 +98,7 @@ def by_script(lab: Lab, payloads: list[Path], round_trip: float) -> Runs:
 def ready_payloads(lab: Lab, folder: Path) -> list[Path]:
     """For each host, a directory with the files that a first `apply` puts there. All rounds by hand
     use them."""
-    site = Site(lab, folder / "site").init()
+    site = Site(lab, folder / "site").init(etcd=RELEASE)
     site.apply()
     found = []
     for host in lab.hosts:
@@ -120,7 +120,7 @@ set -e
 systemd-sysusers --inline 'u etcd - "etcd" /' 2>/dev/null
 tar -x -C /
 chown -R etcd: /etc/etcd/tls
-for name in etcd etcdctl etcdutl; do ln -s /usr/local/libexec/etcdpilot/etcd-{ETCD}/$name /usr/local/bin/$name; done
+for name in etcd etcdctl etcdutl; do ln -s /usr/local/libexec/etcdpilot/etcd-{RELEASE}/$name /usr/local/bin/$name; done
 install -d -m 0700 -o etcd /var/lib/etcd
 systemctl daemon-reload
 systemctl enable --quiet etcd
@@ -145,9 +145,8 @@ def require_answers(lab: Lab, payloads: list[Path]) -> None:
     state = payloads[0] / "state"
     endpoints = ",".join(f"https://{host.address}:2379" for host in lab.hosts)
     tls = [f"--cacert={state}/ca.crt", f"--cert={state}/client.crt", f"--key={state}/client.key"]
-    assert ETCD is not None
     lab.controller(
-        [ETCD.directory / "etcdctl", f"--endpoints={endpoints}", *tls, "endpoint", "health"]
+        [release().directory / "etcdctl", f"--endpoints={endpoints}", *tls, "endpoint", "health"]
     )
 
 
@@ -175,7 +174,7 @@ def by_ansible(lab: Lab, folder: Path, payloads: list[Path], command: str) -> Ru
         "root",
         f"--ssh-common-args={config}",
     ]
-    argv += ["-e", f"version={ETCD}", here / "etcd.yaml"]
+    argv += ["-e", f"version={RELEASE}", here / "etcd.yaml"]
     environment = {"ANSIBLE_PIPELINING": "1", "ANSIBLE_PYTHON_INTERPRETER": "auto_silent"}
     return tuple(
         timed(lambda: lab.controller(argv, env=environment, timeout=300)) for _ in range(2)

@@ -14,16 +14,15 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from bench.harness import Report, command_line, in_turns, scratch, seconds
+from bench.harness import FLOOR, Report, command_line, in_turns, release, scratch, seconds
 from bench.local_cluster import Etcdctl, add_etcd_option, etcdpilot_seconds, running_cluster
 from lab import Lab, why_not
 from lab.probes import until
-from tests.etcd_versions import all_versions
 from tests.hosts.foreign_layouts import KUBEADM, build
 
-BUDGETS = {"doctor --endpoints": 10, "doctor": 15}
+BUDGETS = {"doctor --endpoints": 3.2, "doctor": 3.2}  # times the floor
 SLOWDOWN_BUDGET = 1.1
-OVER_SSH_BUDGET, RELEASE = 15, "3.5.30"
+OVER_SSH_BUDGET = 15
 ETCDPILOT = str(Path(sys.executable).with_name("etcdpilot"))
 
 
@@ -37,7 +36,7 @@ def compare(
 
 
 def over_ssh(report: Report, rounds: int, before: str | None) -> None:
-    etcd = next(each for each in all_versions() if each.version == RELEASE)
+    etcd = release()
     with Lab.up(3, purpose="doctor") as lab, scratch() as folder:
         build(lab.hosts, KUBEADM, etcd)
         addresses = [host.address for host in lab.hosts]
@@ -51,6 +50,7 @@ def over_ssh(report: Report, rounds: int, before: str | None) -> None:
         until(lambda: lab.controller(status, check=False).returncode == 0, 120)
         commands = {
             "etcdctl": etcdctl,
+            "floor": FLOOR,
             "doctor --host, one host": [ETCDPILOT, "doctor", "--host", addresses[0]],
             "doctor --host, three hosts": [ETCDPILOT, "doctor", "--host", *addresses],
         }
@@ -66,9 +66,10 @@ def over_ssh(report: Report, rounds: int, before: str | None) -> None:
         with lab.inside_controller():
             times = in_turns(rounds, ways, warm_up=True)
             compare(report, "doctor --host", rounds, before, on_hosts)
-    theirs = times.pop("etcdctl")
+    theirs, floor = times.pop("etcdctl"), times.pop("floor")
     for work, ours in times.items():
         report.ratio(work, ours, theirs, "etcdctl endpoint status", OVER_SSH_BUDGET)
+        report.ratio(work, ours, floor, "the floor")
 
 
 def main() -> int:
@@ -83,6 +84,7 @@ def main() -> int:
             for name in ("endpoints", "cacert", "cert", "key")
         ]
         ways = {
+            "floor": lambda: seconds(FLOOR),
             "etcdctl": lambda: etcdctl.seconds("endpoint", "status"),
             "doctor --endpoints": lambda: etcdpilot_seconds(folder, "doctor", *access),
             "doctor": lambda: etcdpilot_seconds(folder, "doctor"),
@@ -95,7 +97,8 @@ def main() -> int:
         for work, words in (("doctor --endpoints", access), ("doctor", [])):
             compare(report, work, options.rounds, options.before, partial(here, words))
     for work, budget in BUDGETS.items():
-        report.ratio(work, times[work], times["etcdctl"], "etcdctl endpoint status", budget)
+        report.ratio(work, times[work], times["etcdctl"], "etcdctl endpoint status")
+        report.ratio(work, times[work], times["floor"], "the floor", budget)
     if reason := why_not():
         report.figure("doctor --host", f"not measured: {reason}")
     else:

@@ -20,8 +20,16 @@ from pathlib import Path
 from statistics import median
 from typing import Any, TypeVar
 
+from tests.etcd_versions import Etcd, all_versions
+
 ETCDPILOT = str(Path(sys.executable).with_name("etcdpilot"))
 SOURCE = Path(__file__).parent.parent / "src"
+# No command that talks to etcd can be faster than this.
+FLOOR = [
+    *(sys.executable, "-c"),
+    "import asyncio, click, grpc.aio, google.protobuf.descriptor_pool, os; os._exit(0)",
+]
+RELEASE = "3.6.16"
 PATIENCE = 1800.0  # seconds for one command
 
 Result = TypeVar("Result")
@@ -30,7 +38,9 @@ Words = Sequence[str | Path]
 
 def command_line(description: str | None, *, rounds: int) -> argparse.ArgumentParser:
     """The options of a benchmark, to which it may add its own. Also compiles etcdpilot's modules,
-    as an installation does."""
+    as an installation does, and selects a maintained etcd unless $ETCDPILOT_ETCD names one."""
+    if "ETCDPILOT_ETCD" not in os.environ:
+        os.environ["ETCDPILOT_ETCD"] = str(release().directory)
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     compileall.compile_dir(SOURCE, quiet=1)
     parser = argparse.ArgumentParser(
@@ -38,6 +48,13 @@ def command_line(description: str | None, *, rounds: int) -> argparse.ArgumentPa
     )
     parser.add_argument("--rounds", type=positive, default=rounds, help=f"default: {rounds}")
     return parser
+
+
+def release(version: str = RELEASE) -> Etcd:
+    for each in all_versions():
+        if each.version == version:
+            return each
+    raise SystemExit(f"etcd {version} is not on this machine. Run: make lab")
 
 
 def positive(text: str) -> int:

@@ -1,13 +1,15 @@
 """Measures commands on large databases: their time, their memory, and how long writes pause.
 
     python -m bench.large [--mebibytes 400 4096] [--value-size 7400] [--cold] [--etcd 3.6.16]
+                          [--only kv health]
 
 Three members on this machine, with etcd's default timers. Each member has a writer of its own, so
 the pause of one member counts even if the others go on. `--cold` takes the databases out of the
 page cache before each command (Linux 5.10, as root), as on hosts with little memory.
 
-4096 MiB need about 45 GB of disk. Exits with 1 if a command fails, or if writes pause for more than
-two seconds. `restore` stops the cluster, so its pause has no limit.
+4096 MiB need about 45 GB of disk. From that size on, `kv ls` and the comparison of the members
+(`health`) have budgets in times of `etcdctl snapshot save`. Writes may pause for two seconds.
+`restore` stops the cluster, so its pause has no limit.
 """
 
 from __future__ import annotations
@@ -24,15 +26,16 @@ from contextlib import contextmanager, suppress
 from itertools import pairwise
 from pathlib import Path
 
-from bench.harness import ETCDPILOT, Report, command_line, cost, scratch, seconds
+from bench.harness import ETCDPILOT, RELEASE, Report, command_line, cost, release, scratch, seconds
 from etcdpilot.etcd.sync_client import SyncClient
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.testing.local_cluster import LocalCluster
-from tests.etcd_versions import all_versions
 from tests.local.commands import Folder
 from tests.local.snapshot_lab import fill_in_bulk
 
 LONGEST_PAUSE = 2.0
+BUDGETS, BUDGETS_FROM = {"kv ls": 1.2, "health": 4}, 4096  # MiB
+MEMORY = 200  # MB
 BETWEEN_WRITES = 0.02
 AFTERMATH = 1.0  # seconds: etcd goes on with a request whose caller has ended
 # Without `snapshot-count`, the members keep all that was loaded in their memory as raft entries.
@@ -100,10 +103,19 @@ def leave_page_cache(cluster: LocalCluster) -> None:
                     if libc.syscall(PROCESS_MADVISE, process, area, 1, MADV_PAGEOUT, 0) < 0:
                         raise OSError(ctypes.get_errno(), "--cold does not work on this machine")
                 os.close(process)
+    for path in cluster.directory.glob("members/*/data/member/snap/db"):
+        with path.open("rb") as file:  # the pages that etcd has only written
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 def measure(
-    cluster: LocalCluster, report: Report, *, rounds: int, cold: bool, only: list[str] | None
+    cluster: LocalCluster,
+    report: Report,
+    mebibytes: int,
+    *,
+    rounds: int,
+    cold: bool,
+    only: list[str] | None,
 ) -> None:
     folder = Folder.at(cluster.directory, ETCDPILOT_FILE=str(cluster.file))
     snapshot = cluster.directory / "bench.db"
@@ -125,22 +137,28 @@ def measure(
             report.limit(what, max(pauses), LONGEST_PAUSE, "s")
         else:
             report.figure(what, f"{max(pauses):.3g} s")
+        if title in BUDGETS:
+            report.limit(f"{title}, memory", memory * 1.048576, MEMORY, "MB")
         return [each.seconds for each in costs]
 
     one("status", "status")
     one("doctor", "doctor")
-    one("health", "health")
-    one("kv ls", "kv", "ls", "/bulk")
-    saving = one("backup save", "backup", "save")
+    times = {
+        "health": one("health", "health"),
+        "kv ls": one("kv ls", "kv", "ls", "/bulk"),
+        "backup save": one("backup save", "backup", "save"),
+    }
     one("upkeep run, all tasks", "upkeep", "run")
-    if only and not {"backup", "restore"} & set(only):
+    if only and "restore" not in only and not any(times.values()):
         return
     if cold:
         leave_page_cache(cluster)
     only_one = cluster.environment | {"ETCDCTL_ENDPOINTS": cluster.endpoints[0]}
-    by_etcdctl = seconds([cluster.etcdctl, "snapshot", "save", snapshot], env=only_one)
-    if saving:
-        report.ratio("backup save", saving, [by_etcdctl], "etcdctl snapshot save")
+    with writing(cluster, []):
+        by_etcdctl = seconds([cluster.etcdctl, "snapshot", "save", snapshot], env=only_one)
+    for work in filter(times.get, times):
+        budget = BUDGETS.get(work) if mebibytes >= BUDGETS_FROM else None
+        report.ratio(work, times[work], [by_etcdctl], "etcdctl snapshot save", budget)
     one("restore", "restore", str(snapshot), "--yes", limited=False)
 
 
@@ -158,9 +176,9 @@ def main() -> int:
     parser.add_argument("--value-size", type=int, default=7400, help="bytes")
     parser.add_argument("--only", nargs="+", metavar="COMMAND", help="such as: health upkeep")
     parser.add_argument("--cold", action="store_true")
-    parser.add_argument("--etcd", help="a release on this machine; default: the newest")
+    parser.add_argument("--etcd", default=RELEASE, help=f"default: {RELEASE}")
     options, report = parser.parse_args(), Report()
-    etcd = [each for each in all_versions() if options.etcd in (None, each.version)][-1]
+    etcd = release(options.etcd)
     for mebibytes in options.mebibytes:
         with (
             scratch() as folder,
@@ -170,7 +188,14 @@ def main() -> int:
         ):
             fill(cluster, mebibytes, options.value_size)
             report.figure("database", f"{mebibytes} MiB, etcd {etcd}")
-            measure(cluster, report, rounds=options.rounds, cold=options.cold, only=options.only)
+            measure(
+                cluster,
+                report,
+                mebibytes,
+                rounds=options.rounds,
+                cold=options.cold,
+                only=options.only,
+            )
     return report.exit_code
 
 

@@ -1,4 +1,5 @@
-"""Measures the commands that only read, and compares them with etcdctl.
+"""Measures the commands that only read, and compares them with etcdctl and with the floor: a
+Python that only imports the libraries.
 
     python -m bench.reading [--rounds 21] [--etcd DIRECTORY]
 
@@ -13,16 +14,16 @@ import signal
 import sys
 from functools import partial
 
-from bench.harness import Report, command_line, in_turns, seconds
+from bench.harness import FLOOR, Report, command_line, in_turns, seconds
 from bench.local_cluster import Etcdctl, add_etcd_option, etcdpilot_seconds, running_cluster
 from tests.local.commands import Folder
 
 HELP, HANGING = 10, 0.2
 STATUS = "endpoint status --cluster"
-# The arguments of etcdpilot, those of etcdctl, and the budget.
+# The arguments of etcdpilot, those of etcdctl, and the budget as a multiple of the floor.
 COMMANDS = (
-    ("status", STATUS, 4),
-    ("kv get /bench/key", "get /bench/key", 4),
+    ("status", STATUS, 1.5),
+    ("kv get /bench/key", "get /bench/key", 1.5),
     ("health", "endpoint health --cluster", None),
     ("plan", STATUS, None),
 )
@@ -39,9 +40,11 @@ def main() -> int:
             ways = {
                 "ours": partial(etcdpilot_seconds, folder, *ours.split()),
                 "theirs": partial(etcdctl.seconds, *theirs.split()),
+                "floor": partial(seconds, FLOOR),
             }
             times = in_turns(options.rounds, ways, warm_up=True)
-            report.ratio(ours, times["ours"], times["theirs"], f"etcdctl {theirs}", budget)
+            report.ratio(ours, times["ours"], times["theirs"], f"etcdctl {theirs}")
+            report.ratio(ours, times["ours"], times["floor"], "the floor", budget)
         measure_hanging(report, folder, etcdctl, min(options.rounds, 3))
     return report.exit_code
 

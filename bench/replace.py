@@ -20,12 +20,11 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from bench.harness import Report, command_line, in_turns, run, timed, wait_for
+from bench.harness import Report, command_line, in_turns, release, run, timed, wait_for
 from bench.local_cluster import etcdpilot_command
 from etcdpilot.clusterfile.local_cluster import is_free
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.testing.local_cluster import LocalCluster
-from tests.etcd_versions import all_versions
 
 BUDGET = 1.5
 DEAD = "etcd-1"
@@ -47,7 +46,7 @@ def main() -> int:
 
 
 def once(replace: Callable[[LocalCluster, list[str]], None], megabytes: int) -> float:
-    etcd = next(each for each in all_versions() if each.version == "3.5.30")
+    etcd = release()
     with LocalCluster(timers="default", etcd=str(etcd.directory / "etcd")) as cluster:
         asyncio.run(filled(cluster, megabytes))
         time.sleep(5)  # a new cluster rejects changes of members with `unhealthy cluster`

@@ -1,4 +1,4 @@
-"""Measures a rolling restart, a change of an option, and an upgrade from 3.4.23 to 3.5.30 on three
+"""Measures a rolling restart, a change of an option, and an upgrade from 3.5.35 to 3.6.16 on three
 test hosts, during 200 writes a second. The same is done by hand. Needs root on Linux, for the test
 hosts.
 
@@ -17,18 +17,17 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from bench.harness import Report, command_line, in_turns, scratch, wait_for
+from bench.harness import RELEASE, Report, command_line, in_turns, release, scratch, wait_for
 from bench.writing import Noticed, on_hosts, report_rolling
 from lab import Lab
 from lab.host import Host
-from tests.etcd_versions import all_versions
 from tests.hosts.site import Site
 
-OLD, NEW = "3.4.23", "3.5.30"
+OLD, NEW = "3.5.35", RELEASE
 
 
 def etcd(version: str) -> Path:
-    return next(each.directory for each in all_versions() if each.version == version)
+    return release(version).directory
 
 
 def restarted(site: Site) -> None:
@@ -72,7 +71,6 @@ def upgraded_by_hand(site: Site) -> None:
         ssh = " ".join(site.lab.ssh_argv(host, f"'{receive}'"))
         site.lab.controller(["sh", "-c", f"tar -c -C {etcd(NEW)} etcd etcdctl etcdutl | {ssh}"])
     switch = f"ln -sfn {LIBRARY}/etcd /usr/local/bin/etcd.new && mv -T /usr/local/bin/etcd.new /usr/local/bin/etcd; "
-    # The old configuration also works with the new release: its option `logger` is now the default.
     by_hand(switch + RESTART)(site)
 
 

@@ -14,9 +14,11 @@ from etcdpilot.console.advice import selection, shown
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Remedy, remedy_fields, rendered
 from etcdpilot.model.codec import encode
-from etcdpilot.model.next_step import NextStep, Question, Repair
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.state.membership import Membership, Quorum
+
+if TYPE_CHECKING:
+    from etcdpilot.model.next_step import NextStep
+    from etcdpilot.model.state.membership import Membership, Quorum
 
 if TYPE_CHECKING:  # most commands that import this module need neither plans nor steps
     from etcdpilot.model.findings import Finding
@@ -64,6 +66,8 @@ def status_document(status: Status, cluster: Selection | None = None) -> dict[st
 
 
 def next_step_document(step: NextStep | None, cluster: Selection | None = None) -> Any:
+    from etcdpilot.model.next_step import Question, Repair
+
     if step is None:
         return None
     document = {
@@ -174,6 +178,8 @@ def membership_document(membership: Membership) -> dict[str, Any]:
 
 
 def event_line(event: Event) -> str:
+    from etcdpilot.model.state.membership import Membership
+
     fields = {name: getattr(event, name) for name in event.__dataclass_fields__}
     found: dict[str, Any] = {"event": name_of(event).lower()}
     for name, value in fields.items():
