@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from etcdpilot import Access, Compacted, Delete, Put
+from etcdpilot import Access, Client, Compacted, Delete, Put
 from etcdpilot.etcd.snapshots import SnapshotStream
 from etcdpilot.features.keys.queries import tree
 from etcdpilot.features.keys.views import tree_document
@@ -139,10 +139,12 @@ async def test_a_user_without_the_root_role_gets_range_reads(cluster, etcd, snap
     await etcd.auth.permit("reader", Access.READ, "/bulk", prefix=True)
     await etcd.auth.enable()
     try:
-        async with cluster.client(user="reader", password="secret", timeout=60) as reader:
+        async with Client(
+            cluster.endpoints, user="reader", password="secret", timeout=60
+        ) as reader:
             assert (await tree(reader, b"/bulk", 1)).keys == 1100
     finally:
-        async with cluster.client(user="root", password="secret", timeout=60) as root:
+        async with Client(cluster.endpoints, user="root", password="secret", timeout=60) as root:
             await root.auth.disable()
     assert not any(each.sha256 for each in snapshots)
 

@@ -356,10 +356,7 @@ def _children(data: bytes, count: int, start: bytes, number: int) -> list[int]:
     words = _words(data, 16, 4 * count, f"page {number}")
     first = 0
     if start:
-        firsts = (
-            _branch_key(data, 16 + 16 * at, words[4 * at], words[4 * at + 1], number)
-            for at in range(count)
-        )
+        firsts = (key for key, _ in branch_items(data, count, number))
         first = max(sum(1 for _ in takewhile(lambda key: key <= start, firsts)) - 1, 0)
     return [
         low | high << 32

@@ -270,8 +270,8 @@ def checksum_of(kv: KeyValue | pb.KeyValue) -> int:
     numbers = NUMBERS.pack(
         len(key), len(value), kv.create_revision, kv.mod_revision, kv.version, kv.lease
     )
-    return extend(extend(0, numbers + key), value)
+    return int(extend(extend(0, numbers + key), value))
 
 
 def with_checksum(value: int, checksum: int) -> int:
-    return extend(value, checksum.to_bytes(4))
+    return int(extend(value, checksum.to_bytes(4)))

@@ -1,0 +1,36 @@
+"""Short commands spend most of their time on imports, so each has a limit of modules."""
+
+import subprocess
+import sys
+
+FOR_CHANGES = {"asyncssh", "pydantic", "rich", "sqlite3", "etcdpilot.applying.executor"}
+FOR_DOCTOR = {"cryptography", "etcdpilot.planning", "etcdpilot.rendering.consumers"}
+LIMITS = (
+    ("kv get key", 170, FOR_DOCTOR | {"etcdpilot.workflows.context.external"}),
+    ("status", 215, FOR_DOCTOR),
+    ("doctor", 450, {"etcdpilot.observing.installed.own_machine"}),
+)
+LISTING = """
+import os, sys
+from etcdpilot.cli.main import run_command
+run_command()
+print(*sys.modules, flush=True)
+os._exit(0)
+"""
+
+
+def test_short_commands_load_only_what_they_use(folder):
+    folder.run("up", "--members", "1")
+    folder.run("kv", "put", "key", "value")
+    for command, most, unused in LIMITS:
+        printed = subprocess.check_output(
+            [sys.executable, "-c", LISTING, *command.split()],
+            cwd=folder.path,
+            env=folder.environment | {"ETCDPILOT_PROBE_SCALE": "10"},
+            text=True,
+            timeout=120,
+        )
+        loaded = set(printed.splitlines()[-1].split())
+        assert "etcdpilot.etcd.kv" in loaded, command
+        assert loaded & (FOR_CHANGES | unused) == set(), command
+        assert sum(name.startswith("etcdpilot.") for name in loaded) <= most, command
