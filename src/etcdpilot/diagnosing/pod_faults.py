@@ -153,7 +153,8 @@ class PodAdviser:
                 why = "etcd may still run there. Kubernetes starts no second pod until the node is back or deleted."
                 return self.finding("POD-006", what, self.for_silent_node, why)
             case PodCondition.ENDED | PodCondition.RUNNING:
-                return self.wrong_value() or self.after_an_end() or self.while_running()
+                logged = self.wrong_value() or self.after_an_end() or self.while_running()
+                return logged or self.in_script()
             case _:
                 return None
 
@@ -249,6 +250,18 @@ class PodAdviser:
         what = f"The pod {self.pod.name} runs, but does not work: {sentence}."
         return self.finding("POD-004", what, self.repair, f"Its log says: {line}")
 
+    def in_script(self) -> Finding | None:
+        """Report Bitnami's start script, which hides the log of its trial runs of etcd."""
+        pod = self.pod
+        if not (pod.script_step and self.is_suspect):
+            return None
+        what = f"The pod {pod.name} runs, but its start script has not finished."
+        if pod.starts_empty and self.has_run:
+            what = f"The pod {pod.name} has lost its data: its start script has found none."
+        wait = "The script may still succeed. Give it two minutes."
+        remedy = Remedy(wait, self.manager.replacement(pod.member))
+        return self.finding("POD-004", what, remedy, f"Its log says: {pod.script_step}")
+
     @property
     def log(self) -> LogReport:
         return self.pod.log.value if isinstance(self.pod.log, Known) else LogReport()
@@ -273,9 +286,12 @@ class PodAdviser:
             yield "their member list does not show that it has ever started"
 
     def separate_history(self, signs: str) -> Finding:
+        cause = "its volume may hold a separate history"
+        if self.pod.is_stranger and not self.crash:
+            cause = "it was removed from the cluster, or its volume holds a separate history"
         return self.finding(
             "POD-004",
-            f"The pod {self.pod.name} is in a crash loop, and its volume may hold a separate history.",
+            f"The pod {self.pod.name} is in a crash loop: {cause}.",
             self.manager.replacement(self.pod.member),
             f"Clients may now reach a cluster without their keys: {signs}. Its log says: {self.pod.last_error}",
         )

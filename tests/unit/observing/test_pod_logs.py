@@ -11,6 +11,7 @@ from tests.unit.start_evidence import SERVES, fatal
 
 ENDED = waiting("CrashLoopBackOff", exitCode=1)
 AGAIN = ENDED | RUNNING | {"restartCount": 1}
+RESTARTED = waiting("CrashLoopBackOff", exitCode=0) | RUNNING | {"restartCount": 1}
 INFO = "etcd 10:00:01.20 INFO  ==> Stopping etcd"
 SCRIPT = f"etcd 10:00:00.10 \x1b[38;5;1mERROR\x1b[0m ==> No active endpoints\n{INFO}"
 DENIED = fatal("open /data/member: permission denied")
@@ -40,6 +41,27 @@ async def logged(status, older, current):
 async def test_the_cause_is_quoted(status, older, current, words):
     first = diagnose(failing(await logged(status, older, current)))[0]
     assert first.rule == "POD-004" and words in first.why
+
+
+@pytest.mark.parametrize(
+    ("status", "older", "current", "words"),
+    [
+        (RUNNING, "", INFO, "script has not finished"),
+        (RESTARTED, SERVES, INFO, "script has not finished"),
+        (RESTARTED, SERVES, f"INFO ==> no data from previous deployments\n{INFO}", "lost its data"),
+        (ENDED, "", "Error: etcdserver: member not found", "removed"),
+    ],
+    ids=range(4),
+)
+async def test_a_script_that_hides_etcd_leads_to_the_repair(status, older, current, words):
+    first = diagnose(failing(await logged(status, older, current)))[0]
+    assert words in first.what and "etcdpilot repair" in str(first.remedy)
+
+
+async def test_a_script_that_has_started_etcd_is_not_blamed():
+    started = await logged(RUNNING, "", f'{INFO}\n{{"etcd-version":"3.5.21"}}')
+    for evidence in (failing(started), in_pods(await logged(RUNNING, "", INFO))):
+        assert "POD-004" not in [each.rule for each in diagnose(evidence)]
 
 
 async def test_a_cured_error_is_not_repeated():

@@ -73,6 +73,8 @@ class PodReport:
     leaves_on_stop: bool = False  # a preStop hook removes its member
     data_volume: str = ""
     is_stranger: bool = False  # its log says that the others do not know its member or its cluster
+    script_step: str = ""  # the last line of Bitnami's start script, while etcd has logged nothing
+    starts_empty: bool = False  # that script has found no data
 
     @property
     def last_error(self) -> str:

@@ -43,6 +43,7 @@ LEAVES = re.compile(r"member\W+remove")
 STRANGER = re.compile(r"member not found|cluster ID (mismatch|is different)")
 WITHOUT_QUORUM = re.compile(r"^/(livez|metrics|version)|serializable=true")
 SCRIPT_ERROR = re.compile(r"^(?:[^\s{]+ +){0,3}\[?(?:ERROR|FATAL|Error)\b")
+SCRIPT_STEP, NO_DATA = " ==> ", "no data from previous deployments"
 LOG_LINES, LOG_SECONDS, SHOWN = 400, 10.0, 400
 
 
@@ -258,11 +259,15 @@ async def with_log(api: KubeApi, namespace: str, pod: PodReport, always: bool) -
     ended = previous if pod.condition is PodCondition.RUNNING else current or previous
     errors = [line for line in ended or current if SCRIPT_ERROR.match(line)]
     both = log_report([*ended, NEXT_RUN, *current])
+    steps = [line for line in current if SCRIPT_STEP in line and not line.startswith("{")]
+    is_in_script = steps and not log_report(current).version
     return replace(
         pod,
         log=Known(replace(both, repeated=log_report(ended).crash)),
         last_line=shortened("".join((errors or ended)[-1:])),
         is_stranger=any(map(STRANGER.search, ended)),
+        script_step=shortened(steps[-1]) if is_in_script else "",
+        starts_empty=any(NO_DATA in line for line in steps),
     )
 
 
