@@ -80,6 +80,8 @@ def next_step_document(step: NextStep | None, cluster: Selection | None = None) 
     if isinstance(step, Question):
         document["topic"] = step.topic.value
         document["answers"] = [next_step_document(each, cluster) for each in step.answers]
+    elif not isinstance(step, Repair) and step.facts:
+        document["facts"] = step.facts
     return document
 
 
