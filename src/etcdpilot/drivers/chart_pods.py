@@ -15,7 +15,7 @@ from etcdpilot.drivers.helper_pods import AGAIN, START_SECONDS, helper_failure, 
 from etcdpilot.drivers.pod_facts import condition, is_ending
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.interface import POD, STATEFUL_SET, KubeObject
-from etcdpilot.kube.objects import name_of, owner_of, selector_text
+from etcdpilot.kube.objects import name_of, owner_of, part, selector_text
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.pod_manager import UNDER_REPAIR, Kubectl
@@ -107,6 +107,11 @@ class ChartPods:
         for pod in await self.api.list(POD, self.kubectl.namespace, labels=labels):
             await self.delete(name_of(pod))
         self.helpers.clear()
+
+
+def running_names(pods: Sequence[KubeObject]) -> set[str]:
+    staying = (each for each in pods if not is_ending(each))
+    return {name_of(x) for x in staying if part(x, "status").get("phase") == "Running"}
 
 
 def ready_names(pods: Sequence[KubeObject]) -> set[str]:

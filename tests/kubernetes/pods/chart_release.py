@@ -39,7 +39,8 @@ class ChartRelease:
         template = documents[-1]["spec"]["template"]
         template["metadata"]["annotations"] = {"revision": str(self.revision)}
         pod = template["spec"]
-        health = {"httpGet": {"path": "/health", "port": 2379}, "periodSeconds": 2}
+        check = ["etcdctl", "--user", f"root:{charts.PASSWORD}", "endpoint", "health"]
+        health = {"exec": {"command": check}, "periodSeconds": 4, "timeoutSeconds": 10}
         pod["containers"][0]["readinessProbe"] = health | {"initialDelaySeconds": 10}
         if not self.has_fs_group:
             del pod["securityContext"]

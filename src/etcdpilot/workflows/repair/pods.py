@@ -14,7 +14,7 @@ from functools import partial
 from typing import TypeVar
 
 from etcdpilot.diagnosing.pod_faults import PodAdviser
-from etcdpilot.drivers.chart_pods import ChartPods, ready_names
+from etcdpilot.drivers.chart_pods import ChartPods, ready_names, running_names
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import NotFound, NotYet, Unavailable, UnknownOutcome
 from etcdpilot.hosts.member_data import MemberData, new_stamp
@@ -104,9 +104,12 @@ class ChartRepair:
         wal = empty_wal(added.member.id, added.header.cluster_id)
         await member.begin_anew(stamp, added.member.id, wal)
         await self.chart.remove_helpers()
-        await self.chart.delete(member.place.host)
-        await self.chart.wait_until("started", lambda pods: member.place.host in ready_names(pods))
+        pod = member.place.host
+        await self.chart.delete(pod)
+        # A learner fails `etcdctl endpoint health` and /readyz, so it is ready only as a voter.
+        await self.chart.wait_until("started", lambda pods: pod in running_names(pods))
         await patiently(partial(self.promote, client, name))
+        await self.chart.wait_until("started", lambda pods: pod in ready_names(pods))
         return member.aside(stamp)
 
     async def promote(self, client: CoreClient, name: str) -> None:
