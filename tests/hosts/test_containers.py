@@ -157,6 +157,24 @@ def test_one_damaged_member_of_three_joins_anew_by_the_printed_steps(site):
 
 
 @only_long
+def test_a_backup_in_an_empty_member_of_three_needs_a_choice_and_room(site):
+    site.compose(CLUSTER, *THREE)
+    site.pilot("backup save saved.db")
+    site.run("docker kill etcd1; docker rm -f etcd2 etcd3")
+    site.run("mount -t tmpfs -o size=20m,uid=1001,mode=700 tmpfs etcd1")
+    repair = "repair --data-dir etcd1 --backup saved.db --accept-data-loss --yes"
+    try:
+        assert "leaves out etcd2 and etcd3" in site.pilot(repair, code=3).stdout
+        assert "add 43 MiB" in site.pilot(f"{repair} --rebuild", code=3).stderr
+        site.run("mount -o remount,size=63m etcd1")
+        site.pilot(f"{repair} --rebuild")
+        site.run("docker start etcd1")
+        site.wait_for_keys("etcd1")
+    finally:
+        site.run("docker rm -f etcd1; umount etcd1")
+
+
+@only_long
 def test_podman(site):
     site.run("podman load -i /root/etcd.tar; mkdir etcd")
     site.run(f"podman run -d --name etcd --net host -v {APP}/etcd:/d {IMAGE} etcd --data-dir /d")

@@ -18,6 +18,7 @@ from etcdpilot.hosts.data_download import KEPT, created
 from etcdpilot.hosts.failed_start_scripts import BLOCK, READ_BLOCKS, RunScript
 from etcdpilot.hosts.script_output import answers
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.errors import Refused
 from etcdpilot.model.reports.starts import StartQuestion
 
 PIECE = 128 * BLOCK
@@ -42,6 +43,16 @@ for each in "$snap"/* "$wal"/*.wal; do
 done
 """
 CLEAR = 'rm -rf -- "$blocker" "$new/stamp" && rm -rf -- "$new"'
+# $1 the size of the new database. etcd allocates a WAL file at its start, and old files from other
+# file systems move to this one.
+LACKING_BYTES = r"""
+(umask 022 && mkdir -p -- "$data")
+needed=$(($1 + 65000000)) device=$(stat -L -c %d -- "$data")
+for each in "$snap"/* "$wal"/*.wal; do
+    [ ! -f "$each" ] || [ "$(stat -c %d -- "$each")" = "$device" ] || needed=$((needed + $(stat -c %s -- "$each")))
+done
+echo $((needed - $(stat -f -c '%a * %S' -- "$data")))
+"""
 # $1 the name of a file, $2 the size of its next piece.
 APPEND = r"""
 (umask 022 && mkdir -p -- "$data") && mkdir -p -- "$new" && enter
@@ -68,7 +79,10 @@ if [ ! -e moved ]; then
     mkdir -p -- "$old/snap" "$old/wal"
     # A start in the meantime may have created an empty database.
     for each in "$snap/db" "$snap"/*.snap "$snap"/*.snap.db; do
-        [ ! -f "$each" ] || [ -e "$old/snap/${each##*/}" ] || mv -- "$each" "$old/snap"
+        [ -f "$each" ] || continue
+        name=${each##*/} # its size shows an interrupted move from another file system
+        [ -s "$name.size" ] || stat -c %s -- "$each" >"$name.size"
+        [ "$(stat -c %s -- "$old/snap/$name" 2>/dev/null)" = "$(cat "$name.size")" ] || mv -f -- "$each" "$old/snap"
     done
     for each in "$wal"/*.wal; do [ ! -f "$each" ] || mv -- "$each" "$old/wal"; done
     chown -h --reference "$snap" -- "$old/snap" "$old/wal" "$old"
@@ -143,6 +157,14 @@ class MemberData:
                     for offset in range(0, int(size), PIECE):
                         piece = (path, str(offset // BLOCK), str(PIECE // BLOCK))
                         copy.write(await self.run_script(f"reading {path}", READ_BLOCKS, *piece))
+
+    async def require_room(self, database_size: int) -> None:
+        lacking = int(await self.run("measuring", LACKING_BYTES, str(database_size)))
+        if lacking > 0:
+            host = self.place.host or "this machine"
+            what = f"{self.place.data} on {host} has no room for the new data beside the old."
+            remedy = f"Free or add {lacking // 2**20 + 1} MiB there, then run this command again."
+            raise Refused(what, remedy=remedy, code="REF-015")
 
     async def send(self, name: str, content: BinaryIO) -> None:
         while piece := content.read(PIECE):

@@ -39,8 +39,10 @@ class ChartRelease:
         template = documents[-1]["spec"]["template"]
         template["metadata"]["annotations"] = {"revision": str(self.revision)}
         pod = template["spec"]
-        check = ["etcdctl", "--user", f"root:{charts.PASSWORD}", "endpoint", "health"]
-        health = {"exec": {"command": check}, "periodSeconds": 4, "timeoutSeconds": 10}
+        login = f"root:{charts.PASSWORD}".replace("$", "$$")  # the kubelet expands variables
+        check = ["etcdctl", "--user", login, "endpoint", "health"]
+        check += ["--dial-timeout=20s", "--command-timeout=20s"]
+        health = {"exec": {"command": check}, "periodSeconds": 5, "timeoutSeconds": 30}
         pod["containers"][0]["readinessProbe"] = health | {"initialDelaySeconds": 10}
         if not self.has_fs_group:
             del pod["securityContext"]

@@ -80,7 +80,7 @@ def test_a_removed_member_joins_although_the_repair_is_killed(namespace: Namespa
     release.first_finding("The pod etcd-2")
     kill_repair(release, "etcd.cluster:Cluster.add_learner")
     kill_repair(release, "hosts.member_data:MemberData.begin_anew")
-    release.repair()
+    assert "Repaired" in release.repair().stdout
     release.require_upgradable()
     assert old_data(namespace, 2)
 

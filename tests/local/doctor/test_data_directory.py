@@ -1,7 +1,9 @@
 """`repair --data-dir` on the data of a real etcd, which then has to start with it."""
 
 import os
+import shlex
 import subprocess
+import sys
 import time
 
 import pytest
@@ -144,6 +146,48 @@ def test_an_empty_directory_needs_a_snapshot(etcd, data):
     assert served(etcd, data).keys == before.keys
 
 
+@only_long
+def test_the_printed_commands_lead_from_a_volume_to_its_data_without_a_wal(etcd, data):
+    _, before = filled(etcd, data)
+    (data / "member/wal").rename(data.parent / "lost")
+
+    def last_line(words, code):
+        os.utime(data, (0, 0))
+        command = [sys.executable, "-m", *words, "--yes"]
+        done = subprocess.run(command, capture_output=True, text=True, input="", check=False)
+        assert done.returncode == code, done.stdout + done.stderr
+        return shlex.split((done.stdout + done.stderr).splitlines()[-1])
+
+    deeper = last_line(["etcdpilot", "repair", "--data-dir", data.parent], 2)
+    assert str(data) in deeper
+    subprocess.run(last_line(deeper, 2), check=True)
+    with_consent = last_line(deeper, 3)
+    assert str(data) in with_consent
+    last_line(with_consent, 0)
+    assert served(etcd, data).keys == before.keys
+
+
+def repair_with(functions, data, monkeypatch):
+    """Put these shell functions before every script."""
+    run = subprocess.run
+    with monkeypatch.context() as patch:
+        patch.setattr(
+            subprocess, "run", lambda x, **k: run((*x[:2], functions + x[2], *x[3:]), **k)
+        )
+        return repair(data)
+
+
+@only_long
+def test_an_interrupted_copy_from_another_file_system_is_repeated(etcd, data, monkeypatch):
+    filled(etcd, data)
+    damage(data)
+    damaged = (data / "member/snap/db").read_bytes()
+    dying = 'mv() { for to; do :; done; echo half >"$to/db"; kill -9 $$; }\n'
+    assert repair_with(dying, data, monkeypatch).exit_code != 0
+    assert repair(data).exit_code == 0
+    assert [x.read_bytes() for x in data.glob("member.*/snap/db")] == [damaged]
+
+
 def assert_it_ends(member):
     member.start(f"a={member.peer_url}")
     try:
@@ -159,11 +203,8 @@ def test_after_a_killed_swap_etcd_does_not_start_until_it_is_finished(
     member, before = filled(etcd, data)
     damage(data)
     damaged = (data / "member/snap/db").read_bytes()
-    run = subprocess.run
     dying = f'left={moves}; mv() {{ [ $left != 0 ] || kill -9 $$; left=$((left - 1)); command mv "$@"; }}\n'
-    with monkeypatch.context() as patch:
-        patch.setattr(subprocess, "run", lambda x, **k: run((*x[:2], dying + x[2], *x[3:]), **k))
-        assert repair(data).exit_code != 0
+    assert repair_with(dying, data, monkeypatch).exit_code != 0
 
     assert_it_ends(member)
 

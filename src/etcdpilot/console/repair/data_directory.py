@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 from dataclasses import replace
 from pathlib import Path
 
-from etcdpilot.console.advice import say
+from etcdpilot.console.advice import repeat_only_options, say
 from etcdpilot.console.endpoints import ExternalCluster
 from etcdpilot.console.repair.loop import RepairLoop
+from etcdpilot.console.repair.rebuild import AGAIN
 from etcdpilot.console.text import wrapped
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.hosts.this_machine import LocalMachine
-from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.state.installed import LogSource, manager_of
@@ -30,19 +32,24 @@ def repair_directory(loop: RepairLoop, path: str, wal: str | None, name: str | N
         raise SpecError(
             "--data-dir is on this machine, so options that reach a cluster do not apply."
         )
-    folder = Path(path.removesuffix("/member"))
+    repeat_only_options()
+    folder = Path(re.sub(r"/member(/snap|/wal)?$", "", path))
     if not all(os.access(x, os.W_OK) for x in (folder, *folder.glob("member"))):
         raise Refused(f"You may not change {folder}.", remedy="Run this as root.", code="REF-048")
     installed = (*find_own_etcds(), *find_own_containers())
     found = tuple(x for x in installed if os.path.realpath(x.data) == str(folder))
     if is_ours(ClientConfig((), installed=found)):
         raise SpecError("--data-dir is for members that something else manages.", remedy=OWN_FILE)
+    if not found and not (folder / "member").exists():
+        require_no_data_below(folder)
     place = StartQuestion(name or folder.name, {}, str(folder), LogSource())
     place = question_about(found[0]) if found else place
     if wal:
         place = replace(place, options={**place.options, "wal-dir": wal})
     elif not found and Path(place.snap).exists() and not Path(place.wal).exists():
-        remedy = "Pass the member's --wal-dir. If its WAL is lost, create that directory."
+        owner = str(Path(place.snap).stat().st_uid)
+        create = Command.shell("install -d -m 700 -o {} {}", owner, place.wal)
+        remedy = Remedy("Pass the member's --wal-dir. If its WAL is lost, first run:", create)
         raise SpecError(f"There is no {place.wal}.", remedy=remedy)
     data = MemberData(LocalMachine().run, place)
     user = StoppedByUser(data, next(iter(found), None))
@@ -55,3 +62,12 @@ def repair_directory(loop: RepairLoop, path: str, wal: str | None, name: str | N
         start += "\nIf its cluster has lost the quorum for good, pass --rebuild instead."
     others = manager.rejoining(dialog.left_out) if dialog.left_out else None
     say(wrapped("", manager.with_caveat(Remedy(start, others))))
+
+
+def require_no_data_below(folder: Path) -> None:
+    """Refuse a volume whose data lies deeper: etcd would never read the new files."""
+    below = [x.parents[1] for depth in (1, 2, 3) for x in folder.glob("*/" * depth + "member/snap")]
+    if below:
+        ways = (AGAIN.option("--data-dir", str(each)) for each in sorted(below))
+        remedy = Remedy("If that is only an old copy, move it elsewhere. Otherwise run:", *ways)
+        raise SpecError(f"The data of etcd is in a subdirectory of {folder}.", remedy=remedy)

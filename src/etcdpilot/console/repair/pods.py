@@ -38,13 +38,15 @@ class ChartDialog:
         chart = self.repair.chart
         if self.dialog.dry_run:
             self.dialog.ask("Temporary pods will read the volumes. The plan depends on them.", {})
-        with self.dialog.lock():
+        with self.dialog.lock(chart.kubectl.namespace):
             try:
                 await self.choose()
             finally:
                 with suppress(KubeFailed):  # the next repair removes them
                     await chart.remove_helpers()
             await chart.mark(None)
+        if self.repair.found.group.repair_note and not self.dialog.report.changes:
+            self.dialog.report.changes.append("finish the interrupted repair")
 
     async def choose(self) -> None:
         repair, evidence = self.repair, self.diagnosis.evidence

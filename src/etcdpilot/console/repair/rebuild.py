@@ -50,10 +50,11 @@ class RebuildDialog:
     left_out: tuple[str, ...] = ()
     shown: list[str] = field(default_factory=list)
 
-    def lock(self) -> AbstractContextManager[object]:
+    def lock(self, namespace: str = "") -> AbstractContextManager[object]:
         places = [each.place for each in self.rebuild.members.values()]
         home = Path(self.call.state) if self.call.state else state_home()
-        state = StateFolder(home / "hosts" / min(x.host or "this machine" for x in places))
+        host = min(x.host or "this machine" for x in places)
+        state = StateFolder(home / "hosts" / namespace / host)
         return locked(state, "repair", datetime.now(UTC))
 
     async def run(self) -> None:
@@ -147,6 +148,7 @@ class RebuildDialog:
         if not stored and not any(each.place.where for each in members.values()):
             with BoltFile.open(Path(source.path)) as database:
                 stored = read_tables(database).members
+        unlisted = () if stored else self.rebuild.other_founders()
         peer_urls = {}
         for name in sorted(members, key=lambda each: each != best):
             entry = remains.entry_of(members[name], stored, is_alone=len(members) == 1)
@@ -157,7 +159,7 @@ class RebuildDialog:
             known = entry if entry and not self.rebuild.trusts_options else members[name].place
             peer_urls[name] = known.peer_urls
             stored = tuple(each for each in stored if each != entry)
-        self.left_out = tuple(each.name or f"{each.id:x}" for each in stored)
+        self.left_out = unlisted or tuple(each.name or f"{each.id:x}" for each in stored)
         return peer_urls
 
     def ask(self, plan: str, needs: dict[Option, str]) -> None:

@@ -44,6 +44,12 @@ class Rebuild:
     supervisor: MemberSupervisor
     trusts_options: bool = False  # their peer URLs count, and not those in the data
 
+    def other_founders(self) -> tuple[str, ...]:
+        """Name the members that only `initial-cluster` shows."""
+        lists = (each.place.options.get("initial-cluster", "") for each in self.members.values())
+        names = {pair.partition("=")[0].strip() for each in lists for pair in each.split(",")}
+        return tuple(sorted(names - {"", *self.members}))
+
     async def look(self) -> dict[str, SwapState]:
         return {name: await each.look() for name, each in self.members.items()}
 
@@ -61,8 +67,11 @@ class Rebuild:
         new = await choose()
         if new is None:
             return ""
-        stopped = [name for name in reversed([*new.peer_urls]) if await self.supervisor.stop(name)]
+        stopped = []
         try:
+            for name in reversed([*new.peer_urls]):
+                if await self.supervisor.stop(name):
+                    stopped.append(name)
             if await self.look() != before:
                 new = await choose() or new
             return await self.stage(new, work / "db")
@@ -84,6 +93,7 @@ class Rebuild:
         await self.run_on([*self.members], "cleaning", CLEAR)
         for founder in founders:
             member = self.members[founder.name]
+            await member.require_room(database.stat().st_size)
             with database.open("rb") as file:
                 await member.send("db", file)
             notes = {"id": b"%x" % founder.id, "stamp": stamp.encode()}

@@ -68,7 +68,7 @@ class Remains(SurvivorCollector):
         """Find a member in a member list. Its WAL counts last, because it may be a copy."""
         place = member.place
         result = self.results.get(place.name)
-        matches = [x for x in stored if set(x.peer_urls) & set(place.peer_urls)]
+        matches = [x for x in stored if place.where and set(x.peer_urls) & set(place.peer_urls)]
         matches += [x for x in stored if x.name == place.name]
         if is_alone:
             matches += [
