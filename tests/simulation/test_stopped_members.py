@@ -81,13 +81,21 @@ def test_a_small_cluster_needs_every_member(begin, members):
     assert "the quorum needs it" in must(begin(members=members), "member stop etcd-0", 3)
 
 
-@pytest.mark.parametrize("failure", ["lose", long_case("wipe"), long_case("stop")])
+@pytest.mark.parametrize("failure", ["lose", long_case("wipe")])
 def test_without_a_quorum_starting_it_is_the_first_advice(begin, failure):
     user = stopped(begin())
     fault(user, failure, 1)
     assert first_advice(user) == first_advice(user, "status") == START
     user.type("member start etcd-0")
     assert runs(user) and user.world.leader
+
+
+def test_repair_gets_the_quorum_back_with_a_member_that_has_only_crashed(begin):
+    user = stopped(begin())
+    fault(user, "stop", 1)
+    assert first_advice(user) == "etcdpilot apply"
+    must(user, "repair --yes", 1)
+    assert user.world.leader and not runs(user)
 
 
 @only_long
@@ -109,14 +117,15 @@ def test_repair_does_not_replace_it_while_its_data_is_away(begin):
     assert "member replace etcd-0" in must(user, "member start etcd-0", 3)
 
 
-def test_a_start_by_hand_ends_the_maintenance(begin):
+@pytest.mark.parametrize("command", ["apply", long_case("upkeep run --only certificates")])
+def test_a_start_by_hand_ends_the_maintenance(begin, command):
     user = stopped(begin())
     machine = machine_of(user)
     machine.services["etcd"].is_enabled = True
     fault(user, "reboot", 0)
     user.world.settle()
     must(user, "status")
-    must(user, "apply")
+    must(user, command)
     fault(user, "lose", 0)
     assert "member start" not in must(user, "doctor", 1)
 

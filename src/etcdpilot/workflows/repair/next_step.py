@@ -210,6 +210,8 @@ class Choice:
             is_all = all(each.where in situation.stopped for each in situation.faults)
             return ManualTask(cause, Remedy(cause.remedy)) if is_all else None
         ready = sorted(situation.stopped - {*situation.gone, *situation.spoiled})
+        if ready and isinstance(await self.best_of(situation.first_choices()), Repair):
+            return None  # the other members are enough for a quorum
         start = Command("member start {}", ready)
         with suppress(EtcdpilotError):
             if ready and situation.can_have_quorum and not (await self.trials.plan(start)).refusals:
