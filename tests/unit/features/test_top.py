@@ -13,6 +13,7 @@ import pytest
 
 from etcdpilot.console.documents import dump
 from etcdpilot.diagnosing.forecast import Forecast
+from etcdpilot.features.dashboard.readings import readings_between
 from etcdpilot.features.top.activity import activity
 from etcdpilot.features.top.command import document_of
 from etcdpilot.features.top.screen import frame
@@ -59,8 +60,14 @@ def test_rates_are_calculated_from_two_samples() -> None:
     found = view(busy)
     assert found.requests == (("Put", 5.0), ("Range", 2.0))
     assert (found.members[1].requests, found.members[1].processor) == (7.0, 0.5)
-    assert found.members[1].log == 0.004  # all writes since the first sample took that long
+    assert found.members[1].log == pytest.approx(0.00398)  # all new writes took 2 to 4 ms
     assert found.members[0].log is None  # no writes since the first sample
+
+
+def test_the_dashboard_has_the_same_p99() -> None:
+    busy = sample(1, wal_fsync=BUSY)
+    [reading] = readings_between(TopSample(NOW, (sample(1),)), TopSample(LATER, (busy,)))
+    assert reading.fsync and reading.fsync == view(busy).members[0].log
 
 
 def test_a_restarted_member_has_no_rates_yet() -> None:

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import math
 from collections import Counter
 from collections.abc import Iterator
 from typing import NamedTuple
 
 from etcdpilot.model.etcd.metrics import is_failure
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.evidence import Histogram
 from etcdpilot.workflows.live.rates import member_view, metrics_before
 from etcdpilot.workflows.live.sampler import MemberSample, TopSample
 
@@ -63,19 +61,7 @@ def reading_of(
     refused = Counter(dict(metrics.refused)) - Counter(dict(before.refused))
     return reading._replace(
         failed=sum(count for kind, count in refused.items() if is_failure(*kind)) / seconds,
-        fsync=p99(metrics.wal_fsync.since(before.wal_fsync)),
-        backend_commit=p99(metrics.backend_commit.since(before.backend_commit)),
+        fsync=view.log,
+        backend_commit=view.commit,
         writes=max(0, revision - then.status.value.revision) / seconds,
     )
-
-
-def p99(histogram: Histogram) -> float | None:
-    """Interpolated within its bucket, as Prometheus does. None if nothing was counted."""
-    wanted, lower, below = 0.99 * histogram.count, 0.0, 0
-    for bound, count in histogram.buckets:
-        if count >= wanted > 0:
-            if math.isinf(bound):
-                return lower
-            return lower + (bound - lower) * (wanted - below) / (count - below)
-        lower, below = bound, count
-    return None

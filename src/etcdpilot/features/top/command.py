@@ -49,9 +49,9 @@ PIPE_WIDTH, PIPE_HEIGHT = 120, 50
 def top(call: Invocation, no_writes: bool) -> None:
     """Watch a cluster live: members, requests, latencies, and which keys are written most.
 
-    READ is the time of a linearizable read. The p99 of WAL fsync and of backend commits is the
-    upper limit of one of etcd's histogram buckets. Press q to end it. Without a terminal, it prints
-    one view and ends."""
+    READ is the time of a linearizable read. The p99 of WAL fsync and of backend commits is
+    estimated as in the dashboard and in Prometheus. Press q to end it. Without a terminal, it
+    prints one view and ends."""
     external = call.external.with_password()
     chosen = choose_cluster(call.file, call.state, external)
     on_screen = sys.stdout.isatty() and not call.wants_json

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Iterator, Sequence
 
 from rich.text import Text
@@ -13,8 +12,8 @@ from etcdpilot.diagnosing.forecast import TOO_LITTLE_DATA
 from etcdpilot.diagnosing.thresholds import (
     QUOTA_ERROR,
     QUOTA_WARNING,
-    RECOMMENDED_COMMIT,
-    RECOMMENDED_SYNC,
+    SLOW_COMMIT,
+    SLOW_SYNC,
 )
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.reports.status import ROLES
@@ -71,8 +70,8 @@ def member_lines(view: View, width: int) -> Iterator[Text]:
             lambda each: (ROLES.get(each.state, each.state), GOOD if each.works else BAD),
         ),
         Column("READ", -8, lambda each: (latency(each.read), "")),
-        Column("FSYNC P99", -9, lambda each: timed(each.log, RECOMMENDED_SYNC)),
-        Column("COMMIT", -8, lambda each: timed(each.commit, RECOMMENDED_COMMIT)),
+        Column("FSYNC P99", -9, lambda each: timed(each.log, SLOW_SYNC)),
+        Column("COMMIT", -8, lambda each: timed(each.commit, SLOW_COMMIT)),
         Column("DATABASE", -10, database),
         Column("QUOTA", -5, quota),
         Column("REQ/S", -7, lambda each: (per_second(each.requests), "")),
@@ -107,7 +106,7 @@ def row(cells: Sequence[tuple[str, int, str]]) -> Text:
 
 
 def timed(seconds: float | None, limit: float) -> Cell:
-    return latency(seconds), WARNING if seconds is not None and seconds > 2 * limit else ""
+    return latency(seconds), WARNING if seconds is not None and seconds > limit else ""
 
 
 def database(member: MemberView) -> Cell:
@@ -127,8 +126,6 @@ def quota(member: MemberView) -> Cell:
 def latency(seconds: float | None) -> str:
     if seconds is None:
         return "-"
-    if math.isinf(seconds):
-        return "> 8 s"
     return milliseconds(seconds)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
@@ -11,7 +12,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.diagnosing.forecast import Forecast, Sizes, forecast_from
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.evidence import MemberMetrics
+from etcdpilot.model.reports.evidence import Histogram, MemberMetrics
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
@@ -19,8 +20,6 @@ from etcdpilot.workflows.live.sampler import MemberSample, PrefixWrites, TopSamp
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.status import MemberRow
-
-MOST = 0.99  # of the writes to a disk
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +30,7 @@ class MemberView:
     state: str  # leader, voting, learner, or the word of a `Standing`
     why: str = ""  # it does not work
     read: float | None = None
-    log: float | None = None  # 99 of 100 writes to the log took no longer
+    log: float | None = None  # WAL fsync p99
     commit: float | None = None
     size: int | None = None
     used: int | None = None
@@ -155,15 +154,25 @@ def member_view(member: MemberSample, earlier: TopSample, now: TopSample) -> Mem
     seconds = (now.at - earlier.at).total_seconds()
     if before is None or seconds <= 0:
         return view
-    log = metrics.wal_fsync.since(before.wal_fsync)
-    commit = metrics.backend_commit.since(before.backend_commit)
     return replace(
         view,
-        log=log.at_most(MOST) if log.count else None,
-        commit=commit.at_most(MOST) if commit.count else None,
+        log=p99(metrics.wal_fsync.since(before.wal_fsync)),
+        commit=p99(metrics.backend_commit.since(before.backend_commit)),
         requests=sum(each for _, each in new_requests(metrics, before)) / seconds,
         processor=(metrics.processor - before.processor) / seconds,
     )
+
+
+def p99(histogram: Histogram) -> float | None:
+    """Interpolated within its bucket, as Prometheus does. None if nothing was counted."""
+    wanted, lower, below = 0.99 * histogram.count, 0.0, 0
+    for bound, count in histogram.buckets:
+        if count >= wanted > 0:
+            if math.isinf(bound):
+                return lower
+            return lower + (bound - lower) * (wanted - below) / (count - below)
+        lower, below = bound, count
+    return None
 
 
 def metrics_before(member: MemberSample, earlier: TopSample) -> MemberMetrics | None:

@@ -24,9 +24,10 @@ from etcdpilot.features.dashboard.history import DAY, MOST_BYTES, MOST_EVENTS, S
 from etcdpilot.features.dashboard.history_recorder import HistoryWriter
 from etcdpilot.features.dashboard.pages.backup import grouped
 from etcdpilot.features.dashboard.periods import period_between
-from etcdpilot.features.dashboard.readings import MeasuredValues, p99
+from etcdpilot.features.dashboard.readings import MeasuredValues
 from etcdpilot.model.reports.evidence import Histogram
 from etcdpilot.model.state.membership import Quorum
+from etcdpilot.workflows.live.rates import p99
 from tests.dashboard_history import fill_history
 from tests.unit.features.dashboard.sample_dashboard import NAMES, status
 
