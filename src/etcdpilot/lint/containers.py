@@ -173,6 +173,7 @@ class ContainerRun:
     variables: tuple[Setting, ...]
     image: str
     is_complete: bool
+    files: tuple[str, ...]  # of --env-file
 
 
 def container_run(fragment: Fragment, words: Sequence[Word]) -> ContainerRun | None:
@@ -182,6 +183,7 @@ def container_run(fragment: Fragment, words: Sequence[Word]) -> ContainerRun | N
         return None
     at, variables, is_complete = 2, [], words[1].text != "exec"
     program: tuple[Word, ...] = ()
+    files: tuple[str, ...] = ()
     while at + 1 < len(words) and words[at].text.startswith("-"):
         option, equals, attached = words[at].text.partition("=")
         last = at if equals or SWITCH.fullmatch(option) else at + 1
@@ -193,11 +195,12 @@ def container_run(fragment: Fragment, words: Sequence[Word]) -> ContainerRun | N
             variables.append(replace(assignment(fragment, value), whole=whole))
         elif option == "--entrypoint":
             program = (value,)
-        is_complete = is_complete and option != "--env-file"
+        elif option == "--env-file":
+            files += (value.text,)
         at = last + 1
     if at >= len(words):
         return None
     image, inner = words[at], (*program, *words[at + 1 :])
     if words[1].text != "exec" and runs_its_own_etcd(image.text, inner, variables):
         inner, is_complete = (replace(image, text="etcd"), *inner), False
-    return ContainerRun(inner, tuple(variables), image.text, is_complete)
+    return ContainerRun(inner, tuple(variables), image.text, is_complete and not files, files)

@@ -231,6 +231,8 @@ def note_command(
         fragment, command.words, settings, is_complete=is_complete, is_service=is_service
     )
     found.starts.append(with_release(start, image))
+    if run:
+        found.named_files += [(start, path) for path in run.files]
     return found.starts[-1]
 
 

@@ -45,3 +45,12 @@ def test_an_environment_file_is_read_or_named(tmp_path, name, text):
     (tmp_path / "member.env").write_text("ETCD_QUOTA_BACKEND_BYTES=8GB\n")
     said = run(str(tmp_path / name)).output
     assert "8GB" in said and "not read" not in said
+
+
+def test_the_environment_file_of_docker_run_is_named_until_it_is_passed(tmp_path):
+    script, variables = tmp_path / "start.sh", tmp_path / "member.env"
+    script.write_text("#!/bin/sh\ndocker run --env-file member.env etcd:v3.6.16 etcd --name a\n")
+    variables.write_text("ETCD_QUOTA_BACKEND_BYTES=8GB\n")
+    assert "member.env was not read" in run(str(script)).output
+    said = run(str(script), str(variables)).output
+    assert "8GB" in said and "not read" not in said
