@@ -99,6 +99,8 @@ def reading_of(row: MemberRow, cluster: WatchedCluster) -> MeasuredValues:
 
 def role(row: MemberRow, cluster: WatchedCluster) -> Html:
     word = "not started" if row.state == "added" else row.role
+    if cluster.status and row.name in cluster.status.stopped and row.db_size is None:
+        word = "in maintenance"
     if cluster.problem is not None or row.state == "absent":
         return label("note", word)
     kind = "bad" if row.is_voter and not row.note else "work"

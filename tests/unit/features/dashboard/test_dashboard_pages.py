@@ -100,6 +100,15 @@ async def test_a_database_at_three_percent_of_its_quota_does_not_look_full(
         assert re.findall(r'width="([\d.]+)%" height="100%" class="used', page) == ["3.0"] * 3
 
 
+async def test_a_member_is_in_maintenance_until_it_answers(
+    browser: Browser, cluster: WatchedCluster
+) -> None:
+    *others, last = status().members
+    rows = (*others, replace(last, state="down", db_size=None))
+    cluster.status = replace(status(), members=rows, stopped=("etcd-1", last.name))
+    assert (await browser.get("/c/prod/members")).text.count("in maintenance") == 1
+
+
 async def test_the_leader_is_never_behind(browser: Browser, cluster: WatchedCluster) -> None:
     rows = [
         replace(row, applied_index=x)
