@@ -10,7 +10,7 @@ import click
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.changes import format_for
-from etcdpilot.console.cluster_selection import LOCAL_FOLDER, select_cluster
+from etcdpilot.console.cluster_selection import LOCAL_FOLDER, require_no_member, select_cluster
 from etcdpilot.console.dialog import Terminal, confirm_name
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.options import yes_i_mean
@@ -36,6 +36,8 @@ def down(call: Invocation, name: str | None, meant: str | None) -> None:
     from etcdpilot.workflows.change.execute import execute
     from etcdpilot.workflows.commands import changes
 
+    if name and not (LOCAL_FOLDER / name / "cluster.yaml").exists():
+        require_no_member(name, "stop")
     chosen = select_cluster(
         str(LOCAL_FOLDER / name / "cluster.yaml") if name else call.file, call.state
     )

@@ -14,7 +14,13 @@ from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
 from etcdpilot.console import documents, plans, status
 from etcdpilot.console.advice import as_called
 from etcdpilot.console.changes import format_for
-from etcdpilot.console.cluster_selection import LOCAL_FOLDER, read, select_cluster, select_file
+from etcdpilot.console.cluster_selection import (
+    LOCAL_FOLDER,
+    read,
+    require_no_member,
+    select_cluster,
+    select_file,
+)
 from etcdpilot.console.dialog import Terminal, ignoring_closed_output
 from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.invocation import FILE, OUTPUT, Format, Invocation, shared
@@ -133,30 +139,12 @@ def local_cluster(
     folder = folder_of(file)
     refuse_sudo(folder)
     if name and not directory and not file.exists():
-        require_no_member(name)
+        build = Command("up --dir {}", LOCAL_FOLDER / name, selects=False)
+        require_no_member(name, "start", "To build another cluster with this name:", build)
     etcd_text = "" if file.exists() else begin_local(file, requested.to_options(called))
     wanted, warnings = read(file)
     select_file(file, None)
     return SelectedCluster(file, wanted, folder, warnings), etcd_text
-
-
-def require_no_member(name: str) -> None:
-    """Refuse to build a second cluster for somebody who wants to start a member."""
-    for file in (Path("cluster.yaml"), *sorted(LOCAL_FOLDER.glob("*/cluster.yaml"))):
-        try:
-            cluster, _ = read(file.absolute())
-        except SpecError:
-            continue
-        if name in cluster.names:
-            raise SpecError(
-                f"{name} is a member of {cluster.name}, not a cluster.",
-                remedy=Remedy(
-                    "To start it:",
-                    Command("member start {} --yes -f {}", name, file, selects=False),
-                    "To build another cluster with this name:",
-                    Command("up --dir {}", LOCAL_FOLDER / name, selects=False),
-                ),
-            )
 
 
 def name_of(name: str | None, directory: str | None) -> str:

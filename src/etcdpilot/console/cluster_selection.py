@@ -118,6 +118,22 @@ def resource_of(wanted: ClusterSpec) -> str:
     return ResourceName(wanted.pods.namespace, wanted.name, wanted.pods.context).as_file
 
 
+def require_no_member(name: str, verb: str, *other_ways: str | Command) -> None:
+    """Refuse the name of a member in place of that of a cluster, and advise `member VERB`."""
+    for file in (Path("cluster.yaml"), *sorted(LOCAL_FOLDER.glob("*/cluster.yaml"))):
+        try:
+            cluster, _ = read(file.absolute())
+        except SpecError:
+            continue
+        if name in cluster.names:
+            start = Command("member start {} --yes -f {}", name, file, selects=False)
+            stop = Command("member stop {} -f {}", name, file, selects=False)
+            raise SpecError(
+                f"{name} is a member of {cluster.name}, not a cluster.",
+                remedy=Remedy(f"To {verb} it:", stop if verb == "stop" else start, *other_ways),
+            )
+
+
 def select_file(file: Path, state: Path | None, *, names_hosts: bool = True) -> None:
     """Advice names this file from here on, unless every command finds it."""
     named = "" if file.absolute() == find_default() else str(file)

@@ -16,11 +16,13 @@ from etcdpilot.state.journal import JournalEntry
 from etcdpilot.workflows.doctor.logs import entries_since
 
 
-def test_up_builds_no_cluster_with_the_name_of_a_member(tmp_path, monkeypatch):
+@pytest.mark.parametrize(("command", "advised"), [("up", "member start"), ("down", "member stop")])
+def test_a_member_is_not_taken_for_a_cluster(tmp_path, monkeypatch, command, advised):
     monkeypatch.chdir(tmp_path)
     text = "name: prod\netcd: {version: 3.6.16}\nmembers: [{name: etcd-1, host: 127.0.0.1}]\n"
     (tmp_path / "cluster.yaml").write_text(text)
-    ended = CliRunner().invoke(main, ["up", "etcd-1"])
+    ended = CliRunner().invoke(main, [command, "etcd-1"])
+    assert ended.exception.advice.commands[0].verb == advised
     assert ended.exception.what == "etcd-1 is a member of prod, not a cluster."
     assert not (tmp_path / ".etcdpilot/etcd-1").exists()
 
