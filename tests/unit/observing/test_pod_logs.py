@@ -30,13 +30,14 @@ async def logged(status, older, current):
     [
         (AGAIN, DENIED, INFO, "permission denied"),
         (RUNNING, "", f"{DENIED}\n{INFO}", "permission denied"),
+        (ENDED, DENIED, INFO, "permission denied"),
         (RUNNING, "", LOCKED, "flocked"),
         (AGAIN, DENIED, LOCKED, "flocked"),
         (ENDED, "", SCRIPT, "No active endpoints"),
         (AGAIN, SCRIPT, INFO, "No active endpoints"),
         (RUNNING, "", SCRIPT, "No active endpoints"),
     ],
-    ids=range(7),
+    ids=range(8),
 )
 async def test_the_cause_is_quoted(status, older, current, words):
     first = diagnose(failing(await logged(status, older, current)))[0]

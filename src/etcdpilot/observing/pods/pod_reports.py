@@ -255,12 +255,14 @@ async def with_log(api: KubeApi, namespace: str, pod: PodReport, always: bool) -
     if isinstance(answers[0], Unknown) and isinstance(answers[1], Unknown):
         return replace(pod, log=answers[1])
     previous, current = ([] if isinstance(each, Unknown) else each for each in answers)
-    # While the kubelet waits, the container that has ended is still the current one.
-    ended = previous if pod.condition is PodCondition.RUNNING else current or previous
-    errors = [line for line in ended or current if SCRIPT_ERROR.match(line)]
-    both = log_report([*ended, NEXT_RUN, *current])
     steps = [line for line in current if SCRIPT_STEP in line and not line.startswith("{")]
     is_in_script = steps and not log_report(current).version
+    # While the kubelet waits, the container that has ended is still the current one.
+    ended = previous if pod.condition is PodCondition.RUNNING else current or previous
+    if is_in_script and log_report(previous).crash:  # it may have restarted since its status
+        ended = previous
+    errors = [line for line in ended or current if SCRIPT_ERROR.match(line)]
+    both = log_report([*ended, NEXT_RUN, *current])
     return replace(
         pod,
         log=Known(replace(both, repeated=log_report(ended).crash)),
