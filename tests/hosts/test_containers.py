@@ -175,6 +175,11 @@ def test_a_backup_in_an_empty_member_of_three_needs_a_choice_and_room(site):
 
 
 @only_long
+def test_without_containers_the_advice_is_to_bring_them_up(site):
+    assert "containers up" in site.pilot("repair", code=2).stderr
+
+
+@only_long
 def test_podman(site):
     site.run("podman load -i /root/etcd.tar; mkdir etcd")
     site.run(f"podman run -d --name etcd --net host -v {APP}/etcd:/d {IMAGE} etcd --data-dir /d")

@@ -345,6 +345,7 @@ def on_this_machine(missing: NoClusterFile) -> ExternalCluster:
         )
     elif not found:
         missing.advice += "\nOr pass --endpoints, --host for SSH, or --pods, to use a cluster that something else built."
+        missing.advice += "\nAfter `docker compose down`, bring its containers up first."
     else:
         ways = (f"    --endpoints {choosing_url(each)}" for each in found[:MOST_SHOWN])
         missing.advice += "\nOr choose one of the clusters that have members on this machine:\n"
