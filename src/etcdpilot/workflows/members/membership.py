@@ -3,6 +3,7 @@ somebody else manages the hosts, only the member list is changed."""
 
 from __future__ import annotations
 
+import dataclasses
 from functools import partial
 
 from etcdpilot.clusterfile.edit import add_member, move_member, remove_member, set_host, set_member
@@ -15,12 +16,14 @@ from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.status import Status
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.state.operations import OpenOperation, OperationKind, ReplacedMember
+from etcdpilot.planning.checks.ownership import unreachable_refusals
 from etcdpilot.planning.commands.external_members import leave_plan
 from etcdpilot.planning.converge.membership import ABSENT
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import MACHINES, OPERATIONS
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change.interface import Change, CurrentFile, Goal, Planner
+from etcdpilot.workflows.change.planning_input import look_at_whole_cluster
 from etcdpilot.workflows.change.status import status_of_cluster
 from etcdpilot.workflows.context import cluster_context, cluster_file
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
@@ -260,7 +263,15 @@ def move(name: str, place: str) -> Change:
             )
         return move_member(file.text, name, host, file.place)
 
-    plan = planner(partial(external_members.move, name=name, host=place))
+    async def plan(context: ClusterContext) -> Plan:
+        planned = await planner(partial(external_members.move, name=name, host=place))(context)
+        if planned.refusals or context.done or not context.wanted.has_hosts:
+            return planned
+        # `apply` skips a host that is out of reach, so a mistyped one would get into the file.
+        inputs = await look_at_whole_cluster(context)
+        refusals = unreachable_refusals(frozenset({name}), inputs.observed)
+        return dataclasses.replace(planned, refusals=tuple(refusals))
+
     return Change(f"member update {name}", plan, edit)
 
 
