@@ -1,6 +1,6 @@
-"""Takes the picture of the dashboard: a real local cluster under load, whose leader is killed.
+"""Takes the picture of the dashboard: a real local cluster under load, with a killed follower.
 
-`python -m docs.generate.screenshot FILE.webp`. It takes four minutes, and needs Playwright and
+`python -m docs.generate.screenshot FILE.webp`. It takes three minutes, and needs Playwright and
 Chromium, which `make lab` installs.
 """
 
@@ -19,8 +19,8 @@ from tests.etcd_versions import all_versions
 from tests.local.changing import Cluster
 from tests.local.dashboard_server import Server
 
-WIDTH, HEIGHT = 1440, 810
-BEFORE_SECONDS, AFTER_SECONDS = 170, 50
+WIDTH, HEIGHT = 1440, 920
+BEFORE_SECONDS, AFTER_SECONDS = 110, 40
 
 
 def main(picture: Path) -> None:
@@ -36,7 +36,7 @@ def main(picture: Path) -> None:
             time.sleep(BEFORE_SECONDS / 2)
             cluster.run("backup", "save")
             time.sleep(BEFORE_SECONDS / 2)
-            cluster.kill(cluster.leader())
+            cluster.kill(max(set(cluster.rows()) - {cluster.leader()}))
             time.sleep(AFTER_SECONDS)
             photograph(chromium, server.new_link(), picture)
     finally:
