@@ -116,6 +116,8 @@ def slow_network(evidence: ClusterEvidence) -> Iterator[Finding]:
     latencies: dict[frozenset[str], float] = {}
     for name, metrics in metrics_of(evidence).items():
         for other, trips in metrics.round_trips:
+            if (other, False) in metrics.connected:
+                continue  # etcd goes on counting the last round trip to a member that is gone
             # Measured once in a few seconds, so there are fewer samples.
             found = trips.at_least(0.9) if trips.count >= 20 else 0.0
             if other in names and found >= SLOW_ROUND_TRIP:
