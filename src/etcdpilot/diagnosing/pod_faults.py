@@ -46,7 +46,8 @@ def with_pod_faults(
 ) -> list[Finding]:
     """The causes come first. Their consequences follow, and point to them. With a cluster file,
     the driver has explained the members that are down, but not that memory was short."""
-    faults = [(each, fault) for each in advisers_of(evidence) if (fault := each.fault())]
+    advisers = sorted(advisers_of(evidence), key=lambda each: each.hides_cause)
+    faults = [(each, fault) for each in advisers if (fault := each.fault())]
     if evidence.managed:
         return [*found, *(fault for _, fault in faults if fault.rule == "POD-005")]
     causes = {fault.where: fault for x, fault in faults if not x.works}
@@ -249,6 +250,10 @@ class PodAdviser:
         sentence = (crash and crash.sentence) or "its start reports an error"
         what = f"The pod {self.pod.name} runs, but does not work: {sentence}."
         return self.finding("POD-004", what, self.repair, f"Its log says: {line}")
+
+    @property
+    def hides_cause(self) -> bool:
+        return bool(self.pod.script_step) and not (self.crash or self.pod.is_stranger)
 
     def in_script(self) -> Finding | None:
         """Report Bitnami's start script, which hides the log of its trial runs of etcd."""

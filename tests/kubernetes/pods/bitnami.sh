@@ -27,11 +27,11 @@ found_cluster() {
     for _ in 1 2 3 4 5 6 7 8; do getent hosts "$ETCD_CLUSTER_DOMAIN" && return; sleep 1; done
     echo 'ERROR the domain does not have an IP per initial member' && exit 1
 }
-is_rejected() { # It waits for ever if etcd ends for another reason.
+is_rejected() { # It hides etcd's log, and waits for ever if etcd ends for another reason.
     signs='permanently removed|ID mismatch'
     etcd >/dev/shm/trial 2>&1 &
     trial=$!
-    tail -n +1 -F --pid $trial /dev/shm/trial &
+    echo 'INFO ==> trying etcd'
     until grep -qE "$signs|established TCP streaming" /dev/shm/trial; do sleep 1; done
     kill $trial
     wait

@@ -120,8 +120,8 @@ def test_only_the_user_chooses_between_the_only_copy_and_a_quorum(namespace: Nam
 
 
 @only_long
-def test_a_locked_and_a_damaged_database_are_set_aside(namespace: Namespace) -> None:
-    release = ChartRelease(namespace, 12)
+def test_a_locked_database_is_set_aside(namespace: Namespace) -> None:
+    release = ChartRelease(namespace, 10)
     release.install()
     database = namespace.volume_of("data-etcd-1") / DATABASE
     copy = Path(shutil.copy(database, database.with_name("copy")))
@@ -132,15 +132,23 @@ def test_a_locked_and_a_damaged_database_are_set_aside(namespace: Namespace) -> 
         release.crash(1)
         release.first_finding("another process")
         release.repair()
+    release.require_upgradable()
+    assert old_data(namespace, 1)
+
+
+@only_long
+def test_damage_is_found_although_the_script_hides_it(namespace: Namespace) -> None:
+    release = ChartRelease(namespace, 12)
+    release.install()
     database = namespace.volume_of("data-etcd-2") / DATABASE
     database.unlink()
     database.write_bytes(b"damaged " * 4096)
     os.chown(database, 1001, 1001)
     release.crash(2)
-    release.first_finding("The pod etcd-2")
+    release.first_finding("start script")
     release.repair()
     release.require_upgradable()
-    assert old_data(namespace, 1) and old_data(namespace, 2)
+    assert old_data(namespace, 2)
 
 
 def follow_values(release: ChartRelease, cause: str) -> None:

@@ -6,6 +6,7 @@ import pytest
 
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.observing.pods.pod_reports import with_log
+from tests.unit.doctor_evidence import SILENT, dead
 from tests.unit.pod_evidence import RUNNING, failing, in_pods, pod, reported, waiting
 from tests.unit.start_evidence import SERVES, fatal
 
@@ -18,11 +19,11 @@ DENIED = fatal("open /data/member: permission denied")
 LOCKED = '{"level":"info","msg":"db file is flocked by another process, or taking too long"}'
 
 
-async def logged(status, older, current):
+async def logged(status, older, current, number=2):
     async def logs(*_, previous, **__):
         return older if previous else current
 
-    return await with_log(SimpleNamespace(logs=logs), "apps", reported(pod(2, status)), True)
+    return await with_log(SimpleNamespace(logs=logs), "apps", reported(pod(number, status)), True)
 
 
 @pytest.mark.parametrize(
@@ -63,6 +64,12 @@ async def test_a_script_that_has_started_etcd_is_not_blamed():
     started = await logged(RUNNING, "", f'{INFO}\n{{"etcd-version":"3.5.21"}}')
     for evidence in (failing(started), in_pods(await logged(RUNNING, "", INFO))):
         assert "POD-004" not in [each.rule for each in diagnose(evidence)]
+
+
+async def test_a_known_cause_comes_before_a_running_script():
+    reports = (await logged(RUNNING, "", INFO), await logged(ENDED, "", DENIED, 3))
+    first, second, *_ = diagnose(in_pods(*reports, failed=(dead(2, SILENT), dead(3, SILENT))))
+    assert "permission" in first.what and "start script" in second.what
 
 
 async def test_a_cured_error_is_not_repeated():
