@@ -263,8 +263,7 @@ class PodAdviser:
         what = f"The pod {pod.name} runs, but its start script has not finished."
         if pod.starts_empty and self.has_run:
             what = f"The pod {pod.name} has lost its data: its start script has found none."
-        wait = "The script may still succeed. Give it two minutes."
-        remedy = Remedy(wait, self.manager.replacement(pod.member))
+        remedy = Remedy("Give the script two minutes.", self.manager.replacement(pod.member))
         return self.finding("POD-004", what, remedy, f"Its log says: {pod.script_step}")
 
     @property

@@ -121,7 +121,7 @@ class ChartRepair:
 def is_empty(data: DataReport) -> bool:
     if data.revision:
         return data.revision == 1 and not data.unapplied_keys
-    return not (data.logged or data.damage or data.unchecked)
+    return data.logged <= data.voters and not (data.damage or data.unchecked)  # founders only
 
 
 async def is_contained(client: CoreClient, data: DataReport) -> bool | None:
