@@ -341,7 +341,12 @@ IN_PODS: dict[str, Any] = {
     ],
 }
 
-SECRETS = {"server": "prod-server", "peer": "prod-peer", "operator": "prod-root"}
+SECRETS = {
+    "clients": ["orders-tls"],
+    "server": "prod-server",
+    "peer": "prod-peer",
+    "operator": "prod-root",
+}
 
 # No field needs any of these values. They could break out of quotes, of a line or of a directory,
 # or hide something from the reader.

@@ -12,6 +12,7 @@ from etcdpilot.clusterfile.load import load, load_file
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.releases import RECOMMENDED
 from etcdpilot.model.etcd.typed_releases import completed
+from etcdpilot.model.spec.backups import plain_schedule
 from etcdpilot.workflows.change.edited_file import replace_text
 from tests.saved_forms import TEXTS
 
@@ -57,7 +58,7 @@ def test_what_may_mean_something_else_is_no_duration(text):
     ("text", "plain"), [("Daily", "daily"), ("1h30m", "90m"), ("6 hours", "6h"), ("24h", "24h")]
 )
 def test_a_schedule_gets_the_spelling_that_timers_are_made_from(text, plain):
-    assert fields.schedule(text) == plain
+    assert plain_schedule(text) == plain
 
 
 @pytest.mark.parametrize(

@@ -64,5 +64,5 @@ def test_an_archive_that_was_never_published_is_not_asked_for(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.delenv(automatic.ARCHIVE, raising=False)
-    with pytest.raises(SpecError, match=r"s390x only from 3\.5 on"):
+    with pytest.raises(SpecError, match=r"s390x only from 3\.5\.0 on"):
         automatic.from_archive(Version(3, 4, 45), "s390x", Patience(left=0))

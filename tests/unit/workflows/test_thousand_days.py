@@ -179,7 +179,13 @@ class World:
 
     def context(self) -> Any:
         identity = Identity("prod", "", "", (), formed=True)
-        return SimpleNamespace(wanted=self.site.wanted, identity=identity, done=[], connection=None)
+        return SimpleNamespace(
+            wanted=self.site.wanted,
+            identity=identity,
+            done=[],
+            connection=None,
+            state=StateFolder(self.folder),
+        )
 
     @asynccontextmanager
     async def opened(self) -> AsyncIterator[Any]:
