@@ -20,7 +20,7 @@ from tests.local.stream.recorded_cluster import PATIENCE, Recording
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(900)]
 STORES = ("first", "second")
-NOTES = ("last-backup.json", "recording.json", "damaged-copies.json")
+NOTES = ("last-backup.json", "recording.json", "damaged-copies.json", "accepted-losses.json")
 SNAPSHOT, MOMENT = ("--backup", "latest"), ("--at", "latest")
 FILES = {
     "snapshot": ("dev/*.db*", -1, SNAPSHOT),
@@ -59,7 +59,8 @@ def cluster(original: Recording, tmp_path: Path) -> Iterator[Recording]:
     for store in STORES:
         shutil.rmtree(original.path / store, ignore_errors=True)
         shutil.copytree(tmp_path / store, original.path / store)
-    (original.state / NOTES[-1]).unlink(missing_ok=True)
+    for name in NOTES:
+        (original.state / name).unlink(missing_ok=True)
     for path, content in notes.items():
         path.write_bytes(content)
 
