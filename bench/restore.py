@@ -31,9 +31,10 @@ from bench.harness import (
     seconds,
     timed,
     until_it_succeeds,
+    wait_for,
 )
 from bench.local_cluster import etcdpilot_command
-from etcdpilot.hosts.processes import processes_of
+from etcdpilot.hosts.processes import is_running, processes_of
 from etcdpilot.model.state.observation import Process
 from etcdpilot.testing.local_cluster import LocalCluster
 from lab import Lab
@@ -101,10 +102,9 @@ def by_script(cluster: LocalCluster, snapshot: Path) -> float:
     started: list[subprocess.Popen[bytes]] = []
 
     def restore(folder: Path) -> None:
-        for name in running:
-            cluster._signal(name, signal.SIGTERM)
-        for name in running:
-            cluster._wait_gone(name)
+        for host in hosts.values():
+            host.kill(signal.SIGTERM)
+        wait_for(lambda: not any(is_running(each.pid) for each in running.values()), "etcd", 0.01)
         with ThreadPoolExecutor(3) as threads:
             list(threads.map(lambda name: restore_one(cluster, snapshot, folder / name), running))
         started.extend(start(process, folder / name) for name, process in running.items())
