@@ -65,6 +65,10 @@ class Driver(ABC):
     async def configure(self, files: Sequence[FileToWrite], *, with_data: bool = False) -> None:
         """Starts and stops nothing. `with_data`: also creates the place for its data."""
 
+    async def try_successor(self) -> None:
+        """Raise HostFailed if a new member could not start in the place of this working one."""
+        return
+
     async def before_voting(self, cluster_id: str, member_id: str) -> None:
         """A learner has answered with these IDs, and is about to be promoted."""
         return

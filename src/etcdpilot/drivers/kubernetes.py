@@ -16,7 +16,7 @@ from posixpath import basename
 from etcdpilot.drivers import pod_facts
 from etcdpilot.drivers.host_facts import is_read_again
 from etcdpilot.drivers.log_readers import ContainerLog, LogReader
-from etcdpilot.drivers.pod_admission import require_admission
+from etcdpilot.drivers.pod_admission import require_admission, require_next_claim
 from etcdpilot.drivers.pod_claims import Claim, claims_in
 from etcdpilot.drivers.pod_data import PodData
 from etcdpilot.drivers.pod_delays import delay_of
@@ -55,6 +55,7 @@ from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA, RestoreSource
 from etcdpilot.rendering import pods
+from etcdpilot.rendering.options import InitialCluster, member_options
 
 PAUSE_SECONDS = 0.2
 END_SECONDS = 120.0  # the grace period of 30 s, and the time until a node counts as silent
@@ -175,8 +176,7 @@ class KubernetesDriver(PodData):
         keys = {basename(x.path): x.data for x in files if found.is_secret(x.path)}
         texts = {basename(x.path): x.data.decode() for x in files if not found.is_secret(x.path)}
         if text := texts.get(pods.STATEFUL_SET_FILE):
-            await require_admission(self.api, replace(found, settings={"data": texts}))
-            await require_image(self.api, found, json.loads(text)["spec"]["template"])
+            await self._try_pod(found, text)
             found = await self.objects_to_change()
         if found.claim is not None and (text := texts.get(pods.CLAIM_FILE)):
             size = json.loads(text)["resources"]["requests"]["storage"]
@@ -191,6 +191,17 @@ class KubernetesDriver(PodData):
                 await self._note_owner(found, *found.marked_ids)
             else:
                 await self._write_settings(found)
+
+    async def try_successor(self) -> None:
+        options = member_options(self.wanted, self.member, InitialCluster("existing", "", ()))
+        stateful_set = pods.stateful_set(self.wanted, self.member, options)
+        await self._try_pod(await self.objects_to_change(), pods.as_text(stateful_set))
+        await require_next_claim(self.claims)
+
+    async def _try_pod(self, found: MemberObjects, stateful_set: str) -> None:
+        settings = {"data": {pods.STATEFUL_SET_FILE: stateful_set}}
+        await require_admission(self.api, replace(found, settings=settings))
+        await require_image(self.api, found, json.loads(stateful_set)["spec"]["template"])
 
     def _head(self, kind: KubeKind, name: str) -> KubeObject:
         return pods.head(self.wanted, kind.name, name, self.member.name)

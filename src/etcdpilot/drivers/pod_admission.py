@@ -1,17 +1,18 @@
-"""Asks Kubernetes in a dry run whether it would create the next pod of a member."""
+"""Asks Kubernetes in a dry run whether it would create the next pod or claim of a member."""
 
 from __future__ import annotations
 
 import re
 
 from etcdpilot.drivers import pod_facts
+from etcdpilot.drivers.pod_claims import Claims
 from etcdpilot.drivers.pod_objects import MemberObjects
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeConflict, KubeForbidden, KubeRejected
 from etcdpilot.kube.interface import KubeObject
 from etcdpilot.kube.objects import items, part
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.spec.pods import amount
+from etcdpilot.model.spec.pods import ClaimState, amount
 
 # Only the messages of the API server tell these apart from a refusal of the pod.
 CANNOT_TRY = re.compile(r'cannot create resource "pods"|does not support dry run')
@@ -36,13 +37,25 @@ async def require_admission(api: KubeApi, found: MemberObjects) -> None:
     except (KubeForbidden, KubeRejected) as error:
         if CANNOT_TRY.search(error.answer) or fits_without(pod, error.answer):
             return
-        raise HostFailed(
-            found.member.name,
-            f"Kubernetes would refuse the next pod of {found.member.name}. It keeps running as before.",
-            why=error.why,
-            remedy="Correct `hosts.kubernetes` in the cluster file, or the quota or policy of the namespace. "
-            "Then run the same command again.",
-        ) from None
+        raise not_admitted(found.member.name, "pod", error.why) from None
+
+
+async def require_next_claim(claims: Claims) -> None:
+    try:
+        await claims.create(ClaimState.CURRENT, dry_run=True)
+    except (KubeForbidden, KubeRejected) as error:
+        if not CANNOT_TRY.search(error.answer):
+            raise not_admitted(claims.member.name, "volume", error.why) from None
+
+
+def not_admitted(member: str, kind: str, why: str) -> HostFailed:
+    return HostFailed(
+        member,
+        f"Kubernetes would refuse the next {kind} of {member}. It keeps running as before.",
+        why=why,
+        remedy="Correct `hosts.kubernetes` in the cluster file, or the quota or policy of the namespace. "
+        "Then run the same command again.",
+    )
 
 
 def fits_without(pod: KubeObject, refusal: str) -> bool:

@@ -120,7 +120,7 @@ class Claims(InNamespace):
     async def current(self) -> Claim | None:
         return Claim.current_of(await self.all())
 
-    async def create(self, state: ClaimState, *, mark: str = "") -> Claim:
+    async def create(self, state: ClaimState, *, mark: str = "", dry_run: bool = False) -> Claim:
         """Never with the name of a deleted claim for which a pod still waits."""
         cluster, member = self.wanted.name, plain_name(self.member.name)
         running = await self.api.get(STATEFUL_SET, self.namespace, object_name(cluster, member))
@@ -136,7 +136,7 @@ class Claims(InNamespace):
                 ASKED_ANNOTATION: self._asked_for,
             }
         )
-        return Claim(await self.api.create(document))
+        return Claim(await self.api.create(document, dry_run=dry_run))
 
     @property
     def _asked_for(self) -> str:

@@ -5,7 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import partial
 
+from etcdpilot.drivers.registry import driver_of
 from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.member_refs import retired
 from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.cluster import FileText
@@ -108,6 +110,10 @@ async def write_agreed(context: LockedContext, file: EditedFile, plan: Plan) -> 
     if file.differs:
         await operations.check_before_edit(context, plan, file.wanted_before)
         await operations.prepare(context, plan)
+    removed = {each.step.member for each in plan.steps if isinstance(each.step, RemoveMember)}
+    for member in context.wanted.members:  # before the record, from which it would run later
+        if retired(member.name) in removed.difference(plan.start.unusable):
+            await driver_of(context.wanted, member.name, context.hosts).try_successor()
     keep_findings(context)  # first: some of them cannot be found again with the edited file
     replace_text(file.path, file.before, file.text)
     abandon_destruction(context, plan)

@@ -4,6 +4,8 @@ from etcdpilot.kube.errors import KubeForbidden
 from etcdpilot.model.spec.pods import amount
 from tests.simulation.world.kubernetes.objects import NAMESPACE, SERVER, name_of
 
+CLAIMS = "persistentvolumeclaims"
+
 
 def set_quota(objects, hard):
     """`hard`: such as {"limits.cpu": "4", "pods": "3"}. An empty one admits every pod."""
@@ -11,10 +13,20 @@ def set_quota(objects, hard):
     objects.apply({"kind": "ResourceQuota", "metadata": about, "spec": {"hard": hard}})
 
 
+def limits_of(objects):
+    quota = objects.get("ResourceQuota", "quota")
+    return quota["spec"]["hard"] if quota else {}
+
+
+def admit_claim(objects):
+    most = limits_of(objects).get(CLAIMS)
+    if most and len(list(objects.all("PersistentVolumeClaim"))) >= int(most):
+        raise forbidden(f"exceeded quota: quota, limited: {CLAIMS}={most}")
+
+
 def why_refused(objects, pod):
     """Empty if the pod is admitted."""
-    quota = objects.get("ResourceQuota", "quota")
-    hard = quota["spec"]["hard"] if quota else {}
+    hard = {name: most for name, most in limits_of(objects).items() if name != CLAIMS}
     prefix = f'pods "{name_of(pod)}" is forbidden'
     if missing := [name for name in hard if not usage(pod, name)]:
         return f"{prefix}: failed quota: quota: must specify {missing[0]} for: etcd"

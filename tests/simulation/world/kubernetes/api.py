@@ -6,7 +6,7 @@ from contextlib import closing, contextmanager
 from etcdpilot.kube.errors import KubeConflict, KubeRejected, KubeUnreachable
 from etcdpilot.kube.interface import ExecOutcome
 from tests.simulation.world.host import NotSimulated, restored_data
-from tests.simulation.world.kubernetes.admission import forbidden, why_refused
+from tests.simulation.world.kubernetes.admission import admit_claim, forbidden, why_refused
 from tests.simulation.world.kubernetes.objects import (
     NAMESPACE,
     SERVER,
@@ -86,6 +86,8 @@ class MemoryKube:
     async def create(self, document, *, dry_run=False):
         if document["kind"] == "Pod":
             self.admit(document)
+        elif document["kind"] == "PersistentVolumeClaim":
+            admit_claim(self.kubernetes.objects)
         return copied(document) if dry_run else self.write("create", document)
 
     async def replace(self, document):
