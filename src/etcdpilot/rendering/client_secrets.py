@@ -40,7 +40,7 @@ def apisix_values(access: ConsumerAccess, secret: str) -> tuple[str, ...]:
     lines.append(f"  user: {json.dumps(access.user)}")  # the chart's default is root
     if access.user:
         lines += [f"  existingSecret: {secret}", f"  secretPasswordKey: {PASSWORD}"]
-    lines.append("# With these values, the chart ignores `enable_admin_ui: false`.")
+    lines.append("# With an external etcd, `enable_admin_ui: false` needs `fullCustomConfig`.")
     lines += ["etcd:", "  enabled: false"]
     if not access.ca:
         return tuple(lines)

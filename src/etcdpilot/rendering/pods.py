@@ -10,6 +10,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
+from etcdpilot.model.etcd.processors import CONSENT, needs_consent
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
@@ -154,9 +155,12 @@ def readiness_path(version: Version) -> str:
 def etcd_container(wanted: ClusterSpec, version: Version | None) -> Document:
     """Without arguments and volumes."""
     pods = pods_of(wanted)
-    return {
+    image = pods.image_of(version)
+    processor = image.rpartition("-")[2]  # who selects the image for it has given their consent
+    consent = {"env": [{"name": CONSENT, "value": processor}]}
+    return (consent if version and needs_consent(version, processor) else {}) | {
         "name": CONTAINER,
-        "image": pods.image_of(version),
+        "image": image,
         "imagePullPolicy": pods.pull_policy,
         "command": [f"{BINARIES}/etcd"],
         "securityContext": CONTAINER_SECURITY,
@@ -175,7 +179,8 @@ def member_container(wanted: ClusterSpec, member: MemberSpec, options: Options) 
     settings = object_name(wanted.name, plain_name(member.name))
     ports = {"client": CLIENT_PORT, "peer": PEER_PORT, "metrics": METRICS_PORT}
     certificates = {"name": "tls", "mountPath": member.paths.tls, "readOnly": True}
-    return etcd_container(wanted, wanted.version) | {
+    container = etcd_container(wanted, wanted.version)
+    return container | {
         "args": [flag(name, value) for name, value in options.items() if name not in BOOTSTRAP],
         "env": [
             {
@@ -183,7 +188,8 @@ def member_container(wanted: ClusterSpec, member: MemberSpec, options: Options) 
                 "valueFrom": {"configMapKeyRef": {"name": settings, "key": name}},
             }
             for name in BOOTSTRAP
-        ],
+        ]
+        + container.get("env", []),
         "ports": [{"name": name, "containerPort": port} for name, port in ports.items()],
         "readinessProbe": {
             "httpGet": {"path": readiness_path(wanted.version), "port": "metrics"},

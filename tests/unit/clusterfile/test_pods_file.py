@@ -175,3 +175,22 @@ def test_a_quantity_that_is_surely_not_meant_gets_its_spelling(amounts, meant) -
 def test_a_resource_in_place_of_a_cluster_file_is_recognised() -> None:
     with pytest.raises(SpecError, match="-f etcdcluster/"):
         load("kind: EtcdCluster\nspec: {members: 3}\n")
+
+
+@pytest.mark.parametrize(
+    ("version", "processor", "image", "tag", "consent"),
+    [
+        ("3.4.45", "arm64", "", "v3.4.45-arm64", "arm64"),
+        ("3.4.45", "ppc64le", "", "v3.4.45-ppc64le", None),
+        ("3.4.45", "amd64", "", "v3.4.45", None),
+        ("3.5.30", "arm64", "", "v3.5.30", None),
+        ("3.4.45", "arm64", "image: own/etcd", "v3.4.45", None),
+        ("3.4.45", "arm64", "image: 'own/etcd:v{version}-arm64'", "v3.4.45-arm64", "arm64"),
+    ],
+)
+def test_the_image_fits_the_selected_processor(version, processor, image, tag, consent) -> None:
+    settings = f"node-selector: {{kubernetes.io/arch: {processor}}}, {image}"
+    (container,) = pod_of(load(file_with(settings, version=version)).spec)["containers"]
+    variables = {each["name"]: each.get("value") for each in container["env"]}
+    assert container["image"].endswith(f":{tag}")
+    assert variables.get("ETCD_UNSUPPORTED_ARCH") == consent

@@ -94,6 +94,10 @@ class PodsSpec:
 
     def image_of(self, version: Version | None) -> str:
         template = self.image if "{version}" in self.image else f"{self.image}:v{{version}}"
+        processor = dict(self.node_selector).get("kubernetes.io/arch", "amd64")
+        has_one_processor = self.image == OFFICIAL_IMAGE and version and version.line < (3, 5)
+        if has_one_processor and processor != "amd64":
+            template += f"-{processor}"
         return template.replace("{version}", str(version))
 
     def member_host(self, cluster: str, member: str) -> str:

@@ -31,7 +31,7 @@ FATAL = re.compile(
     r'^(?:panic|fatal error): |^\{"level":"(?:fatal|panic|dpanic)"|^\S+ \S+ C \| |^\S+\t(?:fatal|panic)\t'
     r'|^time="[^"]*" level=fatal |^flag provided but not defined|^flag needs an argument|^bad flag syntax'
     r'|^invalid (?:boolean )?value "|"msg":"failed to verify flags"|etcdmain: error verifying flags'
-    r"|^etcdpilot (?:does not let|keeps) "
+    r"|^etcdpilot (?:does not let|keeps) |^(?:exec |standard_init_linux).*exec format error"
     # These are logged as warnings, and etcd ends with the exit code 0.
     r"|the member has been permanently removed from the cluster|removed self from cluster|I've been removed"
 )
