@@ -30,6 +30,7 @@ OF_IDENTITY = (
     StartFault.MEMBER_LIST,
     StartFault.NOT_ADDED,
 )
+BLOCKED = "blocked-by-repair"  # in the catalogue
 HAS_VOLUME = (PodCondition.RUNNING, PodCondition.ENDED)
 DATA_DENIED = re.compile(r"(data directory|etcd/data|/member\b).*permission denied", re.IGNORECASE)
 FROM_HERE, NOT_A_MEMBER = "CLU-018", "CLU-023"
@@ -175,7 +176,7 @@ class PodAdviser:
             return self.pod.is_stranger
         if crash.fault is StartFault.LOCKED:
             return quorum_of(self.evidence).holds
-        return crash.fault.spoils_data or crash.fault in OF_IDENTITY
+        return crash.fault.spoils_data or crash.fault in OF_IDENTITY or crash.entry == BLOCKED
 
     @property
     def is_suspect(self) -> bool:

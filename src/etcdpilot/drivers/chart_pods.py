@@ -15,7 +15,7 @@ from etcdpilot.drivers.helper_pods import AGAIN, START_SECONDS, helper_failure, 
 from etcdpilot.drivers.pod_facts import condition, is_ending
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.interface import POD, STATEFUL_SET, KubeObject
-from etcdpilot.kube.objects import name_of, owner_of, part, selector_text
+from etcdpilot.kube.objects import name_of, owner_of, selector_text
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.pod_manager import UNDER_REPAIR, Kubectl
@@ -57,6 +57,11 @@ class ChartPods:
     async def delete(self, pod: str) -> None:
         await self.api.delete(POD, self.kubectl.namespace, pod)
 
+    async def renew(self, pod: str) -> None:
+        """Delete it, and wait until its stop hook and its processes have ended."""
+        await self.delete(pod)
+        await self.wait_until("stopped", lambda x: pod not in map(name_of, filter(is_ending, x)))
+
     async def pods(self) -> list[KubeObject]:
         labels = selector_text(self.stateful_set["spec"]["selector"])
         pods = await self.api.list(POD, self.kubectl.namespace, labels=labels)
@@ -67,9 +72,12 @@ class ChartPods:
             if holds(await self.pods()):
                 return
             await asyncio.sleep(1)
+        raise self.failure(state)
+
+    def failure(self, state: str) -> HostFailed:
         name = name_of(self.stateful_set)
         remedy = Remedy("See why:", self.kubectl.command.plus("get pods -o wide"), AGAIN)
-        raise HostFailed(name, f"The pods of {name} have not {state}.", remedy=remedy)
+        return HostFailed(name, f"The pods of {name} have not {state}.", remedy=remedy)
 
     async def run_script(
         self,
@@ -107,11 +115,6 @@ class ChartPods:
         for pod in await self.api.list(POD, self.kubectl.namespace, labels=labels):
             await self.delete(name_of(pod))
         self.helpers.clear()
-
-
-def running_names(pods: Sequence[KubeObject]) -> set[str]:
-    staying = (each for each in pods if not is_ending(each))
-    return {name_of(x) for x in staying if part(x, "status").get("phase") == "Running"}
 
 
 def ready_names(pods: Sequence[KubeObject]) -> set[str]:

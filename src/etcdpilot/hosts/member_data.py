@@ -94,15 +94,20 @@ for each in *.wal; do [ ! -e "$each" ] || mv -fT -- "$each" "$wal/$each"; done
 touch -- "$data/member" && sync -f -- . "$wal"
 rmdir -- "$blocker" && sync -f -- "$wal"
 """
-# $1 the place for the old data, $2 the new member ID.
-BEGIN_ANEW = r"""
-enter
-mkdir -p member/snap member/wal
-truncate -s 64000000 log && mv log member/wal/0000000000000000-0000000000000000.wal && sync -f .
+# $1 the place for the old data.
+SET_ASIDE = r"""
+(umask 022 && mkdir -p -- "$data") && rm -rf -- "$new" && mkdir -- "$new"
+enter && mkdir -p member/snap "member/wal/${blocker##*/}"
+tell_chart 0
 [ ! -e "$data/member" ] || mv -T -- "$data/member" "$1"
-tell_chart "$2"
 mv -T -- member "$data/member"
-sync -f . && rmdir -- "$new"
+"""
+# $1 the new member ID.
+BEGIN_ANEW = r"""
+[ -d "$blocker" ] || exit 0
+enter && truncate -s 64000000 log
+mv -- log "$wal/0000000000000000-0000000000000000.wal"
+tell_chart "$1" && sync -f . && rmdir -- "$blocker" "$new" && echo begun
 """
 
 
@@ -129,10 +134,10 @@ class MemberData:
     def aside(self, stamp: str) -> str:
         return f"{self.bitnami_volume or self.place.data}/member.{stamp}"
 
-    async def begin_anew(self, stamp: str, member_id: int, wal: bytes) -> None:
-        await self.run("cleaning", CLEAR)
+    async def begin_anew(self, member_id: int, wal: bytes) -> bool:
+        """End the block of SET_ASIDE. Return False if a start script has deleted it."""
         await self.send("log", BytesIO(wal))
-        await self.run("replacing the data in", BEGIN_ANEW, self.aside(stamp), f"{member_id:x}")
+        return bool(await self.run("replacing the data in", BEGIN_ANEW, f"{member_id:x}"))
 
     def start_question(self) -> StartQuestion:
         return self.place

@@ -37,6 +37,14 @@ is_rejected() { # It hides etcd's log, and waits for ever if etcd ends for anoth
     wait
     grep -qE "$signs" /dev/shm/trial
 }
+start_as_founder() { # The script of 2022 ignores the answer of `member add`, and so waits for ever.
+    echo 'INFO ==> waiting for the member ID'
+    etcd >/dev/null 2>&1 &
+    until [ -s "$data/member_id" ]; do
+        ask_others member list | grep -F " $ETCD_NAME," | cut -d , -f 1 >"$data/member_id"
+        sleep 1
+    done
+}
 
 start_before_11() {
     if [ -z "$(ls -A "$data")" ]; then
@@ -46,6 +54,7 @@ start_before_11() {
     elif grep -qs removed $farewell || [ ! -d "$data/member/snap" -a ! -f "$data/member_id" ]; then
         rm -rf "$data"/* $farewell
         join
+        [ "$ETCD_INITIAL_CLUSTER_STATE" != new ] || start_as_founder
     else
         rm -f $farewell
         [ ! -f "$data/member_id" ] || ask_others member update "$(own_id)" --peer-urls "$url"

@@ -25,8 +25,8 @@ from etcdpilot.__main__ import run
 owner, _, name = sys.argv.pop(1).rpartition(".")
 owner = pkgutil.resolve_name(f"etcdpilot.{owner}")
 method = getattr(owner, name)
-async def die(*arguments):
-    await method(*arguments)
+async def die(*arguments, **options):
+    await method(*arguments, **options)
     os.kill(os.getpid(), 9)
 setattr(owner, name, die)
 run()
@@ -72,13 +72,27 @@ def test_a_lost_volume_is_filled_while_the_other_pods_keep_running(namespace: Na
 
 
 @only_long
+def test_a_pod_that_hangs_in_its_script_joins_despite_its_stop_hook(namespace: Namespace) -> None:
+    release = ChartRelease(namespace, 10)
+    release.install()
+    namespace.kubectl("rollout", "status", "statefulset/etcd")
+    namespace.kubectl("delete", "pod", "etcd-1")
+    eventually(lambda: "unstarted" in release.etcdctl(0, "member", "list"))
+    release.first_finding("The pod etcd-1")
+    release.repair()
+    release.require_key()
+    assert "learners=" not in namespace.kubectl("logs", "etcd-0")
+
+
+@only_long
 def test_a_removed_member_joins_although_the_repair_is_killed(namespace: Namespace) -> None:
     release = ChartRelease(namespace, 10)
     release.install()
     charts.enable_auth(namespace, "etcd-0")
     remove_member(release, 2)
     release.first_finding("The pod etcd-2")
-    kill_repair(release, "etcd.cluster:Cluster.add_learner")
+    kill_repair(release, "drivers.chart_pods:ChartPods.renew")
+    kill_repair(release, "etcd.cluster:Cluster.add")
     kill_repair(release, "hosts.member_data:MemberData.begin_anew")
     assert "Repaired" in release.repair().stdout
     release.require_upgradable()
@@ -201,5 +215,8 @@ def test_a_plain_stateful_set_is_repaired_unless_it_has_an_owner(namespace: Name
     namespace.kubectl(*patch, f"metadata: {{ownerReferences: [{owner}]}}")
     assert "operator" in release.repair(code=1).stderr
     namespace.kubectl(*patch, "metadata: {ownerReferences: null}")
-    release.repair("--tools-image", charts.image_with_tools(namespace))
+    tools = ("--tools-image", charts.image_with_tools(namespace))
+    kill_repair(release, "drivers.chart_pods:ChartPods.renew", *tools)
+    release.first_finding("unfinished repair")
+    release.repair(*tools)
     release.require_key()

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
 from etcdpilot.diagnosing.pod_faults import needs_volumes
 from etcdpilot.model.errors import Refused
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.observing.pods.pod_groups import PodGroup
 from etcdpilot.observing.pods.pod_volumes import obstacle_to_repair
+from etcdpilot.observing.starts.log_endings import log_report
 from etcdpilot.workflows.context.over_pods import installed_member
 from etcdpilot.workflows.repair.pods import ChartRepair
 from tests.unit.observing.sample_pods import settings
@@ -44,6 +47,13 @@ def test_volumes_are_read_only_if_they_may_be_the_cause():
     owned = failing(CRASHED, shown_manager=InPods(obstacle="an operator owns them"))
     for evidence in (in_pods(), failing(KILLED), failing(NO_IMAGE), owned):
         assert not needs_volumes(evidence, is_split=False)
+
+
+def test_a_volume_that_a_killed_repair_has_blocked_is_read():
+    error = "read /data/member/wal/ffffffffffffffff-0000000000000000.wal: is a directory"
+    log = log_report([f'{{"level":"fatal","msg":"discovery failed","error":"{error}"}}'])
+    assert "unfinished repair" in log.crash.sentence
+    assert needs_volumes(failing(replace(CRASHED, log=Known(log))), is_split=False)
 
 
 @pytest.mark.parametrize(

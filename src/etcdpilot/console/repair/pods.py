@@ -110,11 +110,9 @@ class ChartDialog:
             needs,
         )
         await repair.chart.mark(REJOINING)
-        for name in unusable:  # etcd adds no member while another is down
-            await patiently(partial(repair.remove, client, name))
-        for name, data in unusable.items():
+        for done, (name, data) in enumerate(unusable.items()):
             say(clean(f"… letting {name} join"))
-            aside = await repair.rejoin(client, name)
+            aside = await repair.rejoin(client, [*unusable][done:], len(working) + done)
             report.changes.append(f"let {name} join anew")
             report.kept += [(name, aside)] if data.has_wal or data.damage else []
 

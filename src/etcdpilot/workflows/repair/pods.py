@@ -1,6 +1,6 @@
 """Repairs the members of somebody else's StatefulSet on their volumes.
 
-With a quorum, a member joins anew as a learner. It gets an empty WAL with its new identity, so etcd
+With a quorum, a member joins anew. It gets an empty WAL with its new identity, so etcd
 ignores `initial-cluster-state`, and the chart's script sees an ordinary restart.
 """
 
@@ -14,10 +14,10 @@ from functools import partial
 from typing import TypeVar
 
 from etcdpilot.diagnosing.pod_faults import PodAdviser
-from etcdpilot.drivers.chart_pods import ChartPods, ready_names, running_names
+from etcdpilot.drivers.chart_pods import ChartPods, ready_names
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import NotFound, NotYet, Unavailable, UnknownOutcome
-from etcdpilot.hosts.member_data import MemberData, new_stamp
+from etcdpilot.hosts.member_data import SET_ASIDE, MemberData, new_stamp
 from etcdpilot.kube.objects import part
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.salvage.new_member import empty_wal
@@ -28,6 +28,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.model.spec.pod_manager import helm_values
 from etcdpilot.observing.keys.separate_histories import has_writes
+from etcdpilot.observing.pods.old_charts import has_upgrade_hook
 from etcdpilot.observing.pods.pod_volumes import helper_spec, mount_point
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.workflows.change.failed_starts import question_about
@@ -36,6 +37,8 @@ from etcdpilot.workflows.repair.rebuild import Rebuild
 
 T = TypeVar("T")
 ATTEMPTS = 300  # one each second
+JOINS = 3
+TRANSIENT = (NotYet, NotFound, Unavailable, UnknownOutcome)
 
 
 class ChartRepair:
@@ -52,6 +55,7 @@ class ChartRepair:
             volume = mount_point(pod) if pod.is_bitnami else ""
             self.members[member.name] = MemberData(run, place, volume)
         self.rebuild = Rebuild(self.members, self.chart, trusts_options=True)
+        self.is_since_11 = has_upgrade_hook(found.group.stateful_set, found.pods[0])
 
     async def unusable_data(self, suspects: list[PodAdviser]) -> dict[str, DataReport]:
         """Read their volumes, and describe the data with which a member cannot start."""
@@ -88,29 +92,58 @@ class ChartRepair:
         urls = self.members[name].place.peer_urls
         return next((x for x in (await client.cluster.list()).members if x.is_at(urls)), None)
 
-    async def remove(self, client: CoreClient, name: str) -> None:
-        if entry := await self.entry_of(client, name):
-            await client.cluster.remove(entry.id)
+    async def remove(self, client: CoreClient, names: list[str]) -> None:
+        for name in names:
+            if entry := await self.entry_of(client, name):
+                await client.cluster.remove(entry.id)
 
-    async def rejoin(self, client: CoreClient, name: str) -> str:
-        """Return where the old data is. The chart's script may add the member at any time."""
-        member = self.members[name]
+    async def add(self, client: CoreClient, broken: list[str], working: int) -> MemberAdded:
+        """Before chart 11, Bitnami's script runs `member update`, after which etcd before 3.5.31
+        lists a learner as a voter for ever. So add a voter there, unless the quorum needs it."""
+        await self.remove(client, broken)  # etcd adds no member while another is down
+        size = len((await client.cluster.list()).members) + 1
+        votes = self.found.pods[0].is_bitnami and not self.is_since_11 and working > size // 2
+        return await client.cluster.add(self.members[broken[0]].place.peer_urls, learner=not votes)
 
-        async def add() -> MemberAdded:
-            await self.remove(client, name)
-            return await client.cluster.add_learner(member.place.peer_urls)
+    async def rejoin(self, client: CoreClient, broken: list[str], working: int) -> str:
+        """Let the first of `broken` join, and return where its old data is.
 
-        added, stamp = await patiently(add), new_stamp()
-        wal = empty_wal(added.member.id, added.header.cluster_id)
-        await member.begin_anew(stamp, added.member.id, wal)
-        await self.chart.remove_helpers()
-        pod = member.place.host
-        await self.chart.delete(pod)
-        # A learner fails `etcdctl endpoint health` and /readyz, so it is ready only as a voter.
-        await self.chart.wait_until("started", lambda pods: pod in running_names(pods))
-        await patiently(partial(self.promote, client, name))
-        await self.chart.wait_until("started", lambda pods: pod in ready_names(pods))
-        return member.aside(stamp)
+        A stop hook removes the member, so the pod ends before that is added. The next pod crashes
+        until it has its WAL. Since chart 11 it would hang, but has no hook, so it ends last.
+        """
+        member, stamp = self.members[broken[0]], new_stamp()
+        for attempt in range(JOINS):  # a start script may empty the volume, or replace the member
+            await patiently(partial(self.remove, client, broken))
+            await member.run("blocking", SET_ASIDE, member.aside(new_stamp() if attempt else stamp))
+            if not self.is_since_11:
+                await self.chart.renew(member.place.host)
+            added = await patiently(partial(self.add, client, broken, working))
+            wal = empty_wal(added.member.id, added.header.cluster_id)
+            if not await member.begin_anew(added.member.id, wal):
+                continue
+            await self.chart.remove_helpers()
+            if self.is_since_11:
+                await self.chart.renew(member.place.host)
+            if await self.see_through(client, broken[0], added.member):
+                return member.aside(stamp)
+        await patiently(partial(self.remove, client, broken))
+        raise self.chart.failure("joined: their scripts keep changing the member")
+
+    async def see_through(self, client: CoreClient, name: str, added: MemberEntry) -> bool:
+        """Wait until it votes and is ready. Return False if a script has changed its entry."""
+        is_learner, pod = added.is_learner, self.members[name].place.host
+        for _ in range(2 * ATTEMPTS):
+            with suppress(*TRANSIENT):
+                entry = await self.entry_of(client, name)
+                if not entry or entry.id != added.id or (is_learner and not entry.is_learner):
+                    return False
+                if entry.name and is_learner:  # a learner fails the readiness probe
+                    await client.cluster.promote(entry.id)
+                    is_learner = False
+                elif entry.name and pod in ready_names(await self.chart.pods()):
+                    return True
+            await asyncio.sleep(1)
+        raise self.chart.failure("started")
 
     async def promote(self, client: CoreClient, name: str) -> None:
         entry = await self.entry_of(client, name)
@@ -133,7 +166,7 @@ async def is_contained(client: CoreClient, data: DataReport) -> bool | None:
 
 async def patiently(change: Callable[[], Awaitable[T]]) -> T:
     for _ in range(ATTEMPTS):
-        with suppress(NotYet, NotFound, Unavailable, UnknownOutcome):
+        with suppress(*TRANSIENT):
             return await change()
         await asyncio.sleep(1)
     return await change()

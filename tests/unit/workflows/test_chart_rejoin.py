@@ -1,0 +1,120 @@
+"""A member joins anew, whenever the scripts of its chart act. Only the volume is real."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+import subprocess
+from dataclasses import replace
+from itertools import count
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import pytest
+
+from etcdpilot.hosts.member_data import MemberData
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.etcd.answers import MemberEntry
+from etcdpilot.model.reports.starts import LogSource, StartQuestion
+from etcdpilot.workflows.repair.pods import ChartRepair
+
+URLS = ("http://m:2380",)
+READY = {"metadata": {"name": "m"}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}
+
+
+class Release:
+    """Is both the member list and the pods. The script adds itself after the step `moment`."""
+
+    def __init__(self, volume, chart, working=2, moment=None):
+        self.volume, self.data, self.chart, self.moment = volume, volume / "data", chart, moment
+        self.others = [MemberEntry(x, "other", (), (), False) for x in range(working)]
+        self.ids, self.steps, self.added = count(10), count(), []
+        self.entry = self.new_entry()
+        (self.data / "member").mkdir(parents=True)
+        (self.data / "member/old").touch()
+
+    def new_entry(self, learner=False):
+        return MemberEntry(next(self.ids), "", URLS, (), learner)
+
+    def step(self):
+        if next(self.steps) == self.moment:
+            shutil.rmtree(self.data)
+            self.entry = self.new_entry()
+
+    def start(self):
+        logs = [*self.data.glob("member/wal/*")]
+        if not (self.entry and logs and all(each.is_file() for each in logs)):
+            return
+        if int((self.data / "member_id").read_text(), 16) == self.entry.id:
+            is_learner = self.entry.is_learner and self.chart >= 11  # `member update`
+            self.entry = replace(self.entry, name="m", is_learner=is_learner)
+
+    async def list(self):
+        self.start()
+        return SimpleNamespace(members=[*self.others, *filter(None, [self.entry])])
+
+    async def add(self, _urls, learner):
+        self.entry = self.new_entry(learner)
+        self.added.append(self.entry)
+        self.step()
+        return SimpleNamespace(member=self.added[-1], header=SimpleNamespace(cluster_id=1))
+
+    async def remove(self, _id):
+        self.entry = None
+
+    async def promote(self, _id):
+        self.entry = replace(self.entry, is_learner=False)
+
+    async def renew(self, _pod):
+        if self.chart < 11:  # the stop hook
+            self.entry = None
+        self.step()
+
+    async def remove_helpers(self):
+        self.step()
+
+    async def pods(self):
+        return [READY]
+
+    def failure(self, state):
+        return HostFailed("m", state)
+
+    async def run(self, _doing, script, *words, stdin, seconds):
+        command = ["sh", "-c", f"sync() {{ :; }}\n{script}", "sh", *words]
+        said = await asyncio.to_thread(subprocess.check_output, command, input=stdin)
+        self.step()
+        return said
+
+    async def rejoin(self):
+        options = {"initial-advertise-peer-urls": URLS[0]}
+        place = StartQuestion("m", options, str(self.data), LogSource(), "m")
+        repair = object.__new__(ChartRepair)
+        repair.found = SimpleNamespace(pods=[SimpleNamespace(is_bitnami=True)])
+        repair.members = {"m": MemberData(self.run, place, str(self.volume))}
+        repair.chart, repair.is_since_11 = self, self.chart >= 11
+        return await repair.rejoin(SimpleNamespace(cluster=self), ["m"], len(self.others))
+
+
+@pytest.fixture(autouse=True)
+def no_pauses(monkeypatch):
+    clock = SimpleNamespace(sleep=AsyncMock())
+    monkeypatch.setattr("etcdpilot.workflows.repair.pods.asyncio", clock)
+
+
+@pytest.mark.parametrize("moment", [None, *range(7)])
+@pytest.mark.parametrize("chart", [10, 12])
+async def test_it_joins_whenever_the_script_empties_the_volume(tmp_path, chart, moment):
+    release = Release(tmp_path, chart, moment=moment)
+    aside = await release.rejoin()
+    assert release.entry == MemberEntry(release.added[-1].id, "m", URLS, (), False)
+    assert len(release.added) == (1 if moment is None else 2)
+    assert release.added[-1].is_learner == (chart >= 11)
+    assert (tmp_path / aside / "old").exists()
+
+
+async def test_a_single_voter_gets_neither_a_second_nor_a_learner_that_seems_to_vote(tmp_path):
+    release = Release(tmp_path, 10, working=1)
+    with pytest.raises(HostFailed):
+        await release.rejoin()
+    assert {each.is_learner for each in release.added} == {True}
+    assert release.entry is None
