@@ -73,7 +73,7 @@ def is_task_for_person(user, result):
 
 
 def lacks_input(user, error):
-    """Tell whether it asks for a signer, a CA key or a release that etcdpilot cannot have."""
+    """Tell whether it asks for a signer, CA key, release or certificate that is missing."""
     facts = facts_of(error)
     if facts.get("setting") == "tls.signer":
         document = user.site.read()
@@ -86,6 +86,9 @@ def lacks_input(user, error):
             machines = (user.world.machines[each["host"]] for each in user.members)
             is_gone = any(release not in each.releases.values() for each in machines)
             return is_gone and not user.site.read()["etcd"]["version"].startswith(release)
+        case ["pki", "request", *rest] if user.site.variant.tls == "requested":
+            bare = (x for x in user.members if not user.world.machines[x["host"]].unit("etcd"))
+            return any(f"{each['name']}={each['host']}" in rest for each in bare)
     return False
 
 

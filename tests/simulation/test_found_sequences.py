@@ -1,5 +1,7 @@
 """The shortest forms of random sequences that once ended in a dead end."""
 
+import shutil
+
 import pytest
 
 from tests.extent import only_long
@@ -292,3 +294,24 @@ def test_no_node_is_called_lost_if_a_change_keeps_the_pod_from_it(begin):
     user.site.write(document)
     assert "no node can take its pod" in user.type("apply").text
     assert "gone for good" not in user.type("doctor").text
+
+
+@only_long
+def test_a_lost_password_is_recovered_beside_a_damaged_member(begin):
+    user = begin(tls="off", auth=True, release=NEW)
+    fault(user, "damage", 1)
+    fault(user, "forget", 0)
+    assert "--allow-interruption" in user.type("recover password").text
+    settle(user)
+    assert why_unhealthy(user) == ""
+
+
+@only_long
+def test_a_start_that_needs_a_lost_ca_names_it(begin):
+    user = begin()
+    user.type("down")
+    user.world.pass_time(400 * DAY)
+    shutil.rmtree(user.site.state / "authorities")
+    assert "The CA " in user.type("up").error["what"]
+    settle(user)
+    assert why_unhealthy(user) == ""

@@ -55,6 +55,15 @@ ON_HOSTS = {
     "a pod is evicted during a recovery": 301528,
     "only a learner answers": 302415,
     "a lost password before a change to TLS": 302716,
+    "a start without the key of an adopted CA": 303796,
+    "an empty store on a fresh machine": 303839,
+    "maintenance of a destroyed cluster": 303885,
+    "an adopted member joins at another address": 304088,
+    "an adopted member is moved and then replaced": 304142,
+    "a member is added while it leaves": 304208,
+    "no backup while the store is not mounted": 304512,
+    "a lost host beside an unconfirmed removal": 304898,
+    "new members wait for their certificates": 304950,
 }
 IN_PODS = {
     "a pod without its node": 110024,
@@ -68,6 +77,7 @@ IN_PODS = {
     "a changed member is scaled down": 301965,
     "damaged data on a lost node": 302785,
     "a new option for a pod without its node": 302794,
+    "a look after a killed recovery": 304269,
 }
 
 

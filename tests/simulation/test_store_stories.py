@@ -89,7 +89,8 @@ def test_an_accepted_loss_of_unknown_ownership_leaves_no_mark_in_the_store(life)
     assert not list(life.hosts.home.rglob("*.lost"))
 
 
-def test_a_site_that_returns_with_a_state_from_before_a_restore_owns_the_later_backups(life):
+@pytest.mark.parametrize("is_named", [False, True])
+def test_a_site_that_returns_with_a_state_from_before_a_restore_owns_later_backups(life, is_named):
     events.restore(life)
     events.save(life)
     *earlier, newest = life.stores.backups(life.site.cluster, *STORES)
@@ -100,7 +101,7 @@ def test_a_site_that_returns_with_a_state_from_before_a_restore_owns_the_later_b
                 life.stores.damage(file, b"")
     life.hosts.wipe(life.site)
     losses.forget_state(life)
-    lineage = life.site.cluster.lineage
-    life.must(f"restore latest --lineage {lineage} --trust-state-copy --yes-i-mean prod")
+    lineage = f"--lineage {life.site.cluster.lineage}" if is_named else ""
+    life.must(f"restore latest {lineage} --trust-state-copy --yes-i-mean prod")
     verified = life.run("backup verify -o json").document
     assert {each.name for each in (*earlier, newest)} <= {each["name"] for each in verified}

@@ -26,6 +26,7 @@ from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.files.user_files import UnreadableFile, read_bytes
 from etcdpilot.model.errors import SpecError, StalePlanError
 from etcdpilot.model.inputs import PEM_FILE
+from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec, KeyKind
 from etcdpilot.model.spec.cluster import ClusterSpec, Profile
 from etcdpilot.model.spec.files import (
@@ -133,7 +134,7 @@ def operator_spec(wanted: ClusterSpec) -> CertificateSpec:
 
 
 def issuer_of(name: str, wanted: ClusterSpec, state: StateFolder) -> Issue:
-    """KeyError if the authority is missing, SpecError if it is damaged or nothing signs for it."""
+    """Raises SpecError if the CA is missing or damaged, or if nothing signs for it."""
     from etcdpilot.pki.authority import issue
 
     authority, pair = load(name, state), state.authority(name)
@@ -142,13 +143,12 @@ def issuer_of(name: str, wanted: ClusterSpec, state: StateFolder) -> Issue:
 
 
 def load(name: str, state: StateFolder) -> Authority | None:
-    """The authority with its key; None if an outside signer has that. KeyError if it is missing,
-    SpecError if it is damaged."""
+    """Return the CA with its key, or None if an outside signer has that. May raise SpecError."""
     from etcdpilot.pki.authority import load_authority
 
     pair = state.authority(name)
     if pair is None:
-        raise KeyError(name)
+        raise SpecError(f"The CA {name} is not in {state.places.whole}.", remedy=USE_REPAIR)
     if pair.key == KEY_IS_OUTSIDE:
         return None
     passphrase = opened(pair)

@@ -158,16 +158,15 @@ def signer(wanted: ClusterSpec, state: StateFolder) -> Issue:
             f"The certificates of {wanted.name} are not issued by etcdpilot.",
             remedy="Request a client certificate from the CA that signs them.",
         )
-    try:
-        return issuer_of(client_authority(wanted), wanted, state)
-    except KeyError:
+    if state.authority(client_authority(wanted)) is None:
         raise SpecError(
             f"No CA of {wanted.name} was found.",
             why=f"Its key is not in {state.places.whole}.",
             remedy="Create the cluster first ("
             + Command("apply")
             + "), or pass its state directory with --state DIR.",
-        ) from None
+        )
+    return issuer_of(client_authority(wanted), wanted, state)
 
 
 def kept_authorities(options: ClientOptions, state: StateFolder, *, renews: bool) -> bytes:

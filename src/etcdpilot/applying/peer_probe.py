@@ -166,10 +166,9 @@ def identity(name: str, folder: Path, context: StepContext) -> ClientPair | None
     if not wanted.encrypted or name not in wanted.names:
         return None
     spec = replace(peer_certificate(wanted, wanted.member(name)), lifetime=PROBE_LIFETIME)
-    try:
-        made = issuer_of(spec.authority, wanted, context.state)(spec, context.clock.now())
-    except KeyError:
+    if context.state.authority(spec.authority) is None:
         return None
+    made = issuer_of(spec.authority, wanted, context.state)(spec, context.clock.now())
     return written_pair(made, folder, name)
 
 

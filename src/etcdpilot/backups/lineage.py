@@ -150,7 +150,7 @@ class Attribution:
                 "The store has newer backups, from a restore that this state does not know. Nothing was changed.",
                 why="The state may be an outdated copy.",
                 remedy=Remedy(
-                    f"Add --lineage {name} to use the newest, or name a backup:",
+                    f"Add --lineage {name} to use the newest, or name an older backup:",
                     Command("backup list"),
                 ),
             )

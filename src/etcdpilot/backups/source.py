@@ -10,6 +10,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.state.membership import LAGGING
 from etcdpilot.observing.members.member_status import denial, note_cluster, require_login
 
@@ -37,7 +38,7 @@ async def choose_source(connection: ClusterConnection) -> str:
             why=whys,
             remedy=Remedy("To see why members that run do not answer:", Command("status"))
             if await connection.listening()
-            else Remedy("Start the members:", Command("up")),
+            else USE_REPAIR,
         )
     if len({status.cluster_id for status in candidates.values()}) > 1:
         raise Refused(

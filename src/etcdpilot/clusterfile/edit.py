@@ -159,22 +159,21 @@ def set_member(
 
 
 def set_host(text: str, name: str, host: str, place: FilePlace = HERE) -> str:
-    """The file with another machine for one member. URLs that name the old one, as `adopt` writes
-    them, name the new one."""
-    entry = _entry(text, name, place)
-    old = value_of(entry, "host")
+    """Return the file with another machine for one member."""
+    old = value_of(_entry(text, name, place), "host")
     text = set_member(text, name, "host", host, place)
-    for key, urls in entry.value:
-        if (
-            old is None
-            or not key.value.endswith("-urls")
-            or not isinstance(urls, yaml.SequenceNode)
-        ):
+    return text if old is None else _move_urls(text, name, old.value, host, place)
+
+
+def _move_urls(text: str, name: str, old: str, host: str, place: FilePlace) -> str:
+    """Put the new address into a member's URLs that name the old one, as `adopt` writes them."""
+    for key, urls in _entry(text, name, place).value:
+        if not key.value.endswith("-urls") or not isinstance(urls, yaml.SequenceNode):
             continue
         new = listen_address(host, False) if key.value.startswith("listen-") else host
         before = [MemberUrl.parse(each.value) for each in urls.value]
-        after = [replace(url, host=new) if url.host == old.value else url for url in before]
-        if after != before and old.value != host:
+        after = [replace(url, host=new) if url.host == old else url for url in before]
+        if after != before and old != host:
             everywhere = {url.port for url in after if url.host == "0.0.0.0"}
             moved = tuple(
                 str(url) for url in after if url.host == "0.0.0.0" or url.port not in everywhere
@@ -187,11 +186,12 @@ def move_member(text: str, name: str, host: str, place: FilePlace = HERE) -> str
     """The file with another address for one member. If etcd's address is not the one to log in to,
     only etcd's changes."""
     entry = _entry(text, name, place)
-    if value_of(entry, "address") is None:
-        return set_member(text, name, "host", host, place)
+    if (old := value_of(entry, "address")) is None:
+        return set_host(text, name, host, place)
     login = value_of(entry, "host")
     address = None if login is not None and login.value == host else host
-    return set_member(text, name, "address", address, place)
+    text = set_member(text, name, "address", address, place)
+    return _move_urls(text, name, old.value, host, place)
 
 
 def set_version(text: str, version: str, place: FilePlace = HERE) -> str:

@@ -59,7 +59,7 @@ def keep_fetched(state: LockedState, fetched: Path) -> Path:
     return kept.absolute()
 
 
-def delete_copies(state: LockedState) -> None:
+def delete_copies(state: StateFolder) -> None:
     """After a restore: the snapshot that was fetched for it, and the copies of survivors' data. The
     hosts keep the original data under a new name."""
     (state.root / FETCHED).unlink(missing_ok=True)

@@ -50,17 +50,18 @@ def unreachable(error: EtcdpilotError) -> StateProblem:
 
 
 def empty(url: str, *, has_copy: bool) -> StateProblem:
+    here = Remedy("fill it from this machine:", Command("state share"))
+    elsewhere = Remedy(
+        f"run {mention('state share')} on the machine that made the last change.",
+        f"Otherwise, {mention('state take-over')} reads it from a backup.",
+    )
     return StateProblem(
         StateFault.EMPTY,
         f"There is no state in {url}.",
         why="The cluster file has `state.signed-by`, so a state was shared before.",
         remedy=Remedy(
-            "Check `state.store` in the cluster file.",
-            "If the store is new or was emptied, fill it from this machine:"
-            if has_copy
-            else "If the store is new or was emptied, run this on the machine that made the last change:",
-            Command("state share"),
-            "" if has_copy else f"Otherwise, {mention('state take-over')} reads it from a backup.",
+            "Check `state.store` in the cluster file, and that a directory there is mounted.",
+            "If the store is new or was emptied, " + (here if has_copy else elsewhere),
         ),
     )
 

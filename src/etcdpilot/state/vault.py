@@ -98,7 +98,8 @@ class Vault:
         if not self.settings.signed_by:
             return VaultSight(file, None, copy, problems.not_shared_yet(url))
         if file is None:
-            has_copy = copy is not None or self.local.copies.exists(IDENTITY.name)
+            is_here = any(map(self.local.copies.exists, (IDENTITY.name, BEGUN)))
+            has_copy = copy is not None or is_here
             return VaultSight(None, None, copy, problems.empty(url, has_copy=has_copy))
         try:
             stored = self.opened(file.content)

@@ -401,12 +401,17 @@ def test_a_removed_schedule_leaves_the_other_settings_for_backups() -> None:
 @pytest.mark.parametrize(
     ("host", "bound"), [("10.0.0.9", ["10.0.0.9", "127.0.0.1"]), ("new.test", ["0.0.0.0"])]
 )
-def test_the_urls_of_a_member_follow_it_to_its_new_host(host: str, bound: list[str]) -> None:
+@pytest.mark.parametrize(
+    ("move", "key"),
+    [(set_host, "host"), (move_member, "host"), (move_member, "host: login.test\n    address")],
+    ids=["replaced", "moved", "address"],
+)
+def test_the_urls_of_a_member_follow_it_to_its_new_host(host, bound, move, key) -> None:
     text = (
-        "name: prod\netcd: {version: 3.5.30}\nmembers:\n  - name: a\n    host: 10.0.0.1\n"
+        f"name: prod\netcd: {{version: 3.5.30}}\nmembers:\n  - name: a\n    {key}: 10.0.0.1\n"
         "    listen-client-urls:\n      - https://10.0.0.1:2379\n      - https://127.0.0.1:2379\n"
         "    advertise-client-urls: [https://10.0.0.1:2379]\n"
     )
-    member = yaml.safe_load(set_host(text, "a", host))["members"][0]
+    member = yaml.safe_load(move(text, "a", host))["members"][0]
     assert member["listen-client-urls"] == [f"https://{each}:2379" for each in bound]
     assert member["advertise-client-urls"] == [f"https://{host}:2379"]

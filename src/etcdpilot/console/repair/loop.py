@@ -99,6 +99,7 @@ class RepairLoop:
     began_at: float = field(default_factory=lambda: time.monotonic())
     settled_at: float = 0.0
     obstacle: Remedy | None = None  # an input that the last attempt lacked; no trial shows that
+    unconfirmed: Refused | None = None  # the removal that the last attempt would have included
 
     def run(self) -> None:
         """Return when nothing needs a repair. Otherwise raise what is left to do."""
@@ -195,6 +196,8 @@ class RepairLoop:
         self.show_causes(step, diagnosis)
         repair = self.answer(step) if isinstance(step, Question) else step
         if repair in self.tried_for(diagnosis):
+            if self.unconfirmed:
+                raise self.unconfirmed.with_facts(topic=Topic.CONSENT.value)
             raise LeftUnhealthy("The last round has made no progress.", remedy=cause.remedy)
         if wording := external.wording_of(repair.remedy.edits):
             say(Remedy(*indented("", wording)))
@@ -240,7 +243,7 @@ class RepairLoop:
     def attempt(self, repair: Repair, diagnosis: Diagnosis) -> None:
         """A failure leads to the next repair, but a failed recovery not to an older backup."""
         self.tried_for(diagnosis).append(repair)
-        self.obstacle = None
+        self.obstacle = self.unconfirmed = None
         try:
             self.carry_out(repair, diagnosis)
         except Busy as busy:
@@ -267,6 +270,8 @@ class RepairLoop:
                 raise
             say(wrapped("! ", error.summary if REPAIR in error.advice.commands else error.whole))
             self.obstacle = error.whole if isinstance(error, SpecError) else None
+            if isinstance(error, Refused) and error.code == "REF-003":
+                self.unconfirmed = error
             if error.advice.edits:
                 cause = replace(repair.cause, remedy=error.advice)
                 self.take(question_about_guess(cause), diagnosis)

@@ -13,6 +13,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.user_steps import SetRootPassword, StartWithoutLogin
+from etcdpilot.planning.checks.data import crashing_members
 from etcdpilot.planning.checks.general_checks import NOTHING_TO_DO, OptOuts, plan_of
 from etcdpilot.planning.converge.services import start_steps
 
@@ -33,7 +34,8 @@ def root_password_plan(
     if quorum.holds and not is_refused:
         return plan_of(inputs, [SetRootPassword()] if is_enabled else [], without=NOTHING_TO_DO)
     silent = (name for step in start_steps(inputs) for name in step.members)
-    stopped = tuple(name for name in silent if not hosts[name].runs)
+    in_vain = crashing_members(inputs) if quorum.holds else set()
+    stopped = tuple(name for name in silent if not hosts[name].runs and name not in in_vain)
     if stopped and quorum.tolerance < 1 and not (quorum.holds and ANYWAY in waived):
         # An interrupted run may have stopped it.
         starting = plan_of(inputs, [StartWithoutLogin(stopped)], without=WITHOUT_LOGIN)

@@ -24,7 +24,7 @@ from etcdpilot.planning.checks.data import data_refusals, lost_data, lost_refusa
 from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import NOTHING_TO_DO, OptOuts, plan_of
 from etcdpilot.planning.checks.last_runs import behind, files_as_they_were, missing_release_refusals
-from etcdpilot.planning.checks.lifetimes import is_ending, renewals_of_leaving
+from etcdpilot.planning.checks.lifetimes import is_ending, renewals_of_leaving, untrusted_refusals
 from etcdpilot.planning.checks.ownership import unreachable_refusals
 from etcdpilot.planning.checks.versions import install_steps
 from etcdpilot.planning.converge.services import enable_steps, installs_of_leaving, start_steps
@@ -45,6 +45,7 @@ def start_plan(inputs: PlanningInput) -> Plan:
     refusals = (
         *data_refusals(inputs, formed=True, only_starting=True),
         *missing_release_refusals(inputs),
+        *(untrusted_refusals(inputs) if any(step.signs for step in steps) else ()),
     )
     return plan_of(inputs, steps, refusals, lost_warnings(inputs))
 

@@ -11,9 +11,10 @@ from pathlib import Path
 from etcdpilot.files.scratch import delete_abandoned
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.lock import locked
+from etcdpilot.state.lock import locked, this_process
 from etcdpilot.state.places import DRILL, FETCHED, FETCHING, RECOVERY
 from etcdpilot.state.restores import delete_copies, unfinished
+from etcdpilot.state.store import RecordDirectory
 from etcdpilot.workflows.backup.restore_plans import CLUSTER_FILE, remove_temporary_cluster
 
 PREVIEW_SECONDS = 3600  # the preview of a recovery copies data without the lock
@@ -32,6 +33,7 @@ def delete_leftovers(root: Path) -> None:
         ages = [now.timestamp() - each.stat().st_mtime for each in root.glob(RECOVERY)]
         is_fetched = any((root / name).exists() for name in (FETCHED, FETCHING))
         if (is_fetched or max(ages, default=0) > PREVIEW_SECONDS) and not unfinished(state):
-            with locked(state, "cleanup", now) as held:
-                if not unfinished(held):
-                    delete_copies(held)
+            # Only this machine uses them. A lease in a store would hold up the others.
+            with RecordDirectory(root).locked(this_process("cleanup", now), now):
+                if not unfinished(state):
+                    delete_copies(state)

@@ -12,6 +12,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, SpecError
+from etcdpilot.model.next_step import DISCARDING, first_repair
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.status import Status
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
@@ -49,11 +50,13 @@ def add(
 
     async def plan(context: ClusterContext) -> Plan:
         planned = await planner(partial(external_members.join, name=name, host=host))(context)
-        is_new = name not in listed | planned.start.names
-        for refusal in planned.refusals[:1] if is_new else ():
-            if Command("member remove {}", name) in Remedy(refusal.remedy).commands[:1]:
-                error = refusal.error  # it leaves the file as it is, so there is none to remove
-                error.advice = Remedy("Finish the other change first:", Command("apply"))
+        is_leaving = name in planned.start.names
+        finish = Command("member remove {}", name) if is_leaving else Command("apply")
+        for refusal in planned.refusals[:1] if listed and name not in listed else ():
+            advised = first_repair(refusal.remedy)
+            if advised and advised.verb in DISCARDING and name in advised.arguments:
+                error = refusal.error  # it leaves the file as it is, without this member
+                error.advice = Remedy("Finish the other change first:", finish)
                 raise error
         return planned
 

@@ -118,6 +118,8 @@ async def step_after(error: EtcdpilotError, cluster: SelectedCluster) -> NextSte
 
         context.hosts.given_up = error.failed_logins
         diagnosis = await diagnose_cluster(context, effort=Effort.NONE)
-        if diagnosis.inputs is None or not diagnosis.inputs.has_formed:
+        needs_cluster = first_repair(error.advice) == Command("up")
+        needs_cluster &= not wanted.abilities.is_created_by_up
+        if diagnosis.inputs is None or not (diagnosis.inputs.has_formed or needs_cluster):
             return None
         return await next_step(replace(cluster, wanted=wanted), context, diagnosis)

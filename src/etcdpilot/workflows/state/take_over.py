@@ -103,7 +103,7 @@ async def fetch_state(
     with locked(StateFolder(cluster.state), COMMAND, SystemClock().now()) as state:
         then = CLAIM if wanted.abilities.has_shell and not is_site_lost else None
         import_state(state, wanted.name, found, name, tuple(map(str, request.again.words)), then)
-        if is_site_lost and REQUESTED.get():
+        if is_site_lost:
             record_later_timelines(state, own)
     return name
 
