@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, fields, replace
+from dataclasses import asdict, dataclass, fields, replace
 from typing import TYPE_CHECKING
 from urllib.parse import urlencode
 
@@ -52,8 +52,7 @@ class DashboardAction:
 
     @property
     def query(self) -> str:
-        given = {each.name: getattr(self, each.name) for each in fields(self)}
-        return urlencode({name: value for name, value in given.items() if value})
+        return urlencode({name: value for name, value in asdict(self).items() if value})
 
     @property
     def title(self) -> str:

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any
 
 from etcdpilot.features.dashboard.changes import Happening
 from etcdpilot.features.dashboard.history import MOST_EVENTS
-from etcdpilot.features.dashboard.html import Html, joined, tag
+from etcdpilot.features.dashboard.html import Html, tag
 from etcdpilot.features.dashboard.layout import address, link_to
-from etcdpilot.features.dashboard.pieces import local, sign
+from etcdpilot.features.dashboard.pieces import card, local, sign
 from etcdpilot.model.plans.runs import RecordedRun
 from etcdpilot.model.units import plural, size, time_text
 
@@ -120,8 +120,4 @@ def last_events_view(cluster: WatchedCluster, events: Sequence[Happening]) -> Ht
     items = [tag("li", happening_time(cluster, x, short=True), happening_text(x)) for x in events]
     more = tag("a", "All events", href=address(cluster, "timeline"))
     body = tag("ol", items, class_="events") if items else tag("p", "None so far.", class_="why")
-    return tag(
-        "section",
-        joined([tag("div", tag("h2", "Last events"), more, class_="head"), body]),
-        class_="card",
-    )
+    return card("Last events", body, beside=more)

@@ -29,15 +29,17 @@ def tag(kind: str, /, *content: Content, **attributes: object) -> Html:
         elif value is not None and value is not False:
             words.append(f'{written}="{escape(str(value))}"')
     start = f"<{' '.join(words)}>"
-    return Html(start if kind in EMPTY_TAGS else f"{start}{joined(content)}</{kind}>")
+    return Html(start if kind in EMPTY_TAGS else f"{start}{joined(*content)}</{kind}>")
 
 
-def joined(content: Content) -> Html:
+def joined(*content: Content) -> Html:
     """Everything in `content`, one after the other."""
-    if content is None:
-        return Html("")
+    return Html("".join(map(markup_of, content)))
+
+
+def markup_of(content: Content) -> str:
     if isinstance(content, Html):
         return content
     if isinstance(content, str | int):
-        return Html(escape(str(content)))
-    return Html("".join(map(joined, content)))
+        return escape(str(content))
+    return "" if content is None else joined(*content)

@@ -15,6 +15,7 @@ from etcdpilot.features.dashboard.pieces import (
     SIGNS,
     command_box,
     label,
+    menu_link,
     post_form,
     sign,
 )
@@ -135,13 +136,14 @@ def part(name: str, html: Html) -> Html:
 
 def whole_page(page: Page, frame: Frame) -> Html:
     command = page.command.line(frame.cluster.selection) if page.command and frame.cluster else ""
+    footer = tag("footer", tag("p", "The same on the command line:"), command_box(command))
     main = tag(
         "main",
         tag("div", tag("h1", page.title), page.buttons, class_="title"),
         page.before,
         tag("div", [part(*each) for each in page.parts], class_=f"parts {page.layout}".strip()),
         page.fixed,
-        command_footer(command) if command else None,
+        footer if command else None,
         id="main",
         tabindex="-1",
         class_=f"of-{page.layout}" if page.layout else None,
@@ -171,7 +173,7 @@ def document(title: str, body: Content, *, script: bool = False) -> Html:
         tag("script", src="/files/page.js", defer=True) if script else None,
     ]
     return joined(
-        [Html("<!doctype html>"), tag("html", tag("head", head), tag("body", body), lang="en")]
+        Html("<!doctype html>"), tag("html", tag("head", head), tag("body", body), lang="en")
     )
 
 
@@ -181,12 +183,7 @@ def header(frame: Frame) -> Html:
     menu = None
     if frame.cluster is not None:
         links = [
-            tag(
-                "a",
-                title,
-                href=address(frame.cluster, place),
-                aria_current="page" if place == frame.place else None,
-            )
+            menu_link(title, address(frame.cluster, place), place == frame.place, "page")
             for place, title in MENU
         ]
         menu = tag("nav", links, aria_label="Pages of this cluster", class_="tabs")
@@ -252,7 +249,3 @@ def member_address(cluster: WatchedCluster, name: str) -> str:
 
 def plan_address(cluster: WatchedCluster, action: DashboardAction) -> str:
     return f"{address(cluster, 'plan')}?{action.query}"
-
-
-def command_footer(command: str) -> Html:
-    return tag("footer", tag("p", "The same on the command line:"), command_box(command))

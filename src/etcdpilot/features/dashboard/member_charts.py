@@ -16,7 +16,7 @@ from etcdpilot.features.dashboard.health import quota_of
 from etcdpilot.features.dashboard.html import Html, joined, tag
 from etcdpilot.features.dashboard.layout import Visit, link_to
 from etcdpilot.features.dashboard.periods import ShownPeriod, asked_seconds
-from etcdpilot.features.dashboard.pieces import local, notice, zone
+from etcdpilot.features.dashboard.pieces import local, menu_link, notice, zone
 from etcdpilot.model.units import time_text
 
 if TYPE_CHECKING:
@@ -129,11 +129,9 @@ def charts_view(
         legend.append(tag("li", tag("span", class_="swatch limit"), "recommended limit, or quota"))
     trouble = cluster.writer.history.trouble
     return joined(
-        [
-            notice("warn", trouble) if trouble else None,
-            tag("div", charts, class_="charts", data_points=points_of(found)),
-            tag("ul", legend, tag("li", f"Times in {zone()}"), class_="legend"),
-        ]
+        notice("warn", trouble) if trouble else None,
+        tag("div", charts, class_="charts", data_points=points_of(found)),
+        tag("ul", legend, tag("li", f"Times in {zone()}"), class_="legend"),
     )
 
 
@@ -168,12 +166,7 @@ def spans_view(visit: Visit, title: str, place: str, **query: str) -> Html:
     """A heading, and links to the same page with other periods."""
     chosen = -1 if visit.text("from") or visit.text("until") else asked_seconds(visit) / 60
     links = [
-        tag(
-            "a",
-            text,
-            href=link_to(visit.cluster, place, **query, minutes=minutes),
-            aria_current="true" if minutes == chosen else None,
-        )
+        menu_link(text, link_to(visit.cluster, place, **query, minutes=minutes), minutes == chosen)
         for minutes, text in ((0, "Auto"), *SPANS)
     ]
     menu = tag("nav", links, aria_label="Time to show", class_="choices")

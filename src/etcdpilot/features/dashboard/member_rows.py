@@ -51,7 +51,7 @@ def members_table(
             own.append(tag("details", menu, offers) if offers else "–")
     head = (*HEAD, *["Host"] * with_hosts, *["Changes"] * changes)
     found = table("Members", head, cells, numbers=NUMBERS, kind="members")
-    return joined([staleness(cluster), found])
+    return joined(staleness(cluster), found)
 
 
 def place_of(row: MemberRow, cluster: WatchedCluster) -> str:

@@ -45,6 +45,11 @@ def actions(*buttons: Content) -> Html:
     return tag("div", buttons, class_="actions")
 
 
+def menu_link(text: str, href: str, is_current: bool, kind: str = "true") -> Html:
+    """`kind` is the value of `aria-current` for the link that leads to what is shown."""
+    return tag("a", text, href=href, aria_current=kind if is_current else None)
+
+
 def card(title: str, *content: Content, beside: Content = None) -> Html:
     head = tag("div", tag("h2", title), beside, class_="head")
     return tag("section", head, content, class_="card")
@@ -72,10 +77,13 @@ def hidden_fields(**fields: object) -> list[Html]:
     return [tag("input", type="hidden", name=name, value=value) for name, value in given]
 
 
+def form_field(title: str, control: Html, control_id: str) -> Html:
+    return tag("div", tag("label", title, for_=control_id), control, class_="field")
+
+
 def text_field(name: str, title: str, **attributes: object) -> Html:
-    attributes = {"id": name, "autocomplete": "off", "spellcheck": "false", **attributes}
-    field = tag("input", name=name, **attributes)
-    return tag("div", tag("label", title, for_=attributes["id"]), field, class_="field")
+    control = tag("input", name=name, id=name, autocomplete="off", spellcheck="false", **attributes)
+    return form_field(title, control, name)
 
 
 def facts(rows: Iterable[tuple[str, Content]]) -> Html:

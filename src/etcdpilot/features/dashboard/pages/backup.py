@@ -88,7 +88,7 @@ async def backup_page(visit: Visit) -> Page:
         page.parts = [("backup", body)]
         return page
     tables = tag("div", groups_view(visit, name, found), contents_view(found), class_="beside")
-    page.parts = [("backup", joined([summary_view(found), tables, keys_view(visit, name, found)]))]
+    page.parts = [("backup", joined(summary_view(found), tables, keys_view(visit, name, found)))]
     page.document = backup_document(found, listed_changes(visit, found)[0])
     return page
 

@@ -22,9 +22,10 @@ from etcdpilot.features.dashboard.pieces import (
     empty,
     error_view,
     label,
+    not_yet,
     notice,
+    post_form,
     table,
-    waiting,
     when,
     whole,
 )
@@ -48,29 +49,21 @@ async def backups_page(visit: Visit) -> Page:
     chains = await recorded_chains(visit)
     stored, error = cluster.backups, cluster.no_backups
     page = Page("Backups", [], None, Command("backup list"))
-    save = tag(
-        "form",
-        tag("button", "Back up now", class_="main"),
-        method="post",
-        action=address(cluster, "backups"),
-    )
+    save = post_form(address(cluster, "backups"), tag("button", "Back up now", class_="main"))
     page.buttons = actions(
         button("Bring back keys", address(cluster, "undo")), save if visit.changes else None
     )
     if stored is None:
-        error = error or cluster.problem
-        body = error_view(error, cluster) if error else waiting("The backups are being listed…")
+        body, _ = not_yet(error or cluster.problem, "The backups are being listed…", cluster)
     else:
         listed = datetime.fromtimestamp(cluster.backups_at, UTC)
         old = notice("warn", "This list is from ", when(listed), ".")
         body = joined(
-            [
-                [error_view(error, cluster), old] if error else None,
-                [notice("warn", each) for each in cluster.backup_warnings],
-                notice("warn", FOREIGN) if stored.foreign else None,
-                [notice("warn", each) for each in (*cluster.store_warnings, *troubles_of(stored))],
-                list_view(visit, tuple(reversed(stored.backups))),
-            ]
+            [error_view(error, cluster), old] if error else None,
+            [notice("warn", each) for each in cluster.backup_warnings],
+            notice("warn", FOREIGN) if stored.foreign else None,
+            [notice("warn", each) for each in (*cluster.store_warnings, *troubles_of(stored))],
+            list_view(visit, tuple(reversed(stored.backups))),
         )
         known = periods_document(chains) if isinstance(chains, list) else {"periods": None}
         page.document = backups_document(stored) | {"listed_at": listed, **known}
@@ -88,11 +81,9 @@ def list_view(visit: Visit, newest: Sequence[Manifest]) -> Html:
     ]
     older = button("Older backups", link_to(cluster, "backups", skip=skipped + SHOWN))
     return joined(
-        [
-            calendar(newest),
-            table("Backups, the newest first", HEAD, rows, numbers=HEAD[1:4]),
-            actions(older) if skipped + SHOWN < len(newest) else None,
-        ]
+        calendar(newest),
+        table("Backups, the newest first", HEAD, rows, numbers=HEAD[1:4]),
+        actions(older) if skipped + SHOWN < len(newest) else None,
     )
 
 
@@ -172,7 +163,7 @@ def periods_view(cluster: WatchedCluster, chains: list[Chain] | EtcdpilotError |
     ]
     caption = "Recorded changes: keys can be brought back from any moment in these periods"
     problems = [notice("bad", each) for chain in chains for each in chain.problems]
-    return joined([problems, table(caption, ("From", "Until", "Revisions", "Gap before it"), rows)])
+    return joined(problems, table(caption, ("From", "Until", "Revisions", "Gap before it"), rows))
 
 
 async def save_backup(cluster: WatchedCluster) -> str:

@@ -16,11 +16,10 @@ from etcdpilot.features.dashboard.pieces import (
     button,
     card,
     empty,
-    error_view,
     label,
+    not_yet,
     notice,
     table,
-    waiting,
 )
 from etcdpilot.model.advice import Command
 from etcdpilot.model.state.rotation import RotationPhase
@@ -42,7 +41,7 @@ def certificates_page(visit: Visit) -> Page:
     report, page = cluster.certificates, Page("Certificates", [], None, Command("pki status"))
     if report is None:
         error = cluster.no_certificates or cluster.problem
-        body = error_view(error, cluster) if error else waiting("The certificates are being read…")
+        body, _ = not_yet(error, "The certificates are being read…", cluster)
         page.parts = [("certificates", body), ("rotation", NOTHING)]
         return page
     is_ours = cluster.is_managed and report.rows
@@ -64,13 +63,11 @@ def report_view(cluster: WatchedCluster, report: CertificateReport) -> Html:
     findings = [finding for row in ordered for finding in row.findings]
     rows = [cells(row, report.now) for row in ordered]
     return joined(
-        [
-            unseen,
-            [tag("h2", "Findings"), finding_cards(findings, cluster, changes=False)]
-            if findings
-            else None,
-            table("Certificates, by expiry", HEAD, rows),
-        ]
+        unseen,
+        [tag("h2", "Findings"), finding_cards(findings, cluster, changes=False)]
+        if findings
+        else None,
+        table("Certificates, by expiry", HEAD, rows),
     )
 
 
@@ -89,10 +86,9 @@ def cells(row: CertificateRow, now: datetime) -> list[Content]:
 
 def rotation_view(cluster: WatchedCluster, report: CertificateReport, *, changes: bool) -> Html:
     """The three phases. Between them, clients get the new CA and new certificates."""
-    present = report.rotation.phase if report.rotation else None
     done = -1
-    if present is not None:
-        done = {RotationPhase.TRUSTING: 0, RotationPhase.ISSUING: 1}.get(present, 1)
+    if report.rotation:
+        done = 0 if report.rotation.phase is RotationPhase.TRUSTING else 1
     items = []
     for number, (word, meaning) in enumerate(MEANINGS.items()):
         state = label("good", "done") if number <= done else None

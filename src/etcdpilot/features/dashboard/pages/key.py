@@ -85,7 +85,7 @@ async def key_page(visit: Visit) -> Page:
     changes = visit.changes and not is_alone
     value = key_view(cluster, key, found, show, changes=changes)
     versions = NOTHING if is_alone else versions_view(cluster, key, found, show, changes=changes)
-    page.parts = [("key", joined([outdated_notice(cluster), value])), ("versions", versions)]
+    page.parts = [("key", joined(outdated_notice(cluster), value)), ("versions", versions)]
     return page
 
 

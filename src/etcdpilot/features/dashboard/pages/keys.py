@@ -46,7 +46,7 @@ async def keys_page(visit: Visit) -> Page:
     document: object
     if isinstance(level, Level):
         sizes = await sizes_of(visit, level, (prefix, start, text))
-        body = joined([outdated_notice(cluster), level_view(visit, level, sizes)])
+        body = joined(outdated_notice(cluster), level_view(visit, level, sizes))
         document = {
             "prefix": printable(prefix),
             "entries": [entry_document(each, sizes.get(each.path)) for each in level.entries],
@@ -135,7 +135,7 @@ def level_view(visit: Visit, level: Level, sizes: Sizes) -> Html:
     rows = [entry_cells(cluster, prefix, each, sizes.get(each.path)) for each in level.entries]
     title = f"Below {printable(prefix)}" if prefix else "All keys"
     title += f", with “{printable(text)}” in the name" if text else ""
-    return joined([table(title, HEAD, rows, numbers=HEAD[1:], kind="keys"), more])
+    return joined(table(title, HEAD, rows, numbers=HEAD[1:], kind="keys"), more)
 
 
 def entry_cells(

@@ -35,6 +35,7 @@ from etcdpilot.features.dashboard.pieces import (
     card,
     error_view,
     facts,
+    menu_link,
     not_yet,
     notice,
     waiting,
@@ -102,13 +103,11 @@ def state_view(row: MemberRow, cluster: WatchedCluster, *, changes: bool) -> Htm
     own = [each for each in findings_of(cluster) if about.search(each.where)]
     buttons = actions(button("Log", "#log"), member_actions(row, cluster) if changes else None)
     return joined(
-        [
-            tag("div", role(row, cluster), buttons, class_="head"),
-            staleness(cluster),
-            [notice("bad", each[:1].upper() + each[1:]) for each in row.errors],
-            notice("note", row.note) if row.note else None,
-            [tag("h2", "Findings"), finding_cards(own, cluster, changes=changes)] if own else None,
-        ]
+        tag("div", role(row, cluster), buttons, class_="head"),
+        staleness(cluster),
+        [notice("bad", each[:1].upper() + each[1:]) for each in row.errors],
+        notice("note", row.note) if row.note else None,
+        [tag("h2", "Findings"), finding_cards(own, cluster, changes=changes)] if own else None,
     )
 
 
@@ -181,22 +180,14 @@ def log_view(visit: Visit, name: str, log: MemberLog | EtcdpilotError | None) ->
         return card("Log", error_view(log, visit.cluster, "note"))
     only_problems = bool(visit.text("problems"))
     lines = [each for each in log.lines if each.level not in ("debug", "info") or not only_problems]
-    links = [
-        tag(
-            "a",
-            text,
-            href=link_to(visit.cluster, "member", name=name, lines=most, problems=problems)
-            + "#log",
-            aria_current="true"
-            if (most, problems) == (visit.number("lines"), only_problems)
-            else None,
-        )
-        for text, most, problems in (
-            (f"{LINES} lines", 0, 0),
-            (f"{MOST_LINES:,} lines", MOST_LINES, 0),
-            ("Warnings and errors", MOST_LINES, 1),
-        )
-    ]
+    links, chosen = [], (visit.number("lines"), only_problems)
+    for text, most, problems in (
+        (f"{LINES} lines", 0, 0),
+        (f"{MOST_LINES:,} lines", MOST_LINES, 0),
+        ("Warnings and errors", MOST_LINES, 1),
+    ):
+        page = link_to(visit.cluster, "member", name=name, lines=most, problems=problems)
+        links.append(menu_link(text, f"{page}#log", (most, problems) == chosen))
     items = [log_line(each) for each in reversed(lines)]
     return card(
         "Log",

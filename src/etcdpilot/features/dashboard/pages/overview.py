@@ -69,11 +69,11 @@ async def overview_page(visit: Visit) -> Page:
         "diagnosis_is_current": cluster.present_diagnosis is not None,
     }
     parts = [
-        ("verdict", joined([verdict_view(cluster, changes=visit.changes), file_view(cluster)])),
+        ("verdict", joined(verdict_view(cluster, changes=visit.changes), file_view(cluster))),
         ("members", members_table(cluster)),
         ("numbers", numbers_view(cluster)),
         ("findings", findings_view(cluster, changes=visit.changes)),
-        ("charts", joined([spans_view(visit, "Charts", ""), charts_view(cluster, found, CHARTS)])),
+        ("charts", joined(spans_view(visit, "Charts", ""), charts_view(cluster, found, CHARTS))),
         ("events", last_events_view(cluster, events)),
     ]
     return Page("Overview", parts, document, Command("doctor"), layout="overview")
@@ -175,9 +175,9 @@ def findings_view(cluster: WatchedCluster, *, changes: bool) -> Html:
     if cluster.problem is not None:
         return NOTHING
     if cluster.undiagnosed is not None:
-        return joined([heading, error_view(cluster.undiagnosed, cluster)])
+        return joined(heading, error_view(cluster.undiagnosed, cluster))
     if diagnosis is None:
-        return joined([heading, waiting("The cluster is being examined…")])
+        return joined(heading, waiting("The cluster is being examined…"))
     cards = finding_cards(findings, cluster, changes=changes)
     unchecked = [tag("li", with_code(rendered(x, cluster.selection))) for x in diagnosis.unchecked]
     only_notes = all(each.severity is Severity.INFO for each in findings)
@@ -193,11 +193,7 @@ def findings_view(cluster: WatchedCluster, *, changes: bool) -> Html:
     ]
     summary = tag("summary", f"Not checked: {len(unchecked)}")
     return joined(
-        [
-            heading,
-            [worries, cards]
-            if findings
-            else worries or tag("p", label("good", "Nothing is wrong.")),
-            tag("details", summary, tag("ul", unchecked), id="unchecked") if unchecked else None,
-        ]
+        heading,
+        [worries, cards] if findings else worries or tag("p", label("good", "Nothing is wrong.")),
+        tag("details", summary, tag("ul", unchecked), id="unchecked") if unchecked else None,
     )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import asdict
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -107,7 +108,7 @@ def run_buttons(cluster: WatchedCluster, run: RecordedRun) -> Html:
         )
     action = None if run.succeeded else continuation(run)
     if action is None:
-        return Html("")
+        return NOTHING
     return actions(button("Continue: show the plan", plan_address(cluster, action), "main"))
 
 
@@ -222,12 +223,6 @@ async def loss_view(visit: Visit, name: str) -> Html:
     return notice("bad", tag("p", tag("strong", lost)), tag("p", numbers), some)
 
 
-def fields_of(action: DashboardAction, without: str = "") -> list[Html]:
-    return hidden_fields(
-        **{x: getattr(action, x) for x in DashboardAction.__slots__ if x != without}
-    )
-
-
 def approval(cluster: WatchedCluster, proposal: PlanForAction, plan: PlanOutline) -> Html:
     action, confirm = proposal.action, None
     if action.do == "restore":
@@ -238,8 +233,7 @@ def approval(cluster: WatchedCluster, proposal: PlanForAction, plan: PlanOutline
     text = f"Approve and carry out {plural(len(plan.steps), 'step')}"
     return post_form(
         address(cluster, "plan"),
-        hidden_fields(approve=proposal.digest),
-        fields_of(action),
+        hidden_fields(approve=proposal.digest, **asdict(action)),
         confirm,
         tag("button", text, class_="main danger" if action.is_dangerous else "main"),
         class_="approval",
@@ -255,10 +249,10 @@ def options_form(cluster: WatchedCluster, action: DashboardAction) -> Html:
     elif action.do == "upgrade" and abilities is not None and abilities.runs_binaries_in_place:
         name, title, question = "directory", "Directory", f"Where is etcd {action.version}?"
     else:
-        return Html("")
+        return NOTHING
     form = query_form(
         address(cluster, "plan"),
-        fields_of(action, without=name),
+        hidden_fields(**asdict(action) | {name: ""}),
         text_field(name, title, value=getattr(action, name) or None),
         tag("button", "Show the plan again"),
     )
@@ -295,29 +289,22 @@ def plan_view(
     start = plans[0].start
     warnings = dict.fromkeys(each for plan in plans for each in plan.warnings)
     return joined(
-        [
-            [notice("warn", list(paragraphs(each, cluster))) for each in warnings],
-            tag("p", "Before: ", quorum_view(start)) if start.voters else None,
-            tag("ol", items, class_="steps") if items else None,
-            files_view(list(dict.fromkeys(each for plan in plans for each in plan.files))),
-        ]
+        [notice("warn", list(paragraphs(each, cluster))) for each in warnings],
+        tag("p", "Before: ", quorum_view(start)) if start.voters else None,
+        tag("ol", items, class_="steps") if items else None,
+        files_view(list(dict.fromkeys(each for plan in plans for each in plan.files))),
     )
 
 
 def step_label(state: StepProgress) -> Html | None:
-    match state.state:
-        case "done":
-            return label("good", f"done, {state.seconds:.1f} s")
-        case "started":
-            return label("work", "under way")
-        case "failed":
-            return label("bad", "failed")
-        case "interrupted":
-            return label("bad", "interrupted")
-        case "stale":
-            return label("warn", "not carried out: the cluster had changed")
-        case _:
-            return None
+    labels = {
+        "done": label("good", f"done, {state.seconds:.1f} s"),
+        "started": label("work", "under way"),
+        "failed": label("bad", "failed"),
+        "interrupted": label("bad", "interrupted"),
+        "stale": label("warn", "not carried out: the cluster had changed"),
+    }
+    return labels.get(state.state)
 
 
 def files_view(files: Sequence[tuple[str, str, str]]) -> Html | None:

@@ -58,7 +58,7 @@ async def space_page(visit: Visit) -> Page:
         ("members", members_view(cluster, rows)),
         (
             "forecast",
-            joined([spans_view(visit, "Growth", "space"), forecast_view(cluster), charts]),
+            joined(spans_view(visit, "Growth", "space"), forecast_view(cluster), charts),
         ),
         ("prefixes", prefixes_view(cluster, found, in_use) if measure else offer_view(cluster)),
     ]
@@ -101,11 +101,9 @@ def members_view(cluster: WatchedCluster, rows: list[MemberRow]) -> Html:
         )
     ]
     return joined(
-        [
-            staleness(cluster),
-            table("Databases", head, cells, numbers=head[2:], kind="shares"),
-            tag("ul", legend, class_="legend"),
-        ]
+        staleness(cluster),
+        table("Databases", head, cells, numbers=head[2:], kind="shares"),
+        tag("ul", legend, class_="legend"),
     )
 
 
@@ -166,4 +164,4 @@ def prefixes_view(
         advice = notice("note", usage_text(found, in_use), paragraphs(compact, cluster))
     head = ("Prefix", "Share", "Keys", "Old revisions", "On disk, with history")
     prefixes = table("Largest prefixes", head, rows, numbers=head[2:], kind="shares")
-    return joined([prefixes if rows else empty("The cluster has no keys."), advice])
+    return joined(prefixes if rows else empty("The cluster has no keys."), advice)

@@ -48,7 +48,7 @@ async def timeline_page(visit: Visit) -> Page:
         listed = await happenings(cluster, found.period.now - DAY)
     events = listed[skipped : skipped + SHOWN]
     parts = [
-        ("graphs", joined([spans_view(visit, "Charts", "timeline"), charts_view(cluster, found)])),
+        ("graphs", joined(spans_view(visit, "Charts", "timeline"), charts_view(cluster, found))),
         ("table", events_table(visit, events, len(listed))),
     ]
     document = [happening_document(each) for each in events]
@@ -95,4 +95,4 @@ def events_table(visit: Visit, events: Sequence[Happening], number: int) -> Html
     same = {name: visit.text(name) for name in PERIOD}
     older = button("Older events", link_to(cluster, "timeline", **same, skip=following))
     listed = table(f"Events ({number:,}), the newest first", ("Time", "Event"), rows, kind="list")
-    return joined([listed, actions(older) if number > following else None])
+    return joined(listed, actions(older) if number > following else None)

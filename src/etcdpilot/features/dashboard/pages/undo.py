@@ -20,6 +20,7 @@ from etcdpilot.features.dashboard.pieces import (
     command_box,
     counted,
     error_view,
+    form_field,
     hidden_fields,
     label,
     not_yet,
@@ -102,15 +103,10 @@ def wish_form(visit: Visit, wish: UndoWish) -> Html:
     form = query_form(
         address(visit.cluster, "undo"),
         text_field("prefix", "Keys that begin with", value=wish.prefix.decode(errors="replace")),
-        tag("div", tag("label", "From the backup", for_="backup"), backups, class_="field"),
+        form_field("From the backup", backups, "backup"),
         text_field("at", f"or the time ({zone()})", value=wish.at, placeholder="10m, or 14:05"),
         text_field("revision", "or the revision", value=wish.revision or "", inputmode="numeric"),
-        tag(
-            "div",
-            tag("label", "What", for_="all"),
-            tag("select", scopes, id="all", name="all"),
-            class_="field",
-        ),
+        form_field("What", tag("select", scopes, id="all", name="all"), "all"),
         tag("button", "Show the keys", class_=None if wish.has_source else "main"),
     )
     return tag("div", form, class_="card")
@@ -149,7 +145,7 @@ def offer_view(visit: Visit, offer: UndoOffer) -> Html:
         keys_notice(LEASED, plan.leased) if plan.leased else None,
         approval(visit, offer, counts) if plan.reversals else None,
     )
-    return joined([summary, keys_view(visit, plan) if plan.reversals else None])
+    return joined(summary, keys_view(visit, plan) if plan.reversals else None)
 
 
 def keys_notice(why: str, keys: Sequence[bytes]) -> Html:
@@ -170,7 +166,7 @@ def expired_view(visit: Visit, plan: UndoPlan) -> Html | None:
 def approval(visit: Visit, offer: UndoOffer, counts: Counter[str]) -> Html:
     command = command_box(offer.command.line(visit.cluster.selection))
     if not visit.changes:
-        return joined([tag("p", "This dashboard is read-only. On the command line:"), command])
+        return joined(tag("p", "This dashboard is read-only. On the command line:"), command)
     keys, only_adds = counted(counts.total(), "key"), counts.total() == counts["added"]
     form = post_form(
         same_page(visit),
@@ -180,7 +176,7 @@ def approval(visit: Visit, offer: UndoOffer, counts: Counter[str]) -> Html:
         if only_adds
         else tag("button", f"Change {keys}", class_="main danger"),
     )
-    return joined([form, tag("p", "The same on the command line:", class_="why after"), command])
+    return joined(form, tag("p", "The same on the command line:", class_="why after"), command)
 
 
 def keys_view(visit: Visit, plan: UndoPlan) -> Html:
@@ -197,7 +193,7 @@ def keys_view(visit: Visit, plan: UndoPlan) -> Html:
     found = table(
         caption, ("Key", "Action", "Value" if show else "Earlier size"), rows, kind="keys"
     )
-    return joined([values, found if rows else NOTHING, more])
+    return joined(values, found if rows else NOTHING, more)
 
 
 def key_cells(reversal: Reversal, show: str) -> list[Content]:
@@ -233,7 +229,7 @@ async def carry_out(visit: Visit, form: Mapping[str, str]) -> Page:
     if work.undone:
         what = f"{counted(len(work.undone), 'key')} got back an earlier state in the dashboard"
         cluster.writer.did("keys", what)
-    body = joined(list(result_view(visit, work, failure)))
+    body = joined(result_view(visit, work, failure))
     return Page(TITLE, [], None, fixed=body, is_answer=True, status=400 if failure else 200)
 
 
