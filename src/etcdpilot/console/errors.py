@@ -82,7 +82,10 @@ def show_in_json(what: str, exit_code: int) -> int:
 
 
 def unforeseen(error: Exception) -> EtcdpilotError:
-    """The error for an unexpected exception: a full disk, a file without permission, or a bug."""
+    """The error for an unexpected exception: a full disk, a file without permission, or a bug.
+    An error of ours stays as it is."""
+    if isinstance(error, EtcdpilotError):
+        return error
     if isinstance(error, OSError) and error.errno in NO_ROOM:
         return no_room(str(error.filename2 or error.filename or usual_places()), error)
     if isinstance(error, OSError) and error.filename is not None:

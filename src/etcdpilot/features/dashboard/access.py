@@ -93,27 +93,21 @@ class Logins:
     def serving(self) -> Iterator[None]:
         """Mark the server as running while the block runs; Refused if another one is."""
         with open_handle(self.folder / "server") as file:
-            self._lock(file)
+            if not try_lock(file):
+                raise Refused(
+                    f"A dashboard already runs on port {self.port}.",
+                    remedy=Remedy(
+                        "To open it in another browser:",
+                        Command("dashboard --port {} --new-link", self.port, selects=False),
+                        "To start a second one, choose another --port.",
+                    ),
+                    code="REF-016",
+                )
             yield
 
-    def _lock(self, file: int) -> None:
-        if not try_lock(file):
-            raise Refused(
-                f"A dashboard already runs on port {self.port}.",
-                remedy=Remedy(
-                    "To open it in another browser:",
-                    Command("dashboard --port {} --new-link", self.port, selects=False),
-                    "To start a second one, choose another --port.",
-                ),
-                code="REF-016",
-            )
-
     def is_served(self) -> bool:
-        try:
-            with self.serving():
-                return False
-        except Refused:
-            return True
+        with open_handle(self.folder / "server") as file:
+            return not try_lock(file)
 
 
 def free_port() -> int:

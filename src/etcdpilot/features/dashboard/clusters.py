@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -198,11 +198,9 @@ class WatchedCluster:
                 return
             entries = members
             self._look_now.clear()
-            try:
+            with suppress(TimeoutError):
                 async with asyncio.timeout(LOOK_SECONDS if self.news.has_readers else IDLE_SECONDS):
                     await self._look_now.wait()
-            except TimeoutError:
-                pass
 
     async def _confirmed_look(self, context: ClusterContext) -> Status:
         """An answer may only seem to be late, because this process was busy. So a member that has
@@ -296,9 +294,7 @@ class WatchedCluster:
         return DIAGNOSE_SECONDS if is_fine else TROUBLE_SECONDS
 
     async def _diagnose(self) -> None:
-        context, members = self.context, self._members()
-        if context is None:
-            return
+        context, members = self.connected(), self._members()
         try:
             found = await self._diagnosis_of(context)
             if self.status is not None and found.quorum != self.status.quorum:
@@ -325,9 +321,7 @@ class WatchedCluster:
     async def _report(self) -> None:
         from etcdpilot.workflows.pki import certificates
 
-        context = self.context
-        if context is None:
-            return
+        context = self.connected()
         try:
             self.certificates = await certificates.report(context)
             self.no_certificates = None
@@ -373,12 +367,11 @@ class WatchedCluster:
             return find_where(self.file, str(self.root), None).store
         return open_store(str(self.root / LOCAL_STORE))
 
-    @asynccontextmanager
-    async def connected(self) -> AsyncIterator[ClusterContext]:
+    def connected(self) -> ClusterContext:
         """The open cluster; HostFailed if there is none at present."""
         if self.context is None:
             raise self.problem or HostFailed(self.name, f"{self.name} is not connected yet.")
-        yield self.context
+        return self.context
 
 
 def silent_members(status: Status | None) -> set[str]:

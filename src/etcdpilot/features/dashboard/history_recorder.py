@@ -61,7 +61,9 @@ class HistoryWriter:
 
     async def measure(self, connection: ClusterConnection | None) -> None:
         readings: Sequence[MeasuredValues] = ()
-        self.samples = self._without_old()
+        # After a pause, a rate would be that of the whole pause.
+        oldest = time.time() - 2 * RECENT * STEP
+        self.samples = deque((x for x in self.samples if x.at.timestamp() > oldest), maxlen=RECENT)
         if connection is None:
             self.recent = {}
         else:
@@ -77,11 +79,6 @@ class HistoryWriter:
         if now - self._sizes_at > SIZES_SECONDS:
             self._sizes_at = now
             self._later(lambda: self.read_sizes(now))
-
-    def _without_old(self) -> deque[TopSample]:
-        """After a pause, a rate would be that of the whole pause."""
-        oldest = time.time() - 2 * RECENT * STEP
-        return deque((x for x in self.samples if x.at.timestamp() > oldest), maxlen=RECENT)
 
     def read_sizes(self, now: float) -> None:
         largest: dict[float, int] = {}

@@ -8,15 +8,16 @@ from collections.abc import Awaitable, Sequence
 from itertools import groupby
 from typing import TYPE_CHECKING, NamedTuple
 
+from etcdpilot.etcd.keys import prefix_end
 from etcdpilot.features.dashboard.key_tree import (
     BUDGET_SECONDS,
     MOST,
     SECONDS,
     Entry,
     Level,
-    end_of,
     list_level,
 )
+from etcdpilot.hosts.concurrency import gather_all
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
@@ -82,9 +83,7 @@ async def facts_of(
             requests += map(of_folder, own)
         else:
             requests += [of_keys(own[at : at + most]) for at in range(0, len(own), most)]
-    for result in await asyncio.gather(*requests, return_exceptions=True):
-        if isinstance(result, BaseException):
-            raise result
+    await gather_all(*requests)
     return found
 
 
@@ -92,7 +91,7 @@ async def search(client: CoreClient, prefix: bytes, text: bytes, start: bytes) -
     """Keys below the prefix whose name contains the text, in either case. It pauses after a few
     seconds; `more` says where."""
     wanted, found, end = text.lower(), list[Entry](), time.monotonic() + BUDGET_SECONDS
-    begin, last = max(start, prefix or b"\0"), end_of(prefix) or b"\0"
+    begin, last = max(start, prefix or b"\0"), prefix_end(prefix)
     async for kv in client.kv.scan(begin, range_end=last, keys_only=True, timeout=SECONDS):
         if len(found) == MOST or (kv.key > begin and time.monotonic() > end):
             return Level(tuple(found), kv.key)

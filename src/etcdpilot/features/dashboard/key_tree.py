@@ -14,6 +14,8 @@ from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from etcdpilot.etcd.keys import END_OF_KEYS, prefix_end
+
 if TYPE_CHECKING:
     from etcdpilot.etcd.kv import Kv
     from etcdpilot.model.etcd.answers import RangeResult
@@ -174,5 +176,4 @@ def entries_of(prefix: bytes, answer: RangeResult) -> tuple[list[Entry], bytes]:
 
 def end_of(prefix: bytes) -> bytes:
     """The first key after all that begin with the prefix; empty if there is none."""
-    shorter = prefix.rstrip(b"\xff")
-    return shorter[:-1] + bytes([shorter[-1] + 1]) if shorter else b""
+    return prefix_end(prefix).removesuffix(END_OF_KEYS)

@@ -53,7 +53,7 @@ TABS = {
 
 
 class NoSuchPage(SpecError):
-    status = 404
+    """The server answers it with the status 404."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,8 +90,7 @@ class Visit:
         """None while there is no answer."""
 
         async def connected() -> Answer:
-            async with self.cluster.connected() as context:
-                return await find_out(context.connection.client())
+            return await find_out(self.cluster.connected().connection.client())
 
         return await self.cluster.questions.ask(
             what, connected, is_update=self.is_update, kept=kept

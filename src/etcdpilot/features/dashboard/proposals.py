@@ -162,8 +162,6 @@ class Planner:
             proposal.plan, proposal.digest = outline(plan), digest(plan)
             require_no_refusals(plan)
             require_named_removals(plan, proposal.action.removes)
-        except EtcdpilotError as error:
-            proposal.error = error
         except Exception as error:
             proposal.error = unforeseen(error)
         proposal.made = time.monotonic()  # else a slow one is too old before anybody has seen it
@@ -181,8 +179,6 @@ class Planner:
             if change.goal is Goal.MATCH_FILE and self.cluster.is_managed and outcome.steps:
                 require_complete(outcome)
             proposal.error = dialog.unhealthy
-        except EtcdpilotError as error:
-            proposal.error = error
         except Exception as error:
             proposal.error = unforeseen(error)
         if not dialog.begun.is_set() and isinstance(proposal.error, StalePlanError):

@@ -92,8 +92,6 @@ class Questions:
                 return await find_out()
         except TimeoutError:
             return HostFailed("", f"There was no answer within {LONGEST_SECONDS:.0f} s.")
-        except EtcdpilotError as error:
-            return error
         except Exception as error:
             return unforeseen(error)
 

@@ -58,7 +58,7 @@ from etcdpilot.features.dashboard.pages.undo import carry_out, undo_page
 from etcdpilot.features.dashboard.pieces import error_view
 from etcdpilot.features.dashboard.proposals import PlanForAction, Planner
 from etcdpilot.model.advice import Command, rendered
-from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
+from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.state.runs import request_stop
 
 if TYPE_CHECKING:
@@ -271,9 +271,9 @@ class Dashboard:
         return Frame(self.clusters, self.changes, found, TABS.get(place, place))
 
     def error_page(self, request: Request, raised: Exception) -> Page:
-        error = raised if isinstance(raised, EtcdpilotError) else unforeseen(raised)
+        error = unforeseen(raised)
         cluster = self.frame(request).cluster or self.clusters[0]
-        status = error.status if isinstance(error, NoSuchPage) else 400
+        status = 404 if isinstance(error, NoSuchPage) else 400
         content = error_view(error, cluster)
         found = {"error": rendered(error.whole, cluster.selection)}
         title = "Page not found" if status == 404 else "This did not work"
@@ -288,13 +288,13 @@ class Dashboard:
 
     # Pages
 
-    def visit(self, request: Request, cluster: WatchedCluster | None = None) -> Visit:
+    def visit(self, request: Request) -> Visit:
         query, is_update = request.scope["query_string"], "x-parts" in request.headers
-        return Visit(cluster or self.cluster(request), query, self.changes, is_update)
+        return Visit(self.cluster(request), query, self.changes, is_update)
 
     async def start_page(self, request: Request) -> Page:
         if len(self.clusters) == 1 and request.scope["path"] == "/":
-            return await overview_page(self.visit(request, self.clusters[0]))
+            return await overview_page(self.visit(request))
         return clusters_page(self.clusters)
 
     async def page(self, request: Request) -> Page:
@@ -309,10 +309,7 @@ class Dashboard:
 
     async def run(self, request: Request) -> Page:
         cluster, name = self.cluster(request), request.path_params["run"].removesuffix(".json")
-        found = run_page(cluster, self.planners[cluster.slug], name, changes=self.changes)
-        if found is None:
-            raise NoSuchPage("There is no such change.")
-        return found
+        return run_page(cluster, self.planners[cluster.slug], name, changes=self.changes)
 
     async def proposal(self, request: Request) -> Page:
         """Only a person who opens the page gets a new plan, not the page that updates itself."""

@@ -170,9 +170,9 @@ async def save_backup(cluster: WatchedCluster) -> str:
     """Take a backup now. Returns the address of the list."""
     from etcdpilot.workflows.backup.backups import note_verified, save
 
-    async with cluster.connected() as context:
-        saved = await save(context, cluster.store())
-        note_verified(context.state.root, saved.manifest, saved.where)
+    context = cluster.connected()
+    saved = await save(context, cluster.store())
+    note_verified(context.state.root, saved.manifest, saved.where)
     cluster.backup_warnings = saved.warnings
     await cluster.look_at_backups()
     cluster.look_again()

@@ -212,15 +212,14 @@ async def change_key(visit: Visit, form: Mapping[str, str]) -> str | Page:
     seen, back_to = form.get("revision", ""), form.get("back-to", "")
     if not key or not is_revision(seen) or (back_to and not is_revision(back_to)):
         raise SpecError("This form is incomplete.")
-    async with cluster.connected() as context:
-        client = context.connection.client()
-        now = await client.kv.get(key)
-        value = await wanted_value(client, key, form)
-        if form.get("preview"):
-            return preview_page(visit, key, now, value, form)
-        lease = now.lease if now is not None else 0
-        change = Delete(key) if value is None else Put(key, value, lease)
-        answer = await client.kv.txn([If(key, Aspect.MOD_REVISION, "=", int(seen))], [change])
+    client = cluster.connected().connection.client()
+    now = await client.kv.get(key)
+    value = await wanted_value(client, key, form)
+    if form.get("preview"):
+        return preview_page(visit, key, now, value, form)
+    lease = now.lease if now is not None else 0
+    change = Delete(key) if value is None else Put(key, value, lease)
+    answer = await client.kv.txn([If(key, Aspect.MOD_REVISION, "=", int(seen))], [change])
     if not answer.succeeded:
         raise Refused(
             "The key was not written, because somebody else has changed it meanwhile.",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.text import printable
@@ -45,7 +46,10 @@ async def keys_page(visit: Visit) -> Page:
     level = await visit.ask_etcd(("level", prefix, start, text), find_out, kept=300 if text else 2)
     document: object
     if isinstance(level, Level):
-        sizes = await sizes_of(visit, level, (prefix, start, text))
+        # Sizes follow the names, because values must be read for them.
+        measure = partial(facts_of, entries=level.entries, are_neighbours=not text)
+        measured = await visit.ask_etcd(("sizes", prefix, start, text), measure, kept=30)
+        sizes = measured if isinstance(measured, dict) else {}
         body = joined(outdated_notice(cluster), level_view(visit, level, sizes))
         document = {
             "prefix": printable(prefix),
@@ -71,16 +75,6 @@ def outdated_notice(cluster: WatchedCluster) -> Html | None:
     if cluster.status is None or cluster.status.quorum.holds:
         return None
     return notice("warn", "Without quorum, this is a member's own copy. It may be outdated.")
-
-
-async def sizes_of(visit: Visit, level: Level, asked: tuple[bytes, bytes, bytes]) -> Sizes:
-    """They follow the names, because values must be read for them."""
-
-    async def find_out(client: CoreClient) -> Sizes:
-        return await facts_of(client, level.entries, are_neighbours=not asked[2])
-
-    found = await visit.ask_etcd(("sizes", *asked), find_out, kept=30)
-    return found if isinstance(found, dict) else {}
 
 
 def entry_document(entry: Entry, facts: KeyFacts | None) -> dict[str, Any]:

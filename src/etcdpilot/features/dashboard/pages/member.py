@@ -164,8 +164,7 @@ async def log_of(visit: Visit, name: str) -> MemberLog | EtcdpilotError | None:
     async def find_out() -> MemberLog:
         from etcdpilot.workflows.doctor.logs import read_log
 
-        async with visit.cluster.connected() as context:
-            return await read_log(context, name, lines=lines)
+        return await read_log(visit.cluster.connected(), name, lines=lines)
 
     questions = visit.cluster.questions
     return await questions.ask(

@@ -11,7 +11,14 @@ from etcdpilot.console.certificates import question_about_clients
 from etcdpilot.features.dashboard.actions import DashboardAction, continuation
 from etcdpilot.features.dashboard.happenings import run_state
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
-from etcdpilot.features.dashboard.layout import Page, Visit, address, link_to, plan_address
+from etcdpilot.features.dashboard.layout import (
+    NoSuchPage,
+    Page,
+    Visit,
+    address,
+    link_to,
+    plan_address,
+)
 from etcdpilot.features.dashboard.pieces import (
     NOTHING,
     actions,
@@ -70,10 +77,10 @@ def run_document(run: RecordedRun, cluster: WatchedCluster) -> dict[str, Any]:
 # One that was carried out, or is now
 
 
-def run_page(cluster: WatchedCluster, planner: Planner, name: str, *, changes: bool) -> Page | None:
+def run_page(cluster: WatchedCluster, planner: Planner, name: str, *, changes: bool) -> Page:
     run = read_run(cluster.root, name) if cluster.root else None
     if run is None:
-        return None
+        raise NoSuchPage("There is no such change.")
     left = None if run.error else planner.afterwards.get(run.id)
     shown = label("bad", "done, with a problem") if left else label(*run_state(run))
     took = f", took {briefly(run.ended - run.began)}" if run.ended else ""

@@ -219,12 +219,11 @@ async def carry_out(visit: Visit, form: Mapping[str, str]) -> Page:
         )
     cluster.questions.forget_all()  # a second click finds no plan
     failure = None
-    async with cluster.connected() as context:
-        work = KeyUndo(context.connection.client(), offer.plan)
-        try:
-            await work.run(agreed)
-        except ClusterFailed as error:
-            failure = error
+    work = KeyUndo(cluster.connected().connection.client(), offer.plan)
+    try:
+        await work.run(agreed)
+    except ClusterFailed as error:
+        failure = error
     cluster.questions.forget_all()
     if work.undone:
         what = f"{counted(len(work.undone), 'key')} got back an earlier state in the dashboard"
