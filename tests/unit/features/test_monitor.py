@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from prometheus_client import CollectorRegistry, generate_latest
+from prometheus_client import generate_latest
 
 from etcdpilot.diagnosing import thresholds
 from etcdpilot.diagnosing.forecast import forecast_from
@@ -21,7 +21,7 @@ from etcdpilot.features.monitor import client_certificate
 from etcdpilot.features.monitor.collector import DataDifference, with_findings_of_hosts
 from etcdpilot.features.monitor.dashboard import dashboard_document
 from etcdpilot.features.monitor.exporter import Latest
-from etcdpilot.features.monitor.metrics import ClusterLook, KnownBackups, metrics_of
+from etcdpilot.features.monitor.metrics import ClusterLook, KnownBackups
 from etcdpilot.features.monitor.rules import rules_document
 from etcdpilot.features.monitor.scrape_config import ClientFiles, as_yaml, scrape_document
 from etcdpilot.features.monitor.targets import (
@@ -68,10 +68,7 @@ def exported(evidence: ClusterEvidence, **changes: Any) -> str:
 
 
 def text_of(look: ClusterLook) -> str:
-    latest, registry = Latest(), CollectorRegistry()
-    latest.metrics = tuple(metrics_of(look))
-    registry.register(latest)
-    return generate_latest(registry).decode()
+    return generate_latest(Latest(look).registry).decode()
 
 
 # Addresses

@@ -46,6 +46,10 @@ DIFFERENT_DATA = "DATA-002"
 HOSTS_EVERY, HOURLY = timedelta(minutes=10), timedelta(hours=1)
 
 
+def warn(error: EtcdpilotError) -> None:
+    print(f"! {clean(f'{error.what} {error.why}')}".rstrip(), file=sys.stderr)
+
+
 class Seldom(Generic[Value]):
     """A value that is asked for again only after some time. If that fails, the old one stays, and
     the next look tries again."""
@@ -55,16 +59,12 @@ class Seldom(Generic[Value]):
         self._asked: datetime | None = None
         self.value: Value | None = None
 
-    def is_due(self, now: datetime) -> bool:
-        return self._asked is None or now - self._asked >= self._every
-
-    async def get(self, now: datetime, ask: Callable[[], Awaitable[Value]]) -> Value | None:
-        if self.is_due(now):
+    async def renew(self, now: datetime, ask: Callable[[], Awaitable[Value]]) -> None:
+        if self._asked is None or now - self._asked >= self._every:
             try:
                 self.value, self._asked = await ask(), now
             except EtcdpilotError as error:
-                print(f"! {clean(f'{error.what} {error.why}')}".rstrip(), file=sys.stderr)
-        return self.value
+                warn(error)
 
 
 class RepeatedLook:
@@ -87,7 +87,7 @@ class RepeatedLook:
         if isinstance(self._chosen, SelectedCluster):
             found = await self._with_hosts(self._chosen, now)
         else:
-            found = await self._from_outside(self._chosen, now)
+            found = await self._from_outside(self._chosen)
         self._difference = self._difference.after(found)
         return ClusterLook(
             self._difference.added_to(found),
@@ -115,16 +115,15 @@ class RepeatedLook:
         chosen = select_cluster(str(chosen.file), str(chosen.state))  # the file may have changed
         async with cluster_context.open_cluster(chosen.wanted, chosen.state) as context:
             self._options.log_in(context.connection)
-            if self._is_old(now):
+            if self._full is None or now - self._full.evidence.now >= HOSTS_EVERY:
                 self._full = found = await diagnose_cluster(context)
             else:
-                assert self._full is not None
                 quick = await diagnose_members(context)
                 found = with_findings_of_hosts(quick, self._full)
             await self._look_seldom(context, found, has_file=True)
         return found
 
-    async def _from_outside(self, chosen: ExternalCluster, now: datetime) -> Diagnosis:
+    async def _from_outside(self, chosen: ExternalCluster) -> Diagnosis:
         config = chosen.config()
         self._full = found = await diagnose_external_cluster(config, self._name, self._full)
         if any(each.answers for each in found.evidence.members):
@@ -132,9 +131,6 @@ class RepeatedLook:
             async with cluster_context.open_external(config, chosen.name, chosen.state) as context:
                 await self._look_seldom(context, found, has_file=bool(chosen.name))
         return found
-
-    def _is_old(self, now: datetime) -> bool:
-        return self._full is None or now - self._full.evidence.now >= HOSTS_EVERY
 
     async def _look_seldom(
         self, context: ClusterContext, found: Diagnosis, *, has_file: bool
@@ -144,11 +140,8 @@ class RepeatedLook:
         async def rows() -> tuple[CertificateRow, ...]:
             return (await certificates.report(context)).rows
 
-        async def kept() -> KnownBackups | None:
-            return await known_backups(context, self._file, has_file=has_file)
-
-        await self._certificates.get(now, rows)
-        await self._backups.get(now, kept)
+        await self._certificates.renew(now, rows)
+        await self._backups.renew(now, lambda: known_backups(context, self._file, has_file))
         self._days_until_full = forecast(context, found)
 
 
@@ -184,7 +177,7 @@ class DataDifference:
 
 
 async def known_backups(
-    context: ClusterContext, file: str | None, *, has_file: bool
+    context: ClusterContext, file: str | None, has_file: bool
 ) -> KnownBackups | None:
     """From the store that belongs to the cluster file; without one, what was recorded. None if
     this cluster has no backups from etcdpilot."""

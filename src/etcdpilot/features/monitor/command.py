@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.cluster_selection import Callback
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, from_anywhere, opened
 from etcdpilot.console.groups import Verbs, renamed_option
 from etcdpilot.console.invocation import ENDPOINTS_ONLY, FILE, OUTPUT, Invocation, shared
@@ -35,13 +34,12 @@ def monitor() -> None:
     """
 
 
-def with_export(command: Callback) -> Callback:
-    return click.option(
-        "--no-export",
-        "without_export",
-        is_flag=True,
-        help="Leave out what needs the metrics of `monitor export`.",
-    )(command)
+with_export = click.option(
+    "--no-export",
+    "without_export",
+    is_flag=True,
+    help="Leave out what needs the metrics of `monitor export`.",
+)
 
 
 @monitor.command()
@@ -78,7 +76,7 @@ def scrape(
     If members require client certificates, `scrape` first issues or renews one for Prometheus."""
     from etcdpilot.features.monitor.scrape_config import as_yaml, scrape_document
 
-    chosen, cluster = monitored_cluster(call.file, call.state, call.external)
+    chosen, cluster = monitored_cluster(call)
     files = files_for(chosen, cluster, certificates, owner)
     scrape = (
         Command("monitor scrape").option("--certificates", certificates).option("--owner", owner)
@@ -108,7 +106,7 @@ def rules(call: Invocation, without_export: bool) -> None:
     from etcdpilot.features.monitor.rules import rules_document
     from etcdpilot.features.monitor.scrape_config import as_yaml
 
-    _, cluster = monitored_cluster(call.file, call.state, call.external)
+    _, cluster = monitored_cluster(call)
     about = f"Alerts for {cluster.name}. Name this file in `rule_files` of prometheus.yml."
     click.echo(as_yaml(rules_document(cluster, export=not without_export), about), nl=False)
 
@@ -120,7 +118,7 @@ def grafana(call: Invocation, without_export: bool) -> None:
     """Print a dashboard for Grafana."""
     from etcdpilot.features.monitor.dashboard import dashboard_document
 
-    _, cluster = monitored_cluster(call.file, call.state, call.external)
+    _, cluster = monitored_cluster(call)
     click.echo(json.dumps(dashboard_document(cluster, export=not without_export), indent=2))
 
 
@@ -169,18 +167,16 @@ def export(call: Invocation, listen: str, textfile: str | None, every: float) ->
         asyncio.run(serve(looks, listen, every, lambda url: announce(url=url)))
 
 
-def monitored_cluster(
-    file: str | None, state: str | None, external: ExternalCluster
-) -> tuple[Chosen, MonitoredCluster]:
+def monitored_cluster(call: Invocation) -> tuple[Chosen, MonitoredCluster]:
     from etcdpilot.features.monitor.targets import of_cluster_file, of_external_cluster
 
-    chosen = choose_cluster(file, state, external)
+    chosen = choose_cluster(call.file, call.state, call.external)
     anywhere = from_anywhere(chosen)
     if isinstance(chosen, SelectedCluster):
         return chosen, of_cluster_file(chosen.wanted, anywhere)
 
     async def found() -> MonitoredCluster:
-        async with opened(chosen, external) as context:
+        async with opened(chosen, call.external) as context:
             endpoints = context.connection.endpoints
             return of_external_cluster(
                 context.wanted.name, context.wanted.names, endpoints, anywhere

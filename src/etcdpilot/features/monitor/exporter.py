@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import sys
 import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
@@ -14,9 +13,8 @@ from prometheus_client import CollectorRegistry, generate_latest, start_http_ser
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 
-from etcdpilot.console.text import clean
-from etcdpilot.features.monitor.collector import RepeatedLook
-from etcdpilot.features.monitor.metrics import metrics_of
+from etcdpilot.features.monitor.collector import RepeatedLook, warn
+from etcdpilot.features.monitor.metrics import ClusterLook, metrics_of
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
@@ -30,18 +28,18 @@ SHARE_OF_TIME = 0.002  # in which members are read for the comparison
 class Latest(Collector):
     """What the last look brought."""
 
-    def __init__(self) -> None:
-        self.metrics: tuple[GaugeMetricFamily, ...] = ()
+    def __init__(self, look: ClusterLook) -> None:
+        self.metrics = tuple(metrics_of(look))
+        self.registry = CollectorRegistry()
+        self.registry.register(self)
 
     def collect(self) -> Iterable[GaugeMetricFamily]:
         return self.metrics
 
 
 async def write_once(looks: RepeatedLook, path: str) -> None:
-    latest, registry = Latest(), CollectorRegistry()
-    registry.register(latest)
-    latest.metrics = tuple(metrics_of(await looks.look()))
-    text = generate_latest(registry)
+    latest = Latest(await looks.look())
+    text = generate_latest(latest.registry)
     if path == "-":
         click.echo(text, nl=False)
         return
@@ -55,10 +53,8 @@ async def serve(
     looks: RepeatedLook, listen: str, every: float, listening: Callable[[str], None]
 ) -> NoReturn:
     """Until it is ended. If a look fails, the metrics of the one before stay, with their time."""
-    latest, registry = Latest(), CollectorRegistry()
-    registry.register(latest)
-    latest.metrics = tuple(metrics_of(await looks.look()))
-    start(listen, registry)
+    latest = Latest(await looks.look())
+    start(listen, latest.registry)
     click.echo(f"Metrics: http://{listen}/metrics", err=True)
     listening(f"http://{listen}/metrics")
     comparing = asyncio.create_task(compare_seldom(looks, every))
@@ -84,10 +80,6 @@ async def compare_seldom(looks: RepeatedLook, pause: float) -> NoReturn:
                 pause = min(DAY, max(HOUR, (time.monotonic() - began) / SHARE_OF_TIME))
         except EtcdpilotError as error:
             warn(error)
-
-
-def warn(error: EtcdpilotError) -> None:
-    print(f"! {clean(f'{error.what} {error.why}')}".rstrip(), file=sys.stderr)
 
 
 def start(listen: str, registry: CollectorRegistry) -> None:

@@ -305,27 +305,21 @@ def space_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
     quota = f"({of.worst(QUOTA)} > 0)"
     share = f"{of.worst(SIZE)} / {quota}"
     free = f"({of.worst(SIZE)} - {of.worst(USED)})"
-    full = "At its quota, the whole cluster refuses writes."
-    yield Alert(
-        "EtcdDatabaseNearlyFull",
-        f"({share} >= {QUOTA_WARNING}) < {QUOTA_ERROR}",
-        5 * MINUTE,
-        WARNING,
-        "The database of {{ $labels.member }} fills {{ $value | humanizePercentage }} of its quota.",
-        f"{full} Defragmentation returns what is free inside.",
-        ("DATA-006",),
-        command=cluster.line(Command("defrag")),
-    )
-    yield Alert(
-        "EtcdDatabaseNearlyFull",
-        f"{share} >= {QUOTA_ERROR}",
-        MINUTE,
-        CRITICAL,
-        "The database of {{ $labels.member }} fills {{ $value | humanizePercentage }} of its quota.",
-        f"{full} Free space now.",
-        ("DATA-006",),
-        command=cluster.line(Command("recover nospace")),
-    )
+    warning = f"({share} >= {QUOTA_WARNING}) < {QUOTA_ERROR}"
+    for expression, minutes, severity, advice, command in (
+        (warning, 5, WARNING, "Defragmentation returns what is free inside.", Command("defrag")),
+        (f"{share} >= {QUOTA_ERROR}", 1, CRITICAL, "Free space now.", Command("recover nospace")),
+    ):
+        yield Alert(
+            "EtcdDatabaseNearlyFull",
+            expression,
+            minutes * MINUTE,
+            severity,
+            "The database of {{ $labels.member }} fills {{ $value | humanizePercentage }} of its quota.",
+            f"At its quota, the whole cluster refuses writes. {advice}",
+            ("DATA-006",),
+            command=cluster.line(command),
+        )
     period, ahead = span(GROWTH_PERIOD), f"{FULL_SOON.total_seconds():.0f}"
     grown = f"max {EACH} (predict_linear({of(USED)}[{period}], {ahead}))"
     yield Alert(
