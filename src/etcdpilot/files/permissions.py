@@ -171,18 +171,10 @@ def find_weakness(
         if sticky and not is_last:
             continue
         if status.st_mode & stat.S_IWOTH:
-            return writable_by_others(
-                place, status, f"Every user can write to {place}.", "go-w", sticky=sticky
-            )
+            return writable_by_others(place, status, "Every user", "go-w", sticky=sticky)
         if status.st_mode & stat.S_IWGRP and not is_private_group(status.st_gid, trusted):
-            group = group_name(status.st_gid)
-            return writable_by_others(
-                place,
-                status,
-                f"The members of the group {group} can write to {place}.",
-                "g-w",
-                sticky=sticky,
-            )
+            members = f"The members of the group {group_name(status.st_gid)}"
+            return writable_by_others(place, status, members, "g-w", sticky=sticky)
     if there and not arrived:
         os.stat(path)  # raises the reason
         raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), str(path))
@@ -283,8 +275,9 @@ def owned_by_another(place: str, status: os.stat_result, is_last: bool) -> Weakn
 
 
 def writable_by_others(
-    place: str, status: os.stat_result, why: str, mode: str, *, sticky: bool
+    place: str, status: os.stat_result, who: str, mode: str, *, sticky: bool
 ) -> Weakness:
+    why = f"{who} can write to {place}."
     if sticky:
         return Weakness(place, why, "Use a directory of your own.")
     root = [] if status.st_uid == os.geteuid() else as_root()

@@ -7,7 +7,6 @@ import asyncio
 import os
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
-from types import TracebackType
 
 PIECE = 1 << 20
 # A member may share the disk. Its WAL fsync would wait behind one large flush at the end.
@@ -66,14 +65,9 @@ class WriteBehind:
         os.lseek(self._descriptor, 0, os.SEEK_SET)
         return self
 
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
         try:
-            if error is None:
+            if kind is None:
                 await self._write_gathered()
             await self._wait_for_writing()
         finally:

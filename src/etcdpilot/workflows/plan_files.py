@@ -7,7 +7,6 @@ with its digest.
 
 from __future__ import annotations
 
-import hashlib
 import json
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -16,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.files.atomic_writes import write_private
-from etcdpilot.files.user_files import parse_json, read_text
+from etcdpilot.files.user_files import digest_of, parse_json, read_text
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError, StalePlanError
 from etcdpilot.model.inputs import SAVED_PLAN
@@ -67,8 +66,7 @@ def files_of(file: Path, wanted: ClusterSpec) -> Iterator[tuple[str, Path]]:
 
 def digest(path: Path) -> str:
     try:
-        with path.open("rb") as file:
-            return hashlib.file_digest(file, "sha256").hexdigest()
+        return digest_of(path)
     except FileNotFoundError:
         return ""
 

@@ -79,9 +79,7 @@ def test_an_installed_etcd_is_used_without_network_access(
 ) -> None:
     monkeypatch.setattr(automatic, "cached", lambda: iter([binary("3.5.1"), binary("3.5.30")]))
     monkeypatch.setattr(automatic, "on_path", lambda: iter([binary("3.4.45")]))
-    monkeypatch.setattr(
-        automatic, "attempts_for_any", lambda _: pytest.fail("the network was used")
-    )
+    monkeypatch.setattr(automatic, "attempts_for", lambda *_: pytest.fail("the network was used"))
     assert automatic.choose_etcd().version == Version(3, 5, 30)
 
 

@@ -72,7 +72,7 @@ def member_lines(view: View, width: int) -> Iterator[Text]:
         Column("READ", -8, lambda each: (latency(each.read), "")),
         Column("FSYNC P99", -9, lambda each: timed(each.log, SLOW_SYNC)),
         Column("COMMIT", -8, lambda each: timed(each.commit, SLOW_COMMIT)),
-        Column("DATABASE", -10, database),
+        Column("DATABASE", -10, lambda each: (size(each.size), "")),
         Column("QUOTA", -5, quota),
         Column("REQ/S", -7, lambda each: (per_second(each.requests), "")),
         Column("CPU", -5, lambda each: (share(each.processor), "")),
@@ -107,10 +107,6 @@ def row(cells: Sequence[tuple[str, int, str]]) -> Text:
 
 def timed(seconds: float | None, limit: float) -> Cell:
     return latency(seconds), WARNING if seconds is not None and seconds > limit else ""
-
-
-def database(member: MemberView) -> Cell:
-    return size(member.size), ""
 
 
 def quota(member: MemberView) -> Cell:
