@@ -12,6 +12,7 @@ import stat
 import tempfile
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Literal
 
 from etcdpilot.features.confd.values import Resource
 from etcdpilot.files.file_locks import open_handle
@@ -120,8 +121,8 @@ def _give_to_owner(handle: int, resource: Resource) -> tuple[str, ...]:
     """Set the owner. If the user does not exist or this process may not do that, the file is
     written anyway, with a warning."""
     warnings: list[str] = []
-    uid = resource.uid if resource.uid is not None else _user(resource.owner, warnings)
-    gid = resource.gid if resource.gid is not None else _group(resource.group, warnings)
+    uid = resource.uid if resource.uid is not None else _id_of("user", resource.owner, warnings)
+    gid = resource.gid if resource.gid is not None else _id_of("group", resource.group, warnings)
     if uid is None and gid is None:
         return tuple(warnings)
     try:
@@ -131,25 +132,14 @@ def _give_to_owner(handle: int, resource: Resource) -> tuple[str, ...]:
     return tuple(warnings)
 
 
-def _user(name: str, warnings: list[str]) -> int | None:
+def _id_of(kind: Literal["user", "group"], name: str, warnings: list[str]) -> int | None:
     if not name:
         return None
     try:
-        return pwd.getpwnam(name).pw_uid
+        return pwd.getpwnam(name).pw_uid if kind == "user" else grp.getgrnam(name).gr_gid
     except KeyError:
+        effect = "belongs to" if kind == "user" else "gets the group of"
         warnings.append(
-            f"the user {name!r} does not exist, so the file belongs to the user that runs this"
-        )
-        return None
-
-
-def _group(name: str, warnings: list[str]) -> int | None:
-    if not name:
-        return None
-    try:
-        return grp.getgrnam(name).gr_gid
-    except KeyError:
-        warnings.append(
-            f"the group {name!r} does not exist, so the file gets the group of the user that runs this"
+            f"the {kind} {name!r} does not exist, so the file {effect} the user that runs this"
         )
         return None
