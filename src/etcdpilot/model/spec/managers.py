@@ -180,7 +180,7 @@ class Manager:
 
     def after_removal(self, member: Word) -> Remedy:
         return Remedy(
-            f"The etcd of {name_of(member)} ends by itself. Disable its service. Rename its data directory before it "
+            f"Stop the etcd of {name_of(member)}, and disable its service. Rename its data directory before it "
             "joins again."
         )
 
