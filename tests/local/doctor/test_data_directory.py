@@ -100,7 +100,8 @@ def test_data_of_a_larger_cluster_needs_a_choice_and_others_can_join_anew(etcd, 
     damage(data)
     refused = repair(data)
     assert "--rebuild" in str(refused.exception.advice)
-    assert repair(data, "--rebuild").exit_code == 0
+    rebuilt = repair(data, "--rebuild")
+    assert rebuilt.exit_code == 0 and "Stop the etcd of" in rebuilt.output
     with running(etcd, data.parent) as (member, session):
         (entry,) = session.call("MemberList").members
         session.call("MemberUpdate", id=entry.id, peer_urls=[member.peer_url])
