@@ -19,6 +19,7 @@ from etcdpilot.diagnosing.data_remedies import (
     start,
 )
 from etcdpilot.diagnosing.option_edits import change_options, installed_as, target_of
+from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.start_faults import FailedMember, denied_path, failed_members, is_full
 from etcdpilot.diagnosing.unit_edits import directives, failure_of, set_directive, suspects
 from etcdpilot.diagnosing.unit_faults import files_at_fault
@@ -178,7 +179,7 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
             edits=service_edits(member),
         )
         remedy = joining(member, evidence, None) if is_new else careful
-    if member.asked.options.get("force-new-cluster") == "true":
+    if is_on(member.asked.options, "force-new-cluster"):
         warning = "First remove `force-new-cluster`. With it, the member leaves the others."
         removal = change_options(installed_as(member.asked, evidence), {"force-new-cluster": None})
         remedy = Remedy(warning, removal, reloading(member), remedy)

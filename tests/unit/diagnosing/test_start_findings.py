@@ -386,3 +386,11 @@ def test_embedded_data_is_repaired_between_steps_that_are_marked_as_never_run(ma
     assert str(first.remedy).startswith(manager.notice)
     repair = steps.index("etcdpilot repair --data-dir /var/lib/etcd")
     assert (steps[repair - 1], steps[-1]) == (str(manager.stop), str(manager.start))
+
+
+@pytest.mark.parametrize("value", ["true", "True", "1", "t"])
+def test_a_stopped_member_loses_force_new_cluster_before_its_start(value) -> None:
+    start = seen(1, SERVES, STOPS)
+    options = {**start.asked.options, "force-new-cluster": value}
+    first, *_ = diagnose(all_down(replace(start, asked=replace(start.asked, options=options))))
+    assert str(first.remedy).startswith("First remove `force-new-cluster`")

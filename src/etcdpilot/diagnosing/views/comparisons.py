@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.option_edits import target_of
+from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.views.member import MemberViews, Mistake
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.edits import SwapEdit
@@ -165,7 +166,7 @@ def wrong_key_pairs(member: MemberViews) -> Iterator[Mistake]:
 def missing_ca(member: MemberViews) -> Iterator[Mistake]:
     for side, other in (("", "peer-"), ("peer-", "")):
         name = f"{side}trusted-ca-file"
-        is_needed = member.fails and member.value(f"{side}client-cert-auth") == "true"
+        is_needed = member.fails and is_on(member.options, f"{side}client-cert-auth")
         if is_needed and not member.value(name) and not member.agreed(name):
             why = f"`{side}client-cert-auth` needs a CA"
             right = member.former(name) or member.value(f"{other}trusted-ca-file")

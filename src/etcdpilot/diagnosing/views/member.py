@@ -8,6 +8,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from etcdpilot.diagnosing.cluster_state import standing
+from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.start_faults import NOT_READ, FailedMember
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
@@ -120,7 +121,7 @@ class MemberViews:
 
     @property
     def client_url(self) -> MemberUrl:
-        is_secure = self.value("cert-file") or self.value("auto-tls") == "true"
+        is_secure = self.value("cert-file") or is_on(self.options, "auto-tls")
         usual = MemberUrl("https" if is_secure else "http", self.peer_url.host, 2379)
         listeners = self.urls("listen-client-urls")
         votes = [
