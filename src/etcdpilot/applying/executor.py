@@ -170,7 +170,7 @@ class StepExecutor(StepContext):
             case MoveIntoService():
                 return services.move_into_service(step, self)
             case StopMembers():
-                return services.stop(step, self)
+                return services.stop_all(step.members, self)
             case DisableService():
                 return services.disable(step, self)
             case StopAndDisable():

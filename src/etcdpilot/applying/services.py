@@ -27,7 +27,6 @@ from etcdpilot.model.steps.steps import (
     StartMembers,
     StopAndDisable,
     StopForMaintenance,
-    StopMembers,
 )
 from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
 from etcdpilot.observing.members.member_status import ask
@@ -181,10 +180,6 @@ async def move_into_service(step: MoveIntoService, context: StepContext) -> None
     await (await context.hosts.ssh(step.member)).end_process(step.pid)
     await start_and_wait((step.member,), context)
     await record_running((step.member,), context)
-
-
-async def stop(step: StopMembers, context: StepContext) -> None:
-    await stop_all(step.members, context)
 
 
 async def stop_all(names: tuple[str, ...], context: StepContext) -> None:

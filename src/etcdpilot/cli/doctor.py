@@ -9,7 +9,7 @@ from pathlib import Path
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.cluster_queries import find_diagnosis, once
+from etcdpilot.console.cluster_queries import find_diagnosis
 from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.invocation import (
     ENDPOINTS,
@@ -72,7 +72,7 @@ def doctor(
     )
     if watch:
         asyncio.run(texts.watch(look, as_json=call.wants_json))
-    found = asyncio.run(once(look))
+    found = asyncio.run(look(None))
     if report is not None:
         from etcdpilot.console.diagnosis_report import write_report
 

@@ -15,6 +15,7 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.etcd_options import available
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.sentences import quoted
+from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.state.found import AdoptedCluster, FoundMember
 
 DEFAULT_TOKEN = "etcd-cluster"
@@ -71,7 +72,7 @@ def document(cluster: AdoptedCluster) -> dict[str, Any]:
             written["tls"]["client-certificates"] = False
     written["members"] = [
         {
-            **login_of(member),
+            **login_of(member.name, member.login),
             **urls_of(member, encrypted="mode" not in written["tls"]),
             **({"options": options} if options else {}),
             **({"tls-files": paths} if paths else {}),
@@ -161,17 +162,16 @@ def shared_login(cluster: AdoptedCluster) -> dict[str, Any]:
     return {"ssh": ssh} if ssh else {}
 
 
-def login_of(member: FoundMember) -> dict[str, Any]:
-    login = member.login
+def login_of(member: str, login: HostArgument) -> dict[str, Any]:
     ssh = {name: value for name, value in (("user", login.user), ("port", login.port)) if value}
-    return {"name": member.name, "host": login.host, **({"ssh": ssh} if ssh else {})}
+    return {"name": member, "host": login.host, **({"ssh": ssh} if ssh else {})}
 
 
 def consumers_of(api_servers: Sequence[FoundMember]) -> list[dict[str, Any]]:
     """One entry for all hosts with the same login."""
     entries: list[dict[str, Any]] = []
     for member in api_servers:
-        login = login_of(member)
+        login = login_of(member.name, member.login)
         ssh = {"ssh": login["ssh"]} if "ssh" in login else {}
         same = next((each for each in entries if each.get("ssh") == ssh.get("ssh")), None)
         if same is None:
@@ -202,7 +202,8 @@ def urls_of(member: FoundMember, *, encrypted: bool) -> dict[str, Any]:
 
 def require_manageable(member: FoundMember) -> None:
     """Refused with the first reason why etcdpilot could not restart this member as it is."""
-    if member.options.get("auto-tls") == "true" and "cert-file" not in member.options:
+    has_auto_tls = member.options.get("auto-tls", "").lower() in ("true", "t", "1")
+    if has_auto_tls and "cert-file" not in member.options:
         why = "It creates its own certificates (auto-tls), which no client can check."
         remedy = "Give it certificates, or set auto-tls to false."
     elif "cert-file" in member.options and not member.authority:

@@ -40,7 +40,7 @@ def document(cluster: AdoptedCluster, certificates: str) -> dict[str, Any]:
         "hosts": {"kind": "kubeadm", **shared_login(cluster), **nested(shared)},
         **({} if certificates == TLS_DIRECTORY else {"tls": {"directory": certificates}}),
         "members": [
-            {**login_of(member), **advertised(member), **nested(place)}
+            {**login_of(member.name, member.login), **advertised(member), **nested(place)}
             for member, place in zip(members, own, strict=True)
         ],
         "adopted": {"cluster-id": cluster.cluster_id},

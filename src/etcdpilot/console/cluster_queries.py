@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 # The argument is the previous diagnosis.
-Look = Callable[["Diagnosis | None"], Awaitable["Diagnosis"]]
+Look = Callable[["Diagnosis | None"], Coroutine[Any, Any, "Diagnosis"]]
 Seen = TypeVar("Seen")
 
 
@@ -77,10 +77,6 @@ async def look_at_health(
     async with cluster_context.open_cluster(chosen.wanted, chosen.state) as context:
         external.log_in(context.connection)
         return await health_of_cluster(context)
-
-
-async def once(look: Look) -> Diagnosis:
-    return await look(None)
 
 
 def find_diagnosis(

@@ -19,11 +19,10 @@ from etcdpilot.model.edits import Rejoin, ServiceEdit, SetAside
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.reports.starts import StartFault
+from etcdpilot.model.reports.starts import DAMAGES, StartFault
 from etcdpilot.model.sentences import listed
 
 MOUNT_FIRST = "If its disk is not mounted, or `data-dir` has changed, correct that and start it. That loses nothing."
-DAMAGES = (StartFault.DATABASE, StartFault.WAL, StartFault.SNAPSHOT)
 LOOK_AGAIN = Command("doctor")
 LOOK_AT_ALL = Command("doctor --host HOST…")
 
@@ -35,7 +34,7 @@ def data_remedy(
     first = MOUNT_FIRST if fault is StartFault.LOST_DATA else ""
     if member.entry and not member.entry.client_urls and not evidence.managed:
         return joining(member, evidence, None)  # its new ID has acknowledged nothing
-    if member.works and not is_spare(member, evidence):
+    if member.works and may_vote(member) and quorum_of(evidence).tolerance <= 0:
         return still_needed(member, evidence)
     forced = tuple(x.name for x in evidence.installed if is_on(x.options, "force-new-cluster"))
     if fault is StartFault.REMOVED and forced:
@@ -61,11 +60,6 @@ def data_remedy(
         return Remedy(first, waiting(member, failed, evidence))
     spoiled = tuple(x for x in voting if x.is_spoiled)  # rebuilding some would give no quorum
     return Remedy(first, last_resort(member, spoiled, voters, evidence))
-
-
-def is_spare(member: FailedMember, evidence: ClusterEvidence) -> bool:
-    """Of one that works, and so counts towards the quorum that is seen."""
-    return quorum_of(evidence).tolerance > 0 or not may_vote(member)
 
 
 def may_vote(member: FailedMember) -> bool:
@@ -292,7 +286,9 @@ def last_resort(
     if manager.allows_repair and (damaged or has_others) and is_reached:
         return by_repair(member, spoiled, evidence)
     if has_others:
-        return with_survivors(spoiled, evidence)
+        names = listed(tuple(each.name for each in spoiled))
+        intro = f"Without {names}, too few members are left for a quorum. Keep the damaged data."
+        return Remedy(intro, evidence.manager.recovery)
     is_sure = member.entry is not None or member.data.voters >= max(1, len(member.first_peers))
     check = Remedy(
         "If the cluster has other members, do nothing here, and look at all hosts: " + LOOK_AT_ALL,
@@ -334,12 +330,6 @@ def saving(member: FailedMember, evidence: ClusterEvidence) -> Command:
     file = f"{asked.data}-{suffix(evidence)}.db"
     command = Command("recover data {} --out {}", asked.data, file, selects=False)
     return command.option("--wal-dir", asked.options.get("wal-dir"))
-
-
-def with_survivors(spoiled: tuple[FailedMember, ...], evidence: ClusterEvidence) -> Remedy:
-    names = listed(tuple(each.name for each in spoiled))
-    intro = f"Without {names}, too few members are left for a quorum. Keep the damaged data."
-    return Remedy(intro, evidence.manager.recovery)
 
 
 def salvaging_by_hand(

@@ -23,7 +23,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.backups import repair_advice
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.steps.steps import StartMembers
-from etcdpilot.model.units import time_text
+from etcdpilot.model.units import plural, time_text
 
 # Promises that a plan breaks only because something else is wrong.
 FOLLOWING = ("I2", "I5", "I7", "I8", "I9", "I18", "I22", "REF-060")
@@ -213,8 +213,7 @@ def backup_stores(evidence: ClusterEvidence) -> Iterator[Finding]:
 def in_words(time: timedelta) -> str:
     """`6 hours`, or minutes if it is shorter than one."""
     seconds = round(time.total_seconds())
-    number, unit = (seconds // 3600, "hour") if seconds >= 3600 else (seconds // 60, "minute")
-    return f"{number} {unit}{'' if number == 1 else 's'}"
+    return plural(seconds // 3600, "hour") if seconds >= 3600 else plural(seconds // 60, "minute")
 
 
 BEFORE_THE_FIRST_START = (not_built, refused, weak_hardware)

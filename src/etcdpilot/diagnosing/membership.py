@@ -399,8 +399,9 @@ def stuck_learner(evidence: ClusterEvidence) -> Iterator[Finding]:
                 )
             continue
         behind = foremost - member.status.value.raft_applied_index
-        minutes = running_minutes(member, evidence)
-        if minutes is None or minutes < LEARNER_MINUTES:
+        started = member.metrics.value.started if isinstance(member.metrics, Known) else 0
+        minutes = int(evidence.now.timestamp() - started) // 60
+        if not started or minutes < LEARNER_MINUTES:
             continue
         lags = behind > LAGGING
         yield Finding(
@@ -414,13 +415,6 @@ def stuck_learner(evidence: ClusterEvidence) -> Iterator[Finding]:
             if lags
             else "It has caught up. Promote it: " + Command("member promote"),
         )
-
-
-def running_minutes(member: MemberEvidence, evidence: ClusterEvidence) -> int | None:
-    metrics = metrics_of(evidence).get(member.name)
-    if metrics is None or not metrics.started:
-        return None
-    return int(evidence.now.timestamp() - metrics.started) // 60
 
 
 def removed_member_runs(evidence: ClusterEvidence) -> Iterator[Finding]:

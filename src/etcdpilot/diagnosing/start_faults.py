@@ -24,6 +24,7 @@ from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.starts import (
+    LATER,
     Crash,
     DataReport,
     ListedFile,
@@ -35,7 +36,6 @@ from etcdpilot.model.reports.starts import (
 from etcdpilot.model.units import size
 
 WAL_FILE = 64 * 10**6  # etcd needs room for one at every start
-LATER = 2.0  # seconds; logs and files have their times in whole ones
 NOT_READ = DataReport()
 OPENED = ("/db", ".snap", ".snap.db", ".wal", ".tmp")  # by etcd; people leave copies beside them
 
@@ -270,8 +270,9 @@ def listener(crash: Crash, seen: StartEvidence) -> tuple[str, str] | None:
 def data_fault(member: FailedMember, evidence: ClusterEvidence) -> Crash | None:
     if sentence := foreign_data(member, evidence):
         return Crash("", StartFault.FOREIGN_DATA, sentence)
-    data, entries = member.data, entries_of(evidence)
-    if member.is_supported and data.member_id and data.member_id not in ids_of(entries):
+    data = member.data
+    listed_ids = {as_hex(each.id) for each in entries_of(evidence)}
+    if member.is_supported and data.member_id and data.member_id not in listed_ids:
         again = ", and was added again with a new ID" if member.entry else ""
         sentence = f"it still has the data of the member {data.member_id}, which was removed from the cluster{again}"
         return Crash("", StartFault.REMOVED, sentence)
@@ -288,10 +289,6 @@ def data_fault(member: FailedMember, evidence: ClusterEvidence) -> Crash | None:
         sentence = f"it has lost its data, and {member.asked.data} is empty or missing"
         return Crash("", StartFault.LOST_DATA, sentence)
     return None
-
-
-def ids_of(entries: tuple[MemberEntry, ...]) -> dict[str, MemberEntry]:
-    return {as_hex(each.id): each for each in entries}
 
 
 def foreign_data(member: FailedMember, evidence: ClusterEvidence) -> str:

@@ -7,6 +7,7 @@ running. InternalError: a bug in etcdpilot. Each says what happened, why, and wh
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, ClassVar, Self
 
 from etcdpilot.libs.values import dataclass
@@ -190,3 +191,7 @@ class LeftUnhealthy(ClusterFailed):
     exit code is that of `status`."""
 
     exit_code = 1
+
+
+def unknown_member(name: str, members: Iterable[str]) -> SpecError:
+    return SpecError(f"There is no member {name}.", remedy=f"Members: {', '.join(members)}.")

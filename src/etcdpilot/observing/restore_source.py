@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -212,10 +212,6 @@ async def require_unchanged(source: RestoreSource) -> None:
             ),
             code="REF-040",
         )
-
-
-def known_clusters(present: str, former: Iterable[str]) -> tuple[str, ...]:
-    return tuple(dict.fromkeys(each for each in (present, *former) if each))
 
 
 PATRONI = (b"/initialize", b"/config")  # written when a Patroni cluster is created, and kept

@@ -20,7 +20,6 @@ from etcdpilot.state.records import (
     CLIENT_CA,
     FORMER,
     IDENTITY,
-    JOURNAL,
     NEW_OPERATOR,
     NEXT_AUTHORITIES,
     OPERATIONS,
@@ -197,10 +196,6 @@ class StateFolder:
         return text
 
     # Paths for other programs, and for messages.
-
-    @property
-    def journal(self) -> Path:
-        return self.places.file(JOURNAL.name)
 
     @property
     def backups(self) -> Path:

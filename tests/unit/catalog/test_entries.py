@@ -9,6 +9,7 @@ import pytest
 
 from etcdpilot.catalog.entry import FILES, MessageKind, entries, read_entries
 from etcdpilot.catalog.lookup import recognise
+from etcdpilot.libs.log_formats import Envelope, parse_record
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.etcd.etcd_options import option
 from etcdpilot.model.reports.starts import StartFault
@@ -72,7 +73,7 @@ def test_a_cause_names_the_option_of_its_line():
         '{"level":"fatal","msg":"conflicting environment variable is shadowed by corresponding '
         'command-line flag","environment-variable":"ETCD_DATA_DIR"}'
     )
-    assert explained([line]).options == ("data-dir",)
+    assert recognise(parse_record(Envelope(line)).words).options == ("data-dir",)
 
 
 @pytest.mark.parametrize(

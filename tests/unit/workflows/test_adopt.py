@@ -143,6 +143,7 @@ def test_with_the_ca_key_etcdpilot_issues_certificates() -> None:
     ("options", "why"),
     [
         ({"auto-tls": "true"}, "creates its own certificates"),
+        ({"auto-tls": "True"}, "creates its own certificates"),
         ({"cert-file": "/a.pem"}, "CA of its server certificate was not found"),
     ],
 )
@@ -343,7 +344,7 @@ async def test_a_process_whose_options_cannot_be_read_is_not_adopted(
 ) -> None:
     options = {"name": "a", "advertise-client-urls": "://;"}
 
-    async def read_hosts_of(hosts: adopt.Hosts, _: object) -> tuple[list[FoundMember], list]:
+    async def read_hosts_of(hosts: adopt.Hosts) -> tuple[list[FoundMember], list]:
         return [FoundMember(login, "", "nobody", "/tmp/x", options) for login in hosts], []
 
     monkeypatch.setattr(adopt, "read_hosts_of", read_hosts_of)

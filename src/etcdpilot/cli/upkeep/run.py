@@ -11,7 +11,7 @@ import click
 from etcdpilot.console import documents
 from etcdpilot.console import maintenance as texts
 from etcdpilot.console.advice import say
-from etcdpilot.console.cluster_queries import find_diagnosis, once
+from etcdpilot.console.cluster_queries import find_diagnosis
 from etcdpilot.console.endpoints import (
     ExternalCluster,
     execute_on,
@@ -124,7 +124,8 @@ def maintained(chosen: SelectedCluster) -> MaintainedCluster:
         return await execute_on(found, what, dialog)
 
     async def diagnose() -> Any:
-        return await once(find_diagnosis(file, state, external))
+        look = find_diagnosis(file, state, external)
+        return await look(None)
 
     return MaintainedCluster(
         chosen.wanted,

@@ -46,6 +46,10 @@ class StartFault(Enum):
         return self.value <= StartFault.REMOVED.value
 
 
+DAMAGES = (StartFault.DATABASE, StartFault.WAL, StartFault.SNAPSHOT)
+LATER = 2.0  # seconds; logs and files have their times in whole ones
+
+
 @dataclass(frozen=True, slots=True)
 class StartQuestion:
     """Where to look. The paths are absolute, and those of the member's host."""
@@ -93,7 +97,6 @@ class Crash:
     sentence: str = ""
     todo: Advice = ""
     values: tuple[str, ...] = ()
-    options: tuple[str, ...] = ()  # of etcd, which bear on it
     entry: str = ""  # its ID in the catalogue
     general_todo: Advice = ""  # without a cluster file
     failure: str = ""  # its name in `libs.systemd_failures`

@@ -45,13 +45,11 @@ class CheckedFile:
         return any(finding.severity is not Severity.INFO for finding in self.findings)
 
 
-def check_file(
-    path: Path, question: ExpectedCertificate, now: datetime | None = None
-) -> CheckedFile:
+def check_file(path: Path, question: ExpectedCertificate) -> CheckedFile:
     """Check one file: its leaf with the chain in the file, or all authorities of a bundle.
     SpecError if it contains no certificate."""
     saved = read_bytes(path, PEM_FILE)
-    moment, text = now or datetime.now(UTC), clean_pem(saved, str(path))
+    moment, text = datetime.now(UTC), clean_pem(saved, str(path))
     certificates = read_certificates(text)
     leaf, where = certificates[0], str(path)
     if leaf.is_ca:

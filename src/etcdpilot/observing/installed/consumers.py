@@ -64,7 +64,9 @@ def consumers_in(where: str, files: dict[str, str]) -> tuple[Consumer, ...]:
     ]
     for path in PATRONI:
         if path in files and (hosts := patroni_hosts(files[path])):
-            certificate, api = patroni_certificate(files[path]), patroni_api(files[path])
+            document = document_of(files[path])
+            certificate = patroni_certificate(document)
+            api = ClientApi.GATEWAY if mappings(document, "etcd3") else ClientApi.V2
             found.append(Consumer("Patroni", where, path, hosts, certificate, api))
     if hosts := apisix_hosts(files.get(APISIX, "")):
         found.append(Consumer("APISIX", where, APISIX, hosts, api=ClientApi.GATEWAY))
@@ -79,10 +81,6 @@ def apisix_hosts(text: str) -> tuple[str, ...]:
     return tuple(each for each in elements(hosts) or [hosts] if isinstance(each, str))
 
 
-def patroni_api(text: str) -> ClientApi:
-    return ClientApi.GATEWAY if mappings(document_of(text), "etcd3") else ClientApi.V2
-
-
 def patroni_hosts(text: str) -> tuple[str, ...]:
     """Empty if it looks them up in DNS."""
     from etcdpilot.rendering.consumer_settings import read_patroni
@@ -92,8 +90,8 @@ def patroni_hosts(text: str) -> tuple[str, ...]:
     return ()
 
 
-def patroni_certificate(text: str) -> str:
-    path = next(iter(mappings(document_of(text), "etcd3", "etcd")), {}).get("cert")
+def patroni_certificate(document: Any) -> str:
+    path = next(iter(mappings(document, "etcd3", "etcd")), {}).get("cert")
     return path if isinstance(path, str) and path.startswith("/") and path.isprintable() else ""
 
 

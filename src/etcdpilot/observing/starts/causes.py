@@ -32,12 +32,10 @@ class FoundCause:
     outlook: Outlook = Outlook.LASTS
     fault: StartFault = StartFault.OTHER
     values: tuple[str, ...] = ()  # what the line names
-    options: tuple[str, ...] = ()
     entry: str = ""  # its ID in the catalogue
     general_todo: Advice = ""  # without a cluster file
 
 
-DAMAGES = (StartFault.DATABASE, StartFault.WAL, StartFault.SNAPSHOT)
 SYSTEMD = re.compile(
     r"(Starting|Started|Stopping|Stopped|Failed to start) |\S+\.service: |See user logs"
 )
@@ -75,7 +73,6 @@ def cause_of(line: str, *, is_last: bool = False) -> FoundCause:
         entry.outlook,
         StartFault[entry.fault],
         match.values,
-        match.options,
         entry.id,
         entry.todo,
     )

@@ -13,16 +13,21 @@ from etcdpilot.hosts.failed_start_scripts import BLOCK, EXAMINE, READ_BLOCKS, Ru
 from etcdpilot.hosts.script_output import answers
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.starts import DataReport, LogReport, StartEvidence, StartQuestion
+from etcdpilot.model.reports.starts import (
+    DAMAGES,
+    LATER,
+    DataReport,
+    LogReport,
+    StartEvidence,
+    StartQuestion,
+)
 from etcdpilot.model.sentences import clean
-from etcdpilot.observing.starts.causes import DAMAGES
 from etcdpilot.observing.starts.data_damage import data_report
 from etcdpilot.observing.starts.log_endings import log_report, plain_lines
 from etcdpilot.observing.starts.units import journal_report, unit_report
 
 LOG_SECONDS = 15.0
 DATA_SECONDS = 30.0
-LATER = 2.0  # seconds; logs and files have their times in whole ones
 IN_USE = Unknown("the member works")
 DOING = "reading the log and the data of etcd"
 
@@ -158,5 +163,5 @@ async def read_data(run: RunScript, found: StartEvidence) -> Known[DataReport] |
 def why_not(error: Exception) -> Unknown:
     if isinstance(error, TimeoutError):
         return Unknown("reading took too long")
-    why = f"{error.what} {error.why}" if isinstance(error, HostFailed) else str(error)
+    why = error.summary if isinstance(error, HostFailed) else str(error)
     return Unknown(clean(" ".join(why.split())).removesuffix("."))

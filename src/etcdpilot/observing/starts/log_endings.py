@@ -191,6 +191,6 @@ def crash_of(line: str) -> Crash:
     shown = words if len(words) <= SHOWN else f"{words[:SHOWN]}…"
     if cause.sentence and cause.outlook is not Outlook.HIDES_ANOTHER:
         sentence = cause.sentence.removesuffix(f": {words_of(line)}")[:SHOWN]
-        details = (cause.todo, cause.values, cause.options, cause.entry, cause.general_todo)
+        details = (cause.todo, cause.values, cause.entry, cause.general_todo)
         return Crash(shown, cause.fault, clean(sentence), *details)
     return Crash(shown)

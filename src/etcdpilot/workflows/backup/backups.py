@@ -34,7 +34,14 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import Busy, EtcdpilotError, HostFailed, Outdated, SpecError
+from etcdpilot.model.errors import (
+    Busy,
+    EtcdpilotError,
+    HostFailed,
+    Outdated,
+    SpecError,
+    unknown_member,
+)
 from etcdpilot.model.etcd.releases import OLDEST_LINE
 from etcdpilot.model.etcd.v2_api import REMOVED, V2Store
 from etcdpilot.model.etcd.versions import PATTERN, Version
@@ -466,7 +473,7 @@ async def take_backup(
     """Save it, and record it for `status` if the cluster has a state directory `root`."""
     endpoints = context.connection.endpoints
     if member and member not in endpoints:
-        raise SpecError(f"There is no member {member}.", remedy=f"Members: {', '.join(endpoints)}.")
+        raise unknown_member(member, endpoints)
     saved = await save(context, place, member, scheduled=scheduled)
     of_keys = (str(each) for each in context.warnings if each.path == "backup.encrypt-to")
     saved = replace(saved, warnings=(*saved.warnings, *of_keys))

@@ -13,7 +13,7 @@ from etcdpilot.drivers.registry import driver_of
 from etcdpilot.hosts.local import LocalHost
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
+from etcdpilot.model.errors import ClusterFailed, Refused, SpecError, unknown_member
 from etcdpilot.model.etcd.revisions import BUMP
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.reports.survivors import Survivor, loses_least, losses
@@ -36,7 +36,6 @@ from etcdpilot.observing.recorded_state import remember
 from etcdpilot.observing.restore_source import (
     Terms,
     judged_source,
-    known_clusters,
     require_unchanged,
 )
 from etcdpilot.observing.starts.failed_starts import damage_of
@@ -78,7 +77,8 @@ def clusters_of(state: StateFolder) -> tuple[str, ...]:
     """The ID of the cluster, and those before earlier restores."""
     identity = state.identity()
     present = identity.cluster_id if identity is not None and identity.formed else ""
-    return known_clusters(present, (each.cluster_id for each in state.read(FORMER)))
+    former = (each.cluster_id for each in state.read(FORMER))
+    return tuple(dict.fromkeys(each for each in (present, *former) if each))
 
 
 async def settle_above_all_revisions(
@@ -225,19 +225,14 @@ def staying(wanted: ClusterSpec, lost: tuple[str, ...]) -> dict[str, tuple[str, 
 def require_known(wanted: ClusterSpec, lost: tuple[str, ...]) -> None:
     known = {*wanted.names, *(each.name for each in wanted.former)}
     if external := [name for name in lost if name not in known]:
-        raise SpecError(
-            f"There is no member {external[0]}.", remedy=f"Members: {', '.join(sorted(known))}."
-        )
+        raise unknown_member(external[0], sorted(known))
 
 
 async def plan(context: ClusterContext, restore: Restore) -> Plan:
     """The plan of a restore, or the rest of an interrupted one."""
     identity = context.state.identity()
     recorded = remember(
-        context.state,
-        identity
-        if identity is not None
-        else cluster_context.new_identity(context.wanted, restore.token),
+        context.state, identity or cluster_context.new_identity(context.wanted, restore.token)
     )
     if identity is None:
         recorded = replace(recorded, token="", cluster_id="", member_ids=())

@@ -112,7 +112,7 @@ async def describe(asked: AdoptionOptions) -> Adoption:
 
 async def describe_members(hosts: Hosts, asked: AdoptionOptions) -> Adoption:
     now = datetime.now(UTC)
-    members, missing = await read_hosts_of(hosts, asked)
+    members, missing = await read_hosts_of(hosts)
     trust, ca_key = await first_access([(hosts[x.login], x) for x in members], asked.ca_key, now)
     observed = await ask_members(members, hosts, trust, asked)
     readings = await gather_all(*(reading_of(hosts[x.login], x, observed) for x in members))
@@ -181,9 +181,7 @@ async def logged_in(logins: Sequence[HostArgument], asked: AdoptionOptions) -> A
         await asyncio.gather(*(host.close() for host in hosts.values()))
 
 
-async def read_hosts_of(
-    hosts: Hosts, asked: AdoptionOptions
-) -> tuple[list[FoundMember], list[MissingHost]]:
+async def read_hosts_of(hosts: Hosts) -> tuple[list[FoundMember], list[MissingHost]]:
     """A host that is off counts as missing. One that refuses the login does not: its member may be
     the best that is left."""
 

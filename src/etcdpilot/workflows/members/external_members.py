@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.errors import Refused, SpecError, unknown_member
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.managers import Manager
@@ -191,10 +191,7 @@ def require(context: ClusterContext, name: str) -> MemberSpec:
 
 
 def unknown(context: ClusterContext, name: str) -> SpecError:
-    return SpecError(
-        f"There is no member {name}.",
-        remedy=f"Members: {', '.join(sorted(context.wanted.names))}.",
-    )
+    return unknown_member(name, sorted(context.wanted.names))
 
 
 def at_urls(context: ClusterContext, urls: tuple[str, ...]) -> MemberSpec | None:

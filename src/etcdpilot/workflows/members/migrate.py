@@ -7,10 +7,10 @@ interruption.
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from pathlib import Path
-from typing import Any
 
+from etcdpilot.clusterfile.adopted import login_of
 from etcdpilot.clusterfile.edit import add_member, remove_member
 from etcdpilot.clusterfile.write import read_hosts
 from etcdpilot.model.advice import Command, Remedy
@@ -43,7 +43,7 @@ def migration(to: Sequence[str], wait_for_clients: Callable[[], Awaitable[None]]
                 continue
             name = next_name(names) if is_unnamed(host, to) else host.name
             names.append(name)
-            text = add_member(text, entry(name, host), file.place)
+            text = add_member(text, login_of(name, host), file.place)
         return text
 
     async def remove_old(file: CurrentFile) -> str:
@@ -106,8 +106,3 @@ def next_name(names: Collection[str]) -> str:
     newest = max(found, key=lambda match: int(match[2]))
     number = str(int(newest[2]) + 1).zfill(len(newest[2]))
     return f"{newest[1]}{number}"
-
-
-def entry(name: str, host: HostArgument) -> Mapping[str, Any]:
-    ssh = {key: value for key, value in (("user", host.user), ("port", host.port)) if value}
-    return {"name": name, "host": host.host, **({"ssh": ssh} if ssh else {})}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.errors import Refused, unknown_member
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.spec.managers import BEFORE_REBOOT
 from etcdpilot.model.steps.step_facts import Trait
@@ -64,7 +64,4 @@ async def look_at_voters(context: ClusterContext, names: tuple[str, ...]) -> Pla
 
 def require_members(context: ClusterContext, names: frozenset[str]) -> None:
     if unknown := sorted(names - context.wanted.names):
-        raise SpecError(
-            f"There is no member {unknown[0]}.",
-            remedy=f"Members: {', '.join(sorted(context.wanted.names))}.",
-        )
+        raise unknown_member(unknown[0], sorted(context.wanted.names))
