@@ -422,7 +422,7 @@ def file_repair(file: BadFile, member: FailedMember, evidence: ClusterEvidence) 
         return Remedy(AccessEdit(target, file.barrier.path, mode="a+x", is_guess=is_far))
     if file.barrier and file.role == "ExecStart":
         return Remedy(AccessEdit(target, file.path, mode="a+rx"))
-    is_of_data = member.asked.data.startswith(file.path.rstrip("/"))
+    is_of_data = f"{member.asked.data}/".startswith(posixpath.join(file.path, ""))
     if file.barrier:
         is_foreign = file.role == "WorkingDirectory" and not is_of_data
         return Remedy(AccessEdit(target, file.path, user, "u+rX", is_guess=is_foreign))

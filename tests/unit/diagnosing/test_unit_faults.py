@@ -9,7 +9,7 @@ from etcdpilot.hosts.script_output import answers
 from etcdpilot.libs.systemd_failures import failure_in
 from etcdpilot.model.edits import member_edits
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.starts import BadFile, FileState
+from etcdpilot.model.reports.starts import BadFile, FileState, ListedFile
 from etcdpilot.observing.starts.units import journal_report, unit_report
 from tests.unit.start_evidence import BEGINS, LINES, SERVES, STOPS, fatal, one_down, seen
 
@@ -96,3 +96,12 @@ def test_an_unknown_panic_is_blamed_on_a_skipped_release():
 
 def test_a_member_without_options_is_not_told_to_change_permissions():
     assert first(fatal("mkdir default.etcd: permission denied")).rule == "CLU-035"
+
+
+@pytest.mark.parametrize(("path", "is_guess"), [("/var/lib/etcd/", False), ("/var/lib/et", True)])
+def test_a_new_owner_of_a_working_directory_beside_the_data_is_a_guess(path, is_guess):
+    barrier = ListedFile(path, 0, 0, "root", 0o40700, 0)
+    denied = BadFile("WorkingDirectory", path, FileState.DENIED, barrier)
+    finding = first(unit=unit(Result="exit-code", ExecMainStatus=200), bad_files=(denied,))
+    (edit,) = member_edits(finding.remedy)
+    assert edit.is_guess is is_guess
