@@ -79,6 +79,10 @@ spec:
                       next one gets it. Default: $ETCDPILOT_WATCH_AFTER_CHANGE, or 15s; 0s for local members.'
                     x-kubernetes-int-or-string: true
                     nullable: true
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - rule: dyn(self).all(key, key in ['version', 'options', 'watch-after-change', 'watch__dash__after__dash__change'])
+                  message: 'has an unknown key; keys here: version, options, watch-after-change'
                 nullable: true
               hosts:
                 description: Settings for the pods of all members.
@@ -154,6 +158,10 @@ spec:
                                 maxProperties: 0
                                 maxItems: 0
                                 nullable: true
+                            x-kubernetes-preserve-unknown-fields: true
+                            x-kubernetes-validations:
+                            - rule: dyn(self).all(key, key in ['cpu', 'memory', 'ephemeral-storage', 'ephemeral__dash__storage'])
+                              message: 'has an unknown key; keys here: cpu, memory, ephemeral-storage'
                             nullable: true
                           limits:
                             description: As in a container.
@@ -177,7 +185,15 @@ spec:
                                 maxProperties: 0
                                 maxItems: 0
                                 nullable: true
+                            x-kubernetes-preserve-unknown-fields: true
+                            x-kubernetes-validations:
+                            - rule: dyn(self).all(key, key in ['cpu', 'memory', 'ephemeral-storage', 'ephemeral__dash__storage'])
+                              message: 'has an unknown key; keys here: cpu, memory, ephemeral-storage'
                             nullable: true
+                        x-kubernetes-preserve-unknown-fields: true
+                        x-kubernetes-validations:
+                        - rule: dyn(self).all(key, key in ['requests', 'limits'])
+                          message: 'has an unknown key; keys here: requests, limits'
                         nullable: true
                       storage:
                         description: The volume of each member.
@@ -195,6 +211,10 @@ spec:
                             maxProperties: 0
                             maxItems: 0
                             nullable: true
+                        x-kubernetes-preserve-unknown-fields: true
+                        x-kubernetes-validations:
+                        - rule: dyn(self).all(key, key in ['class', 'size'])
+                          message: 'has an unknown key; keys here: class, size'
                         nullable: true
                       node-selector:
                         description: Labels that a node must have.
@@ -246,6 +266,10 @@ spec:
                               x-kubernetes-int-or-string: true
                               pattern: ^[0-9]+$
                               nullable: true
+                          x-kubernetes-preserve-unknown-fields: true
+                          x-kubernetes-validations:
+                          - rule: dyn(self).all(key, key in ['key', 'operator', 'value', 'effect', 'tolerationSeconds'])
+                            message: 'has an unknown key; keys here: key, operator, value, effect, tolerationSeconds'
                           nullable: true
                         nullable: true
                       one-per-node:
@@ -296,7 +320,19 @@ spec:
                         maxProperties: 0
                         maxItems: 0
                         nullable: true
+                    x-kubernetes-preserve-unknown-fields: true
+                    x-kubernetes-validations:
+                    - rule: dyn(self).all(key, key in ['image', 'tools-image', 'pull-policy', 'pull-secrets', 'resources',
+                        'storage', 'node-selector', 'tolerations', 'one-per-node', 'priority-class', 'labels', 'annotations',
+                        'run-as', 'cluster-domain', 'tools__dash__image', 'pull__dash__policy', 'pull__dash__secrets', 'node__dash__selector',
+                        'one__dash__per__dash__node', 'priority__dash__class', 'run__dash__as', 'cluster__dash__domain'])
+                      message: 'has an unknown key; keys here: image, tools-image, pull-policy, pull-secrets, resources, storage,
+                        node-selector, tolerations, one-per-node, priority-class, labels, annotations, run-as, cluster-domain'
                     nullable: true
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - rule: dyn(self).all(key, key in ['kind', 'kubernetes'])
+                  message: 'has an unknown key; keys here: kind, kubernetes'
                 nullable: true
               tls:
                 description: Certificates.
@@ -369,6 +405,10 @@ spec:
                           maxItems: 0
                           nullable: true
                         nullable: true
+                    x-kubernetes-preserve-unknown-fields: true
+                    x-kubernetes-validations:
+                    - rule: dyn(self).all(key, key in ['server', 'peer', 'operator', 'clients'])
+                      message: 'has an unknown key; keys here: server, peer, operator, clients'
                     nullable: true
                   authorities:
                     description: 'separate: one for peers, one for servers and clients. single: one for all. Values: separate,
@@ -438,6 +478,10 @@ spec:
                         description: 'Of all other certificates. They are renewed in time. Default: 1y.'
                         type: string
                         nullable: true
+                    x-kubernetes-preserve-unknown-fields: true
+                    x-kubernetes-validations:
+                    - rule: dyn(self).all(key, key in ['ca', 'leaf'])
+                      message: 'has an unknown key; keys here: ca, leaf'
                     nullable: true
                   subject:
                     description: Parts of the subject of every certificate.
@@ -479,6 +523,10 @@ spec:
                         maxProperties: 0
                         maxItems: 0
                         nullable: true
+                    x-kubernetes-preserve-unknown-fields: true
+                    x-kubernetes-validations:
+                    - rule: dyn(self).all(key, key in ['CN', 'O', 'OU', 'C', 'ST', 'L'])
+                      message: 'has an unknown key; keys here: CN, O, OU, C, ST, L'
                     nullable: true
                   extra-names:
                     description: More names and addresses for all certificates.
@@ -489,6 +537,13 @@ spec:
                       maxItems: 0
                       nullable: true
                     nullable: true
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - rule: dyn(self).all(key, key in ['mode', 'profile', 'certificates', 'secrets', 'authorities', 'clients-may-be-peers',
+                    'authority-name', 'key', 'authority-key', 'lifetime', 'subject', 'extra-names', 'clients__dash__may__dash__be__dash__peers',
+                    'authority__dash__name', 'authority__dash__key', 'extra__dash__names'])
+                  message: 'has an unknown key; keys here: mode, profile, certificates, secrets, authorities, clients-may-be-peers,
+                    authority-name, key, authority-key, lifetime, subject, extra-names'
                 nullable: true
               members:
                 type: integer
@@ -545,6 +600,10 @@ spec:
                         maxProperties: 0
                         maxItems: 0
                         nullable: true
+                    x-kubernetes-preserve-unknown-fields: true
+                    x-kubernetes-validations:
+                    - rule: dyn(self).all(key, key in ['store', 'endpoint', 'region', 'secret'])
+                      message: 'has an unknown key; keys here: store, endpoint, region, secret'
                     nullable: true
                   encrypt-to:
                     description: Public keys of age or SSH. Backups are then compressed, encrypted for these keys, and signed.
@@ -604,6 +663,10 @@ spec:
                         x-kubernetes-int-or-string: true
                         pattern: ^[0-9]+$
                         nullable: true
+                    x-kubernetes-preserve-unknown-fields: true
+                    x-kubernetes-validations:
+                    - rule: dyn(self).all(key, key in ['last', 'hourly', 'daily', 'weekly', 'monthly'])
+                      message: 'has an unknown key; keys here: last, hourly, daily, weekly, monthly'
                     nullable: true
                   recovery-key:
                     description: Public key from `etcdpilot state new-key`, or one of age or SSH. Each backup then includes
@@ -621,6 +684,13 @@ spec:
                         nullable: true
                     maxItems: 0
                     nullable: true
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - rule: dyn(self).all(key, key in ['store', 'endpoint', 'region', 'secret', 'copy', 'encrypt-to', 'local-key',
+                    'signed-by', 'schedule', 'keep', 'recovery-key', 'stream', 'encrypt__dash__to', 'local__dash__key', 'signed__dash__by',
+                    'recovery__dash__key'])
+                  message: 'has an unknown key; keys here: store, endpoint, region, secret, copy, encrypt-to, local-key, signed-by,
+                    schedule, keep, recovery-key, stream'
                 nullable: true
               upkeep:
                 description: What `upkeep run` may change without a person. It proposes everything else.
@@ -662,6 +732,11 @@ spec:
                       may take to start. Default: 30m.'
                     type: string
                     nullable: true
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - rule: dyn(self).all(key, key in ['automatic', 'windows', 'changes-per-day', 'repair-after', 'changes__dash__per__dash__day',
+                    'repair__dash__after'])
+                  message: 'has an unknown key; keys here: automatic, windows, changes-per-day, repair-after'
                 nullable: true
               consumers:
                 description: Clients that use the cluster. `apply` keeps them up to date.
@@ -711,6 +786,10 @@ spec:
                         type: string
                         nullable: true
                       nullable: true
+                  x-kubernetes-preserve-unknown-fields: true
+                  x-kubernetes-validations:
+                  - rule: dyn(self).all(key, key in ['program', 'name', 'etcd-user', 'secret', 'workloads', 'etcd__dash__user'])
+                    message: 'has an unknown key; keys here: program, name, etcd-user, secret, workloads'
                   nullable: true
                 nullable: true
               auth:
@@ -779,8 +858,16 @@ spec:
                                 maxProperties: 0
                                 maxItems: 0
                                 nullable: true
+                            x-kubernetes-preserve-unknown-fields: true
+                            x-kubernetes-validations:
+                            - rule: dyn(self).all(key, key in ['access', 'key', 'range-end', 'prefix', 'range__dash__end'])
+                              message: 'has an unknown key; keys here: access, key, range-end, prefix'
                             nullable: true
                           nullable: true
+                      x-kubernetes-preserve-unknown-fields: true
+                      x-kubernetes-validations:
+                      - rule: dyn(self).all(key, key in ['name', 'permissions'])
+                        message: 'has an unknown key; keys here: name, permissions'
                       nullable: true
                     nullable: true
                   users:
@@ -815,8 +902,16 @@ spec:
                             - certificate
                             - password
                           nullable: true
+                      x-kubernetes-preserve-unknown-fields: true
+                      x-kubernetes-validations:
+                      - rule: dyn(self).all(key, key in ['name', 'roles', 'login'])
+                        message: 'has an unknown key; keys here: name, roles, login'
                       nullable: true
                     nullable: true
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - rule: dyn(self).all(key, key in ['enabled', 'roles', 'users'])
+                  message: 'has an unknown key; keys here: enabled, roles, users'
                 nullable: true
               member-list:
                 description: The members one by one, in place of their number.
@@ -854,11 +949,14 @@ spec:
                       maxProperties: 0
                       maxItems: 0
                       nullable: true
+                  x-kubernetes-preserve-unknown-fields: true
+                  x-kubernetes-validations:
+                  - rule: dyn(self).all(key, key in ['name', 'options', 'extra-names', 'zone', 'extra__dash__names'])
+                    message: 'has an unknown key; keys here: name, options, extra-names, zone'
                   nullable: true
                 nullable: true
               start:
                 type: object
-                nullable: true
                 properties:
                   from:
                     description: latest, empty, or a backup's name.
@@ -866,7 +964,18 @@ spec:
                   secret:
                     description: Secret with the backup's `key`.
                     type: string
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - rule: dyn(self).all(key, key in ['from', 'secret'])
+                  message: 'has an unknown key; keys here: from, secret'
+                nullable: true
                 description: The data of the first start, if the store has backups.
+            x-kubernetes-preserve-unknown-fields: true
+            x-kubernetes-validations:
+            - rule: dyn(self).all(key, key in ['token', 'etcd', 'hosts', 'tls', 'members', 'backup', 'upkeep', 'consumers',
+                'auth', 'member-list', 'start', 'member__dash__list'])
+              message: 'has an unknown key; keys here: token, etcd, hosts, tls, members, backup, upkeep, consumers, auth,
+                member-list, start'
           status:
             description: What the operator has seen and done.
             type: object

@@ -43,9 +43,20 @@ def spec_schema() -> Schema:
     keys["members"] = {"type": "integer", "minimum": 1, "maximum": MOST_MEMBERS}
     keys["members"]["description"] = "How many. Three survive one failure, and five survive two."
     start = {key: {"description": text, "type": "string"} for key, text in START.items()}
-    keys["start"] = {"type": "object", "nullable": True, "properties": start}
+    keys["start"] = {**closed_object(start), "nullable": True}
     keys["start"]["description"] = "The data of the first start, if the store has backups."
-    return {"description": "A cluster file of etcdpilot.", "type": "object", "properties": keys}
+    return {"description": "A cluster file of etcdpilot.", **closed_object(keys)}
+
+
+def closed_object(properties: Schema) -> Schema:
+    """Refuse other keys. For `kubectl patch` and Helm 3, Kubernetes would only drop them, and a
+    spec without its misspelt key may prune backups, or stop encrypting them."""
+    names = [*properties, *(key.replace("-", "__dash__") for key in properties if "-" in key)]
+    rule = {
+        "rule": f"dyn(self).all(key, key in {names})",
+        "message": f"has an unknown key; keys here: {', '.join(properties)}",
+    }
+    return {"type": "object", "properties": properties, **ANY, "x-kubernetes-validations": [rule]}
 
 
 def structural(node: Schema, sections: Schema, allowed: Keys | None, path: Path) -> Schema:
@@ -55,11 +66,12 @@ def structural(node: Schema, sections: Schema, allowed: Keys | None, path: Path)
     kind = node.get("type")
     shape: Schema = {"type": kind}
     if "properties" in node:
-        shape["properties"] = {
+        properties = {
             key: structural(inner, sections, allowed and allowed[key], (*path, key))
             for key, inner in node["properties"].items()
             if allowed is None or key in allowed
         }
+        shape = closed_object(properties)
     elif kind == "object":
         values = node["additionalProperties"]
         shape["additionalProperties"] = structural(values, sections, None, (*path, "name"))

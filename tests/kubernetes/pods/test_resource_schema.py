@@ -78,10 +78,12 @@ PLAIN = {"members": 3, "etcd": {"version": "3.6.16"}}
 SECRETS = {"server": "a", "peer": "b", "operator": "c", "clients": ["d"]}
 VALUES = (None, True, False, 0, 12, 1.5, "12", "Yes", "", KEY, [], {})
 WRONG = {
-    "spec.backup.schedul": {"backup": {"schedul": "daily"}},
-    "spec.backup.copy.stor": {"backup": {"copy": {"stor": "s3://a"}}},
-    "spec.upkeep.notify": {"upkeep": {"notify": {"command": "true"}}},
-    "spec.consumers[0].namespace": {"consumers": [{"program": "other", "namespace": "a"}]},
+    "spec: ": {"bakup": {}},
+    "spec.backup.keep: ": {"backup": {"keep": {"dayly": 7}}},
+    "spec.backup: ": {"backup": {"schedul": "daily"}},
+    "spec.backup.copy: ": {"backup": {"copy": {"stor": "s3://a"}}},
+    "spec.upkeep: ": {"upkeep": {"notify": {"command": "true"}}},
+    "spec.consumers[0]: ": {"consumers": [{"program": "other", "namespace": "a"}]},
     "spec.etcd.version": {"etcd": {"version": 3.6}},
     "spec.backup.keep.daily": {"backup": {"keep": {"daily": "seven"}}},
     "spec.backup.secret": {"backup": {"secret": {"name": "a"}}},
@@ -133,7 +135,8 @@ def test_valid_specs_keep_all_their_fields_and_wrong_ones_are_refused(namespace)
         stored, errors = send(demo, verb, valid)
         assert errors == ""
         assert stored == valid
-    stored, errors = send(demo, "apply", [merged(PLAIN, each) for each in WRONG.values()])
-    assert (stored, [path for path in WRONG if path not in errors]) == ([], [])
+    for verb in ("apply", "create --validate=false"):  # the second is as lax as Helm 3
+        stored, errors = send(demo, verb, [merged(PLAIN, each) for each in WRONG.values()])
+        assert (stored, [path for path in WRONG if path not in errors]) == ([], [])
     assert "Release, such as" in namespace.kubectl("explain", "etcdcluster.spec.etcd.version")
     assert "8Gi" in namespace.kubectl("explain", "etcdcluster.spec.hosts.kubernetes.storage")
