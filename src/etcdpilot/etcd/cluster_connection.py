@@ -200,11 +200,13 @@ async def connect_once(endpoint: Endpoint, seconds: float) -> float:
     opening = asyncio.ensure_future(dialer.connect(endpoint.host, endpoint.port))
     # Wait in short steps. If this process is paused, for example on a busy machine, the pause
     # counts as one step only.
-    for _ in range(max(1, round((seconds + dialer.opening_seconds()) / WAIT))):
-        await asyncio.wait((opening,), timeout=WAIT)
-        if opening.done():
-            break
-    opening.cancel()
+    try:
+        for _ in range(max(1, round((seconds + dialer.opening_seconds()) / WAIT))):
+            await asyncio.wait((opening,), timeout=WAIT)
+            if opening.done():
+                break
+    finally:
+        opening.cancel()
     try:
         _, writer = await opening
     except asyncio.CancelledError:
