@@ -101,11 +101,12 @@ def invalid_spec(error: SpecError, resource: Document) -> StatusProblem:
     """Say what is wrong, and how the cluster is maintained by the last valid spec meanwhile."""
     remedy = (
         "Correct the spec. Until then, changes wait, and no backup is pruned. Backups, renewals and "
-        f"repairs go on by the spec of generation {resource['status']['validGeneration']}."
+        "repairs go on by the last valid spec, without changes that no member has taken yet."
     )
     what, valid = error.what, last_valid_spec(resource)
     if valid.get("backup") and recipients_in(valid) != recipients_in(resource["spec"]):
-        old = ", ".join(valid["backup"].get("encrypt-to") or ())
+        keys = valid["backup"].get("encrypt-to") or ()
+        old = keys if isinstance(keys, str) else ", ".join(keys)
         state = f"encrypted to {old}" if old else "not encrypted"
         what += f" Its recipients of backups are not in force: new backups are still {state}."
     return replace(StatusProblem.of_error("InvalidSpec", error), what=what, remedy=remedy)

@@ -28,7 +28,7 @@ from etcdpilot.features.operator.log import log
 from etcdpilot.features.operator.lookout import glance, watched
 from etcdpilot.features.operator.requests import DESTROY
 from etcdpilot.features.operator.setback import Setback
-from etcdpilot.features.operator.status_writer import ResourceReport, StatusDialog
+from etcdpilot.features.operator.status_writer import ResourceReport, SpecDialog, StatusDialog
 from etcdpilot.kube import api_factory
 from etcdpilot.kube.interface import STATEFUL_SET
 from etcdpilot.model.advice import Command, Remedy
@@ -282,7 +282,11 @@ class Round:
         """Most rounds only look, and leave the lock to the command line."""
         cluster, status = self.cluster, self.report.status
         change = changes.apply()
-        applied = {"setback": None, "appliedGeneration": status["validGeneration"]}
+        spec = status["validSpec"]
+        is_in_force = not self.invalid or status.get("runningSpec", spec) == spec
+        applied = {"setback": None}
+        if is_in_force:
+            applied |= {"appliedGeneration": status["validGeneration"], "runningSpec": spec}
         is_held = self.invalid and status.get("appliedGeneration") != status["validGeneration"]
         has_work = any(each.restore is None for each in self.state.operations())
         if self.state.identity() is not None and not has_work:
@@ -291,21 +295,30 @@ class Round:
                 if is_held and plan.start.quorum.is_complete:
                     return
                 require_no_refusals(plan)
+                if is_held and is_in_force and plan.start.quorum.holds:
+                    return  # `start_members` needs no more of the change
                 if only_waits(plan) and (plan.steps or not self.is_new):
                     self.report.write(applied)
                     self.status = await advised_status(cluster, context)
                     return
         if self.may_try("setback", "ChangeFailed"):
-            self.changed, dialog = True, StatusDialog(self.report)
+            self.changed = True
+            dialog = StatusDialog(self.report) if self.invalid else SpecDialog(self.report)
             with self.trying("setback", lambda: dialog.has_begun):
                 require_complete(await execute(cluster.file, cluster.state, change, dialog))
             self.report.write(applied)
 
     async def start_members(self) -> None:
-        """A spec that is refused must not keep stopped members down."""
-        step = self.status.next_step if self.status else None
+        """A spec that is refused, or whose change waits, must not keep stopped members down."""
+        if self.status is None or self.status.next_step is None:
+            return
+        repair = first_repair(self.status.next_step.remedy)
+        lacks_voter = not self.status.quorum.is_complete
+        can_start = repair == Command("up") or (lacks_voter and repair == Command("apply"))
         is_refused = any(each.reason == "Refused" for each in self.problems)
-        if is_refused and step and first_repair(step.remedy) == Command("up"):
+        valid = self.report.status["validGeneration"]
+        waits = self.report.status.get("appliedGeneration", valid) != valid and not self.changed
+        if can_start and (is_refused or waits):
             self.changed, self.status, dialog = True, None, StatusDialog(self.report)
             await execute(self.cluster.file, self.cluster.state, changes.up(), dialog)
 

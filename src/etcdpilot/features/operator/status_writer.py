@@ -22,6 +22,8 @@ from etcdpilot.model.plans.events import Done, Event, Failed, Planned, Started
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.resources import ResourceName
 from etcdpilot.model.state.membership import Quorum
+from etcdpilot.model.steps.member_steps import RemoveMember
+from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.workflows.change.interface import Dialog
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.resources import ETCD_CLUSTER, is_paused
@@ -168,3 +170,15 @@ class StatusDialog:
 
     def conclude(self, unhealthy: ClusterFailed | None) -> None:
         """The round judges the cluster at its end."""
+
+
+class SpecDialog(StatusDialog):
+    """Also records the spec that it applies, as soon as that has taken effect on a member."""
+
+    def show_event(self, event: Event) -> None:
+        if isinstance(event, Done):
+            takes_effect = event.step.traits & (Trait.STARTS | Trait.TAKES_ACCESS)
+            if takes_effect or isinstance(event.step, RemoveMember):
+                with suppress(KubeFailed):
+                    self.report.write({"runningSpec": self.report.status["validSpec"]})
+        super().show_event(event)

@@ -7,6 +7,7 @@ import hashlib
 import json
 import re
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 from etcdpilot.files.atomic_writes import write_private
@@ -73,7 +74,8 @@ def last_valid_spec(resource: KubeObject) -> KubeObject:
 def cluster_in_force(
     resource: KubeObject, name: ResourceName, home: Path, tools_image: str
 ) -> tuple[SelectedCluster, SpecError | None]:
-    """If the spec of a built cluster is invalid, return the last valid one, and the error."""
+    """If the spec of a built cluster is invalid, return the last valid one, and the error. Its
+    changes count only if a member has taken them: they may be the mistake that was to be undone."""
     try:
         return cluster_of(resource, name, home, tools_image), None
     except SpecError as error:
@@ -81,6 +83,10 @@ def cluster_in_force(
         if not spec or "clusterID" not in resource["status"]:
             raise
         (spec.get("backup") or {}).pop("keep", None)  # the new spec may be meant to keep more
+        with suppress(KeyError, SpecError):
+            running = json.loads(resource["status"]["runningSpec"])
+            running |= {key: spec.get(key) for key in ("backup", "upkeep")}
+            return cluster_of({**resource, "spec": running}, name, home, tools_image), error
         return cluster_of({**resource, "spec": spec}, name, home, tools_image), error
 
 
