@@ -26,14 +26,7 @@ from etcdpilot.drivers.pod_services import SharedObjects
 from etcdpilot.hosts.interface import STACK
 from etcdpilot.hosts.stand_in import StandIn
 from etcdpilot.kube.errors import KubeConflict, KubeFailed, KubeNotFound
-from etcdpilot.kube.interface import (
-    CONFIG_MAP,
-    POD,
-    SECRET,
-    STATEFUL_SET,
-    KubeKind,
-    KubeObject,
-)
+from etcdpilot.kube.interface import CONFIG_MAP, POD, SECRET, STATEFUL_SET, KubeKind, KubeObject
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed

@@ -32,6 +32,7 @@ from etcdpilot.rendering.pods import (
     head,
     pod_basics,
     pods_of,
+    secret_volume,
     token_mounts,
     token_secret,
 )
@@ -72,10 +73,6 @@ def secret_of_pod(wanted: ClusterSpec, pod: Document, files: Mapping[str, bytes]
     secret, owner = head(wanted, "Secret", name), {"apiVersion": "v1", "kind": "Pod"}
     secret["metadata"]["ownerReferences"] = [owner | {"name": name, "uid": uid}]
     return secret | {"data": {key: b64encode(each).decode() for key, each in files.items()}}
-
-
-def secret_volume(name: str, secret: str) -> Document:
-    return {"name": name, "secret": {"secretName": secret, "defaultMode": 0o440}}
 
 
 def filling(

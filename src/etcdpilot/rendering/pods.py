@@ -205,7 +205,9 @@ def member_container(wanted: ClusterSpec, member: MemberSpec, options: Options) 
 def stateful_set(wanted: ClusterSpec, member: MemberSpec, options: Options) -> Document:
     """Without its replicas and its data, which depend on the moment of the start."""
     pods, name = pods_of(wanted), plain_name(member.name)
-    secret = {"secretName": secret_name(wanted.name, name), "defaultMode": 0o440}
+    secrets = {"tls": secret_name(wanted.name, name), "token": token_secret(wanted.name)}
+    container = member_container(wanted, member, options)
+    mounted = (each["name"] for each in container["volumeMounts"])
     template = {
         "metadata": {
             "labels": labels_of(wanted.name, name) | own_node(wanted) | dict(pods.labels),
@@ -214,9 +216,8 @@ def stateful_set(wanted: ClusterSpec, member: MemberSpec, options: Options) -> D
         "spec": pod_basics(wanted, member)
         | {
             "affinity": spreading(wanted),
-            "containers": [member_container(wanted, member, options)],
-            "volumes": ([{"name": "tls", "secret": secret}] if wanted.encrypted else [])
-            + token_volumes(wanted.name, options),
+            "containers": [container],
+            "volumes": [secret_volume(each, secrets[each]) for each in mounted],
         },
     }
     return head(wanted, "StatefulSet", object_name(wanted.name, name), name, "apps/v1") | {
@@ -247,9 +248,8 @@ def token_mounts(options: Mapping[str, str]) -> list[Document]:
     return [{"name": "token", "mountPath": TOKEN_PATH, "readOnly": True}] if is_named else []
 
 
-def token_volumes(cluster: str, options: Mapping[str, str]) -> list[Document]:
-    secret = {"secretName": token_secret(cluster), "defaultMode": 0o440}
-    return [{"name": each["name"], "secret": secret} for each in token_mounts(options)]
+def secret_volume(name: str, secret: str) -> Document:
+    return {"name": name, "secret": {"secretName": secret, "defaultMode": 0o440}}
 
 
 def data_volume(claim: str) -> Document:
