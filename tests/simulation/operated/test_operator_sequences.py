@@ -20,7 +20,11 @@ def test_the_corrected_spec_leads_to_a_healthy_cluster_and_the_status_is_always_
         assert run.ending != FAILED, story(seed, draw(seed), run)
 
 
-RARE = {"a learner beside a full database": 727, "a node reboots in a rollout": 900}
+RARE = {
+    "a learner beside a full database": 727,
+    "a node reboots in a rollout": 900,
+    "a fatal option without a quorum": 10168,
+}
 
 
 @only_long
@@ -32,6 +36,13 @@ def test_the_operator_finds_its_way_in_a_rare_situation(site, situation):
 
 def nothing(*_):
     return asyncio.sleep(0)
+
+
+@only_long
+def test_the_status_does_not_quote_the_refusal_of_a_repair_that_edits_the_spec(site, monkeypatch):
+    monkeypatch.setattr(Round, "regain_quorum", nothing)
+    transcript = live(site, draw(RARE["a fatal option without a quorum"])).transcript
+    assert "The change was stopped" in transcript and "This command" not in transcript
 
 
 def maintain_if_valid(self, real=Round.maintain):

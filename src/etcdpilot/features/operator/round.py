@@ -10,7 +10,7 @@ import asyncio
 import json
 import signal
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -42,6 +42,7 @@ from etcdpilot.model.spec.pods import CLUSTER_LABEL
 from etcdpilot.model.spec.resources import APPROVE, PAUSED, REQUEST, ResourceName
 from etcdpilot.model.steps.steps import StartMembers
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import ROLLOUT
 from etcdpilot.state.restores import begun
 from etcdpilot.state.upkeep import read_proposals
 from etcdpilot.workflows.change.execute import execute
@@ -305,8 +306,20 @@ class Round:
             self.changed = True
             dialog = StatusDialog(self.report) if self.invalid else SpecDialog(self.report)
             with self.trying("setback", lambda: dialog.has_begun):
+                await self.regain_quorum()
                 require_complete(await execute(cluster.file, cluster.state, change, dialog))
             self.report.write(applied)
+
+    async def regain_quorum(self) -> None:
+        """Start stopped members as they were, or `apply` would try a new spec on all at once."""
+        cluster, status, up = self.cluster, self.report.status, changes.up()
+        is_untried = status.get("runningSpec") not in (None, status["validSpec"])
+        if is_untried and self.state.read(ROLLOUT) is None:
+            with suppress(EtcdpilotError):  # the new spec may be the cure
+                async with cluster.open() as context:
+                    plan = await plan_if_allowed(context, up)
+                if not (plan.start.quorum.holds or only_waits(plan)):
+                    await execute(cluster.file, cluster.state, up, StatusDialog(self.report))
 
     async def start_members(self) -> None:
         """A spec that is refused, or whose change waits, must not keep stopped members down."""

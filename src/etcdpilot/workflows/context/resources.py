@@ -156,7 +156,7 @@ def spec_is_changed_there(name: ResourceName, command: str) -> Refused:
             "Change it where it comes from, or here. The operator does the rest:", change
         ),
         code="REF-009",
-    )
+    ).with_facts(resource=name.as_file)
 
 
 def needs_pause(name: ResourceName, *, has_own_file: bool) -> Refused:

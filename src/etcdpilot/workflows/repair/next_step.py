@@ -235,6 +235,8 @@ class Choice:
         """Return the first advice that does not begin with a refused command."""
         faults = self.situation.faults
         for command, error in self.refused.items():
+            if "resource" in error.facts:
+                continue  # that the trial may not edit a resource says nothing about the fault
             cause = self.situation.cause_of(command)
             if "setting" in error.facts and not error.advice.edits:  # only a person has its value
                 ways = (line for line in error.advice.lines() if self.is_open(Remedy(line)))
