@@ -35,6 +35,7 @@ class Unknown:
     why: str
     remedy: Advice = ""
     kind: NoAnswer | None = None  # if a member did not answer
+    is_api_failure: bool = False  # Kubernetes has failed, which says nothing about a node
 
 
 def known_values(facts: Iterable[tuple[Key, Known[T_co] | Absent | Unknown]]) -> dict[Key, T_co]:

@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 
+from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -23,6 +24,9 @@ async def look_at_hosts(
     """Also reads the marker, the trusted CAs, and the settings of consumers. Hosts that do not
     answer `within` so many seconds are left out, so that the others need not wait."""
     of_consumers = FILES if wanted.abilities.has_separate_machines else ()
+    asks_api = not wanted.abilities.has_shell
+    if asks_api and within:
+        within = scaled(within)
 
     async def of(name: str) -> Known[HostObservation] | Unknown:
         bundles = [file.path for file in files[name] if isinstance(file.content, AuthorityBundle)]
@@ -32,7 +36,8 @@ async def look_at_hosts(
             async with asyncio.timeout(within):
                 host = await look(wanted, name, (*files[name], *texts), hosts)
         except TimeoutError:
-            return Unknown(f"it did not answer within {within:.0f} s")
+            why = f"{'Kubernetes' if asks_api else 'it'} did not answer within {within:.0f} s"
+            return Unknown(why, is_api_failure=asks_api)
         if isinstance(host, Unknown):
             return host
         # Plans take these for certificates that the member shows.

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
+from etcdpilot.kube.errors import KubeFailed
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -81,6 +82,6 @@ async def look(
         return Known(await with_original_certificates(wanted, name, host, hosts))
     except HostFailed as error:
         why = " ".join(part for part in (error.what, error.why) if part)
-        return Unknown(why, error.advice)
+        return Unknown(why, error.advice, is_api_failure=isinstance(error, KubeFailed))
     except ValueError as error:  # one bad host must not keep the others from being operated
         return Unknown(f"The answer of {name} ({member.host}) cannot be read: {error}.")

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field, replace
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.edits import SpecEdit, spec_edits
 from etcdpilot.model.errors import EtcdpilotError, Refused
+from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import (
     DISCARDING,
     ON_NEW_MEMBERS,
@@ -70,6 +71,8 @@ async def next_step(
         return ManualTask(cause, Remedy(cause.remedy))  # to build a cluster is no repair
     inputs = await input_for_trials(context, inputs)
     situation = Situation(diagnosis, inputs, operations)
+    if obstacle := obstacle_in_api(situation):
+        return ManualTask(cause, obstacle)
     if inputs.wanted.names <= set(situation.gone) and desired.exists:
         task = ManualTask(cause, Remedy(ON_NEW_MEMBERS))
         question = situation.question_about_hosts(situation.gone, task)
@@ -104,6 +107,16 @@ def obstacle_in_state(context: ClusterContext, desired: DesiredState) -> Remedy 
     if (shared := context.wanted.state) and not shared.signed_by:
         problem = not_shared_yet(shared.place.store)
         return Remedy(problem.what, problem.advice)
+    return None
+
+
+def obstacle_in_api(situation: Situation) -> Remedy | None:
+    """Give up no member that only seems gone because Kubernetes could not be asked."""
+    for name in situation.gone:
+        host = situation.inputs.observed.host(name)
+        if isinstance(host, Unknown) and host.is_api_failure:
+            what = f"The pod of {name} could not be read: {host.why.rstrip('.')}."
+            return Remedy(what, host.remedy, "When Kubernetes answers:", Command("doctor"))
     return None
 
 
