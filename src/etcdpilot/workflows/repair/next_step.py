@@ -74,12 +74,7 @@ async def next_step(
     if obstacle := obstacle_in_api(situation):
         return ManualTask(cause, obstacle)
     if inputs.wanted.names <= set(situation.gone) and desired.exists:
-        task = ManualTask(cause, Remedy(ON_NEW_MEMBERS))
-        question = situation.question_about_hosts(situation.gone, task)
-        if len(situation.gone) > 1 or operations:
-            return question
-        wording = inputs.wanted.manager.for_silent_only_member(*situation.gone)
-        return replace(question, wording=wording)
+        return question_about_all_hosts(situation, ManualTask(cause, Remedy(ON_NEW_MEMBERS)))
     tried = (*tried, *failed_for_good(context, inputs))
     choice = Choice(situation, Trials(cluster, context, inputs, situation.damaged), tried)
     if waiting := await choice.about_stopped():
@@ -140,6 +135,14 @@ def in_words_of_cause(step: Repair | Question) -> Repair | Question:
     if isinstance(step, Question):
         return replace(step, wording=remedy)
     return replace(step, remedy=remedy)
+
+
+def question_about_all_hosts(situation: Situation, task: ManualTask) -> Question:
+    question = situation.question_about_hosts(situation.gone, task)
+    if len(situation.gone) > 1 or situation.operations:
+        return question
+    wording = situation.inputs.wanted.manager.for_silent_only_member(*situation.gone)
+    return replace(question, wording=wording)
 
 
 def question_about_histories(diagnosis: Diagnosis) -> Question | None:
