@@ -2,6 +2,8 @@
 
 import math
 import random
+import runpy
+import sys
 from contextlib import suppress
 from dataclasses import replace
 
@@ -129,6 +131,13 @@ async def test_a_snapshot_of_mostly_old_revisions_is_given_up(etcd, snapshots):
         await fill_in_bulk(etcd, 1100, 1)
     assert (await tree(etcd, b"", 1)).keys == 1100
     assert [each.sha256 for each in snapshots] == [""]
+
+
+async def test_a_python_without_sqlite_gets_range_reads(etcd, snapshots, monkeypatch):
+    monkeypatch.setitem(sys.modules, "sqlite3", None)
+    runpy.run_path(snapshot_keys.__file__)
+    assert (await tree(etcd, b"/bulk", 1)).keys == 1100
+    assert not snapshots
 
 
 async def test_a_user_without_the_root_role_gets_range_reads(cluster, etcd, snapshots):

@@ -7,11 +7,11 @@ Values are not kept. SQLite sorts the keys, in a file without a name if they exc
 from __future__ import annotations
 
 import asyncio
-import sqlite3
-from collections.abc import AsyncIterator, Callable
-from contextlib import closing
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import closing, contextmanager
 from itertools import chain
 from statistics import fmean
+from typing import TYPE_CHECKING
 
 from google.protobuf.message import DecodeError
 
@@ -26,8 +26,11 @@ from etcdpilot.model.etcd.answers import MemberStatus, RangeResult
 from etcdpilot.model.etcd.space import DEFAULT_QUOTA, is_nearly_full
 from etcdpilot.model.reports.progress import DownloadProgress, report
 
+if TYPE_CHECKING:
+    import sqlite3
+
 Measure = Callable[[KeyValue | pb.KeyValue], int]
-USE_RANGE_READS = (ClusterFailed, Corrupt, sqlite3.Error)
+USE_RANGE_READS = (ClusterFailed, Corrupt, ImportError)  # some Pythons lack sqlite3
 
 SMALLEST = 2**30  # less is usually in the page cache, where range reads are faster
 LARGEST = 9 * 2**30  # from 10 GiB on, a write that grows the file can wait for the snapshot's end
@@ -49,6 +52,18 @@ def prefers_snapshot(status: MemberStatus, prefix: bytes, first: RangeResult) ->
     return first.count * max(for_each_key, 0 if prefix else RANDOM_READ) >= size
 
 
+@contextmanager
+def table_of_records() -> Iterator[sqlite3.Connection]:
+    import sqlite3
+
+    try:
+        with closing(sqlite3.connect("")) as records:
+            records.executescript(SCHEMA)
+            yield records
+    except sqlite3.Error as error:
+        raise ClusterFailed(f"The keys cannot be sorted: {error}.") from error
+
+
 async def measured_keys(
     client: CoreClient,
     prefix: bytes,
@@ -61,8 +76,7 @@ async def measured_keys(
 
     They must match `first`, the first page of a range read. A compaction meanwhile can only lower
     their count. A proxy with a namespace changes their names."""
-    with closing(sqlite3.connect("")) as records:
-        records.executescript(SCHEMA)
+    with table_of_records() as records:
         in_use = await receive(client, records, measure, first.count, what)
         end, newest, previous, count = name_after(revision), b"", b"", 0
         rows = records.execute("SELECT * FROM records ORDER BY key, name DESC")
