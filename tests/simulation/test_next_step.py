@@ -71,8 +71,11 @@ def test_a_member_is_replaced_whose_pod_is_being_evicted_from_a_silent_node(begi
     assert why_unhealthy(user) == ""
 
 
-def test_repair_asks_before_it_deletes_the_whole_history(begin):
+@pytest.mark.parametrize("has_alarm", [True, False])
+def test_repair_asks_before_it_deletes_the_whole_history(begin, has_alarm):
     user = broken(begin(), "fill")
+    leader = user.world.leader
+    leader.data.store = leader.store.next(is_full=has_alarm)
     error = repair(user).error
     assert error["facts"]["topic"] == "consent"
     assert error["commands"][0]["line"].endswith("--yes --delete-history")

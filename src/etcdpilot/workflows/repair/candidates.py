@@ -49,6 +49,7 @@ LOSSES = {
 }
 PASSING = (StartFault.KILLED, StartFault.UNKNOWN)  # another start may succeed
 DISK_FAULT = "DATA-021"
+FULL = ("DATA-005", "DATA-006")
 RESTARTED = "HOST-003"
 NEW_CA = "Every client needs a new certificate."
 
@@ -113,7 +114,7 @@ class Situation:
         """Yield the repairs that give up old revisions, a member, or the cluster."""
         abilities = self.inputs.wanted.abilities
         if self.members.quorum.holds:
-            if self.inputs.observed.etcd.alarms:
+            if self.inputs.observed.etcd.alarms or any(each.rule in FULL for each in self.faults):
                 yield COMPACT_ALL
             if all(each.rule == RESTARTED for each in self.faults):
                 yield Command("restart --member {}", self.faults[0].where)

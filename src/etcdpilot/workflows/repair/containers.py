@@ -16,7 +16,6 @@ from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.repair.rebuild import Rebuild
 
 SEPARATE = ("CLU-001", "CLU-002")
-FULL = ("DATA-005", "DATA-006")
 
 
 @dataclass(frozen=True)

@@ -25,8 +25,8 @@ from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_ref
 from etcdpilot.workflows.commands.table import open_change
 from etcdpilot.workflows.context.cluster_context import open_external
 from etcdpilot.workflows.members.in_place import preview_correction, unfinished_edits
-from etcdpilot.workflows.repair.candidates import question_about_history
-from etcdpilot.workflows.repair.containers import FULL, SEPARATE, larger_quota, rebuild_of
+from etcdpilot.workflows.repair.candidates import FULL, question_about_history
+from etcdpilot.workflows.repair.containers import SEPARATE, larger_quota, rebuild_of
 
 REPAIR = Command("repair")  # as the command of a step: an adoption, or work on volumes
 BY_API = ("recover nospace", "defrag", "member update", "member promote")
