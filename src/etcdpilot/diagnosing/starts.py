@@ -290,9 +290,7 @@ def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
     asked, there = member.asked, on_host(member)
     match crash.fault:
         case StartFault.PERMISSION:
-            host = evidence.host(member.name)
-            pod = host.observed.value.pod if host and isinstance(host.observed, Known) else None
-            return pod.way_to_permit if pod else permitting(crash, member)
+            return asked.way_to_permit or permitting(crash, member)
         case StartFault.DISK_FULL if is_full(member.seen):
             return Remedy(
                 f"{there}, free space on this disk, or enlarge it. Delete nothing in {asked.data}.",

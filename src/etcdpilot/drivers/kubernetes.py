@@ -149,7 +149,13 @@ class KubernetesDriver(PodData):
     def start_question(self) -> StartQuestion:
         urls = {"initial-advertise-peer-urls": ",".join(self.member.advertise_peer_urls)}
         data, where = self.member.paths.data, "the cluster file"
-        return StartQuestion(self.name, urls, data, LogSource(), self.member.host, where=where)
+        asked = StartQuestion(self.name, urls, data, LogSource(), self.member.host, where=where)
+        way_to_permit = (
+            "Where a volume ignores `fsGroup`, as hostPath and NFS do, the kubelet creates the data "
+            f"directory for root. On the volume of {self.name}, give {self.own_name}-data-* with its "
+            "files to the user of `run-as`, by default 65532. Give further volumes the mode 0777."
+        )
+        return replace(asked, way_to_permit=way_to_permit)
 
     async def run_script(self, doing: str, script: str, *arguments: str) -> bytes:
         raise self._no_shell()

@@ -63,6 +63,7 @@ class StartQuestion:
     where: str = ""  # its unit, or the file that has its options
     obstacle: str = ""  # why nothing starts it
     is_data_guessed: bool = False  # so it proves nothing if `data` is empty
+    way_to_permit: str = ""  # the driver's own advice if etcd may not write its data
 
     @property
     def wal(self) -> str:

@@ -22,11 +22,3 @@ class MemberPod:
     delay: str = ""  # what its pod waits for, by the events of Kubernetes
     is_outdated: bool = False  # its pod was made from other settings or CAs than the stored ones
     stranger: str = ""  # an object with one of its names that belongs to something else
-
-    @property
-    def way_to_permit(self) -> str:
-        return (
-            "Where a volume ignores `fsGroup`, as hostPath and NFS do, the kubelet creates the data "
-            f"directory for root. On the volume of pvc/{self.claim}, give {self.claim}-* with its files "
-            "to the user of `run-as`, by default 65532. Give further volumes the mode 0777."
-        )

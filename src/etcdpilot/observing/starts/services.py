@@ -55,8 +55,9 @@ async def why_not_running(member: MemberSpec, hosts: ClusterHosts) -> FoundCause
         sentence = crash.sentence or "etcd ended with a line that etcdpilot does not know"
         return FoundCause(f"{sentence}: {crash.line}", "To check its data: " + Command("doctor"))
     cause = explained(lines)
-    if answer.pod is not None and cause.fault is StartFault.PERMISSION:
-        return FoundCause(cause.sentence, answer.pod.way_to_permit, fault=cause.fault)
+    if cause.fault is StartFault.PERMISSION:
+        asked = driver_of(hosts.wanted, member.name, hosts).start_question()
+        return FoundCause(cause.sentence, asked.way_to_permit or cause.todo, fault=cause.fault)
     # DNS learns of a new pod late.
     if answer.pod is not None and cause.outlook is Outlook.DEPENDS_ON_DNS:
         return FoundCause(f"{cause.sentence} yet", POD_DNS, Outlook.PASSES)
