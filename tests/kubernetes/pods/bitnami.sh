@@ -6,7 +6,7 @@ data=$ETCD_DATA_DIR url=$ETCD_INITIAL_ADVERTISE_PEER_URLS farewell=/bitnami/etcd
 secret=${ETCD_ROOT_PASSWORD:-$(cat "${ETCD_ROOT_PASSWORD_FILE:-/dev/null}")}
 others=$(echo "$ETCD_INITIAL_CLUSTER" | tr , '\n' | sed "/^$ETCD_NAME=/d; s/.*=//; s/2380/2379/")
 
-ask() { etcdctl --dial-timeout 2s --command-timeout 3s ${secret:+--user "root:$secret"} "$@"; }
+ask() { etcdctl --dial-timeout "${WAIT:-2s}" --command-timeout "${WAIT:-3s}" ${secret:+--user "root:$secret"} "$@"; }
 ask_others() { ask --endpoints "$(echo $others | tr ' ' ,)" "$@"; }
 listed_id() { ask_others member list | grep -F "$url" | cut -d , -f 1; }
 own_id() { cat "$data/member_id" 2>/dev/null || listed_id; }
@@ -24,7 +24,7 @@ join_when_healthy() {
 }
 leave() { old=$(listed_id) && { [ -z "$old" ] || ask_others member remove "$old"; }; }
 found_cluster() {
-    for _ in 1 2 3 4 5 6 7 8; do getent hosts "$ETCD_CLUSTER_DOMAIN" && return; sleep 1; done
+    for _ in 1 2 3 4 5 6 7 8; do getent hosts "$ETCD_CLUSTER_DOMAIN" >/dev/null && return; sleep 1; done
     echo 'ERROR the domain does not have an IP per initial member' && exit 1
 }
 is_rejected() { # It hides etcd's log, and waits for ever if etcd ends for another reason.
@@ -47,7 +47,7 @@ start_as_founder() { # The script of 2022 ignores the answer of `member add`, an
 }
 
 start_before_11() {
-    if [ -z "$(ls -A "$data")" ]; then
+    if [ -z "$(ls -A "$data" 2>/dev/null)" ]; then
         if [ "$ETCD_INITIAL_CLUSTER_STATE" = new ]; then found_cluster; else join_when_healthy; fi
     elif ! most_are_healthy; then
         :
@@ -61,8 +61,8 @@ start_before_11() {
     fi
 }
 start_since_11() {
-    if [ -z "$(ls -A "$data")" ]; then
-        if ask_others endpoint status --cluster; then leave && join_when_healthy; else found_cluster; fi
+    if [ -z "$(ls -A "$data" 2>/dev/null)" ]; then
+        if ask_others endpoint status --cluster >/dev/null 2>&1; then leave && join_when_healthy; else found_cluster; fi
     elif most_are_healthy && is_rejected; then
         rm -rf "$data"
         leave

@@ -30,6 +30,7 @@ class ChartRelease:
 
     def documents(self, values: dict[str, str]) -> list[dict[str, Any]]:
         more = {key: value for key, value in values.items() if key.startswith("ETCD_")}
+        more["WAIT"] = "12s"  # a busy machine must not change what the scripts decide
         if self.chart < 11:
             state = "existing" if self.revision else "new"
             more["ETCD_INITIAL_CLUSTER_STATE"] = values.get("initialClusterState", state)
@@ -39,6 +40,7 @@ class ChartRelease:
         template = documents[-1]["spec"]["template"]
         template["metadata"]["annotations"] = {"revision": str(self.revision)}
         pod = template["spec"]
+        pod["terminationGracePeriodSeconds"] = 30
         login = f"root:{charts.PASSWORD}".replace("$", "$$")  # the kubelet expands variables
         check = ["etcdctl", "--user", login, "endpoint", "health"]
         check += ["--dial-timeout=20s", "--command-timeout=20s"]

@@ -17,7 +17,7 @@ from tests.helm import needs_helm
 from tests.kubernetes.pods import charts
 from tests.kubernetes.pods.chart_release import PATIENCE, ChartRelease, eventually
 
-pytestmark = [needs_helm, pytest.mark.timeout(900)]
+pytestmark = [needs_helm, pytest.mark.timeout(1500)]
 DATABASE = "data/member/snap/db"
 KILLED_AFTER = """
 import os, pkgutil, sys
