@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from etcdpilot.console.repair.pods import ChartDialog
 from etcdpilot.diagnosing.pod_faults import needs_volumes
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.knowledge import Known
@@ -54,6 +57,15 @@ def test_a_volume_that_a_killed_repair_has_blocked_is_read():
     log = log_report([f'{{"level":"fatal","msg":"discovery failed","error":"{error}"}}'])
     assert "unfinished repair" in log.crash.sentence
     assert needs_volumes(failing(replace(CRASHED, log=Known(log))), is_split=False)
+
+
+async def test_nothing_joins_if_another_cluster_answers_after_the_diagnosis(monkeypatch):
+    rival = nullcontext((None, Mock(endpoints={})))
+    monkeypatch.setattr("etcdpilot.console.repair.pods.open_members", lambda _: rival)
+    repair = AsyncMock(**{"found.group.repair_note": ""})
+    await ChartDialog(repair, Mock(), None, Mock(evidence=failing(CRASHED), findings=())).choose()
+    repair.unusable_data.assert_awaited()
+    repair.rejoin.assert_not_called()
 
 
 @pytest.mark.parametrize(

@@ -64,8 +64,9 @@ class ChartDialog:
         working = [each for each in advisers if each.works]
         if working and self.diagnosis.quorum.holds:
             async with open_members(self.config) as (_, connection):
-                client = connection.client().at(connection.endpoints[working[0].name])
-                await self.with_quorum(client, [each.pod.member for each in working], unusable)
+                if endpoint := connection.endpoints.get(working[0].name):  # else a rival answered
+                    names = [each.pod.member for each in working]
+                    await self.with_quorum(connection.client().at(endpoint), names, unusable)
         elif unusable:
             usable = [each for each in advisers if each.pod.member not in unusable]
             if len(usable) <= max(len(advisers), self.diagnosis.quorum.voters) // 2:
