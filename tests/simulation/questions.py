@@ -57,7 +57,7 @@ def is_task_for_person(user, result):
             x["name"] not in result.words for x in lost_hosts(user)
         )
     if cause == "BAK-001":  # The cluster is healthy. Is its data worth becoming `latest`?
-        return not any(faults(user))
+        return not any(faults(user)) or lacks_only_stopped_members(user)
     if cause == "TLS-001" and has_outside_ca(user):  # Have the certificates signed.
         return True
     is_taken_back = "file taken back" in user.notes and user.counts["apply", "killed"]
@@ -97,6 +97,21 @@ def is_about_maintenance(user, error):
     stopped = {each.words[2] for each in user.results if each.words[:2] == ("member", "stop")}
     first = next((each["argv"][1:] for each in error["commands"] if each["argv"]), [])
     return first[:2] in (["member", "start"], ["member", "replace"]) and first[2] in stopped
+
+
+def lacks_only_stopped_members(user):
+    """Tell whether all would be well with the members that the user keeps down for maintenance."""
+    stopped = set()
+    for result in user.results:
+        if result.words[:2] == ("member", "stop") and result.code <= 0:  # done, or killed
+            stopped.add(result.words[2])
+        elif result.words[:2] == ("member", "start") and result.code == 0:
+            stopped -= set(result.words)
+    if set(faults(user)) != {"a member is down"}:
+        return False
+    leader = user.world.leader
+    working = {each.id for each in user.world.processes if each.leader is leader}
+    return all(x.id in working or x.name in stopped for x in leader.store.members.values())
 
 
 def has_run(user, command):

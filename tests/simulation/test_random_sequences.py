@@ -24,6 +24,12 @@ def test_a_half_moved_state_keeps_its_ca_keys_although_the_store_is_damaged(site
     assert run.ending == HEALTHY and "--new-ca" not in run.transcript, run.transcript
 
 
+@only_long
+def test_repair_may_end_at_an_old_backup_while_a_member_is_in_maintenance(site):
+    run = live(site, draw(400099))
+    assert run.ending == HEALTHY, run.transcript
+
+
 ON_HOSTS = {
     "a schedule that members may not have": 90049,
     "a node falls silent in a recovery": 90059,
