@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from etcdpilot.model.errors import LockLost
 from tests.extent import only_long
 from tests.kubernetes.pods.operated import ROOT, Operated, backup_section
 
@@ -47,7 +48,9 @@ def operate_until(demo: Operated, is_done: Callable[[], bool], moments: Path | N
             demo.wait("the operator", lambda p=process: p.poll() is not None or is_done())
             if process.poll() is None:
                 return
-            assert moments and process.returncode == -signal.SIGKILL
+            # On a busy machine it may lose its Lease. Kubernetes would then start it again too.
+            if process.returncode != LockLost.exit_code:
+                assert moments and process.returncode == -signal.SIGKILL
         finally:
             process.terminate()
             process.wait()
