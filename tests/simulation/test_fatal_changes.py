@@ -57,6 +57,18 @@ def test_only_one_member_gets_the_change_and_a_repetition_is_refused(begin, in_p
 
 
 @not_quick
+def test_a_restore_does_not_give_the_failed_change_to_all_members(begin, in_pods):
+    user = begin(in_pods=in_pods)
+    expect(user, "backup save", 0)
+    set_lifetime(user, WITHIN_THE_WATCH)
+    expect(user, "apply", 6)
+    assert "I29" in expect(user, "restore latest", 3)
+    set_lifetime(user, None)
+    expect(user, "restore latest", 0)
+    require_sound(user)
+
+
+@not_quick
 def test_after_a_kill_at_any_moment_no_second_member_gets_the_change(begin, in_pods):
     for moment in range(1, 500, 1 if LONG else 9):
         user = begin(in_pods=in_pods)

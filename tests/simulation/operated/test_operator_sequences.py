@@ -24,6 +24,7 @@ RARE = {
     "a learner beside a full database": 727,
     "a node reboots in a rollout": 900,
     "a fatal option without a quorum": 10168,
+    "a restore after a fatal option": 10651,
 }
 
 

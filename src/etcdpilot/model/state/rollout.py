@@ -10,11 +10,11 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import ClusterSpec
 
-CORRECT_OR_RETRY = Remedy(
+TAKE_BACK = (
     "Take the change back in the cluster file, or correct it. If etcd has ended for another reason, "
-    "raise etcd.watch-after-change to try the change again. Then run:",
-    Command("apply"),
+    "raise etcd.watch-after-change to try the change again."
 )
+CORRECT_OR_RETRY = Remedy(f"{TAKE_BACK} Then run:", Command("apply"))
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
-from etcdpilot.model.state.rollout import CORRECT_OR_RETRY
+from etcdpilot.model.state.rollout import CORRECT_OR_RETRY, TAKE_BACK
 from etcdpilot.model.steps.steps import Step, changes_running_member
 
 
@@ -17,3 +17,10 @@ def suspect_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator
     if rollout.is_suspect(inputs.wanted) and any(map(changes_running_member, steps)):
         what = "This change has failed before, so no working member gets it."
         yield Refusal(what, rollout.failure, CORRECT_OR_RETRY, "I29")
+
+
+def suspect_restore_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    rollout = inputs.recorded.rollout
+    if rollout and rollout.is_suspect(inputs.wanted):
+        what = "All restored members would get a change that has failed before."
+        yield Refusal(what, rollout.failure, f"{TAKE_BACK} Then repeat this.", "I29")

@@ -73,6 +73,7 @@ from etcdpilot.planning.checks.nodes import (
     renewal_steps,
 )
 from etcdpilot.planning.checks.scattered import moved_members
+from etcdpilot.planning.checks.suspects import suspect_restore_refusals
 from etcdpilot.planning.checks.v2_api import serving_v2
 from etcdpilot.planning.commands.recover_quorum import nothing_to_recover
 from etcdpilot.planning.converge.members import is_used_again, needs_binary
@@ -259,6 +260,8 @@ def refused(inputs: RestoreInput) -> Iterator[Refusal]:
     yield from changed_place_refusals(inputs)
     yield from snapshot_refusals(inputs)
     yield from given_refusals(inputs)
+    if not inputs.begun:
+        yield from suspect_restore_refusals(inputs)
 
 
 def outdated_recovery_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
