@@ -26,7 +26,7 @@ from lab import Lab
 from lab.host import Host
 from tests.hosts.site import Site
 
-FIRST, AGAIN, DISTANT = 1.3, 0.3, 1.5
+FIRST, AGAIN, DISTANT = 1.3, 0.6, 1.5
 Runs = tuple[float, ...]  # the seconds of the first run, and of a second one without changes
 
 

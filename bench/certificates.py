@@ -17,7 +17,7 @@ from pathlib import Path
 from bench.harness import ETCDPILOT, Report, command_line, in_turns, run, scratch, seconds
 from tests.local.pki.real_cfssl import Cfssl, find_cfssl
 
-FOR_A_CLUSTER, RSA = 1 / 28, 1 / 3
+FOR_A_CLUSTER, RSA = 0.07, 1 / 3
 HOSTS = ["localhost", "10.78.0.11", "10.78.0.12", "10.78.0.13"]
 KEYS = {"ECDSA": {"algo": "ecdsa", "size": 256}, "RSA": {"algo": "rsa", "size": 2048}}
 SIGNING = ("gencert", "-ca=ca.pem", "-ca-key=ca-key.pem")

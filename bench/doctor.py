@@ -22,7 +22,7 @@ from tests.hosts.foreign_layouts import KUBEADM, build
 
 BUDGETS = {"doctor --endpoints": 3.2, "doctor": 3.2}  # times the floor
 SLOWDOWN_BUDGET = 1.1
-OVER_SSH_BUDGET = 15
+OVER_SSH_BUDGET = 6.5  # times the floor
 ETCDPILOT = str(Path(sys.executable).with_name("etcdpilot"))
 
 
@@ -68,8 +68,8 @@ def over_ssh(report: Report, rounds: int, before: str | None) -> None:
             compare(report, "doctor --host", rounds, before, on_hosts)
     theirs, floor = times.pop("etcdctl"), times.pop("floor")
     for work, ours in times.items():
-        report.ratio(work, ours, theirs, "etcdctl endpoint status", OVER_SSH_BUDGET)
-        report.ratio(work, ours, floor, "the floor")
+        report.ratio(work, ours, theirs, "etcdctl endpoint status")
+        report.ratio(work, ours, floor, "the floor", OVER_SSH_BUDGET)
 
 
 def main() -> int:

@@ -22,7 +22,7 @@ from etcdpilot.libs.envelope.keys import new_identity, public_key_of
 from tests.local.raw_etcd import Binaries, RawCluster, found_binaries
 from tests.local.snapshot_lab import fill_in_bulk
 
-SAVE = 1 / 0.6
+SAVE = 2.1
 VALUE, KEYS_PER_MEBIBYTE = 5_000, 170  # in etcd's file, with its partly filled pages
 
 

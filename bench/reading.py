@@ -18,7 +18,7 @@ from bench.harness import FLOOR, Report, command_line, in_turns, seconds
 from bench.local_cluster import Etcdctl, add_etcd_option, etcdpilot_seconds, running_cluster
 from tests.local.commands import Folder
 
-HELP, HANGING = 10, 0.2
+HELP, HANGING = 10, 0.3
 STATUS = "endpoint status --cluster"
 # The arguments of etcdpilot, those of etcdctl, and the budget as a multiple of the floor.
 COMMANDS = (

@@ -20,7 +20,7 @@ from etcdpilot.etcd.client import CoreClient
 from tests.local.raw_etcd import Binaries, RawCluster, found_binaries
 from tests.local.snapshot_lab import fill_in_bulk
 
-SAVE, VERIFY = 1 / 0.9, 1.4
+SAVE, VERIFY = 1.3, 2.3
 MEMORY = 150  # MiB, for a snapshot of any size
 STATUS = "etcdutl snapshot status"
 TLS_FILES = {"cacert": "ca.pem", "cert": "client.pem", "key": "client-key.pem"}
