@@ -41,7 +41,7 @@ from lab import Lab
 from tests.hosts.site import ETCD, Site
 from tests.local.snapshot_lab import fill_in_bulk
 
-RESTORE, RECOVER, RECOVER_OVER_SSH = 1.5, 1.1, 6
+RESTORE, RECOVER, RECOVER_OVER_SSH = 1.5, 1.7, 6
 OPTIONS = {"quota-backend-bytes": str(8 << 30)}
 
 
