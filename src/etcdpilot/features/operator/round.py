@@ -86,12 +86,8 @@ def attend(report: ResourceReport, folder: Path, image: str) -> RoundResult:
     try:
         return asyncio.run(Round(report, cluster, image, invalid).run())
     except Exception as error:
-        problem = StatusProblem.of_error("CannotLook", explained(error))
+        problem = StatusProblem.of_error("CannotLook", unforeseen(error))
         return leave_alone(report, "Unknown", problem)
-
-
-def explained(error: Exception) -> EtcdpilotError:
-    return error if isinstance(error, EtcdpilotError) else unforeseen(error)
 
 
 def leave_alone(report: ResourceReport, phase: str, problem: StatusProblem) -> RoundResult:
@@ -194,7 +190,7 @@ class Round:
             self.waits_for, self.status = error.what, None
         except Exception as error:
             reason = "Refused" if isinstance(error, Refused) else reason
-            self.problems.append(StatusProblem.of_error(reason, explained(error)))
+            self.problems.append(StatusProblem.of_error(reason, unforeseen(error)))
 
     async def follow_request(self) -> None:
         """Plan what the annotation asks for, and carry out or continue an approved plan."""
@@ -262,7 +258,7 @@ class Round:
             return
         except Exception as error:
             if wish.digest and not isinstance(error, PASSING):
-                await proposals.expire_after(explained(error), self.report, self.cluster)
+                await proposals.expire_after(unforeseen(error), self.report, self.cluster)
             raise
         if not wish.asked:
             self.plan_again()
