@@ -130,6 +130,7 @@ faults-defects: $(STAMP) lab-releases
 faults-simulation: $(STAMP)
 	@$(BIN)/python lab/simulate --seed $(SEED) --runs 20000
 	@$(BIN)/python lab/simulate --seed $(SEED) --runs 2000 --operator
+	@$(BIN)/python lab/simulate --seed $(SEED) --runs 2000 --half-done
 
 faults-parsers: $(STAMP)
 	@$(BIN)/python -m tests.fuzzing --seed $(SEED) --runs 50000

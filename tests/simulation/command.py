@@ -33,6 +33,7 @@ def asked():
     )
     parser.add_argument("--protected", action="store_true", help="with encryption and the recorder")
     parser.add_argument("--operator", action="store_true", help="the operator manages the clusters")
+    parser.add_argument("--half-done", action="store_true", help="a fault after one killed change")
     return parser.parse_args()
 
 
@@ -93,6 +94,7 @@ def print_counts(counts):
 def command(options):
     """Returns the exit code."""
     draw = partial(drawing.draw, only_pods=options.pods, second=options.second_machine)
+    draw = partial(drawing.draw_half_done, only_pods=options.pods) if options.half_done else draw
     draw = partial(draw_protected, draw) if options.protected else draw
     draw = operated.draw if options.operator else draw
     if options.runs == 1:

@@ -51,6 +51,11 @@ CERTIFICATE_COMMANDS = {
     "signer": ("pki renew", "pki rotate-ca", "pki rescue", "pki client", "pki status"),
     "requested": ("pki request", "pki import"),
 }
+LONG_CHANGES = (
+    *MOMENTS,
+    *("member add", "member remove", "upgrade", "pki rescue"),
+    *("edit option", "edit tls", "edit auth", "edit members", "edit data"),
+)
 DURING_COMMANDS = ("stop", "lose", "reboot", "return")
 
 
@@ -116,6 +121,21 @@ def draw(seed, *, only_pods=False, second=False):
         actions = with_maintenance(actions, random.Random(f"maintenance {seed}"))
     actions += final_repair(faults, random.Random(f"repair {seed}"))
     return Sequence(variant, tuple(actions), chance.random() < 0.7)
+
+
+def draw_half_done(seed, *, only_pods=False):
+    """One long change is killed, late as often as early. Then a member fails, and `repair` runs."""
+    chance = random.Random(f"half done {seed}")
+    variant = draw(seed, only_pods=only_pods).variant
+    if variant.origin == "external":
+        variant = Variant(members=variant.members)
+    names = [x for x in LONG_CHANGES if not (variant.in_pods and x in in_pods.NOT_DRAWN)]
+    name = chance.choice(names)
+    change = Action(name, chance.randrange(PICKS), chance.randint(10, MOMENTS.get(name, 60)))
+    victim = chance.choice((change.pick, -1, chance.randrange(PICKS)))  # -1: the newest member
+    fault = Action(chance.choice(("damage", "wipe", "lose", "lose", "fill")), victim)
+    repair = Action("repair", then="advice")
+    return Sequence(variant, (*occasion(name, variant, chance), change, fault, repair), False)
 
 
 def with_maintenance(actions, chance):
