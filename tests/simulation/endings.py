@@ -41,6 +41,11 @@ def lost_hosts(user):
     return [each for each in user.members if not user.world.machines[each["host"]].is_on]
 
 
+def is_everything_lost(user):
+    """During a move, the cluster may still run on a host that its file no longer names."""
+    return lost_hosts(user) == user.members and not user.world.leader
+
+
 def is_only_pod_lost(user):
     """After a restore, its new volume may be on another node than its old pod."""
     pods = user.world.kubernetes.objects.all("Pod") if user.site.variant.in_pods else ()
@@ -72,7 +77,7 @@ QUESTIONS = (
     Ending(
         "all-hosts-gone",
         "Which machines shall the backup be restored on?",
-        lambda user, _: lost_hosts(user) == user.members,
+        lambda user, _: is_everything_lost(user),
     ),
     Ending(
         "only-pod-on-lost-node",

@@ -6,7 +6,7 @@ A code is never enough: the simulated world must confirm that the thing is reall
 from tests.simulation import sharing
 from tests.simulation.documents import code_of, facts_of
 from tests.simulation.editing import restore_signer
-from tests.simulation.endings import asks_for_key, has_outside_ca, lost_hosts
+from tests.simulation.endings import asks_for_key, has_outside_ca, is_everything_lost, lost_hosts
 from tests.simulation.health import faults
 
 
@@ -44,7 +44,7 @@ def is_task_for_person(user, result):
     first = advised[0] if advised else [""]
     if (user.site.home / "team-away").exists():  # Mount the store.
         return True
-    if lost_hosts(user) == user.members:  # Start a machine.
+    if is_everything_lost(user):  # Start a machine.
         return True
     if asks_for_key(user, result.error):  # Where is the recovery key?
         return True

@@ -140,6 +140,12 @@ class StepContext:
             staying = tuple(each for each in self.recorded.member_ids if each[1] != member_id)
             self._write_identity(replace(self.recorded, member_ids=staying))
 
+    def remember_promoted(self, name: str, member_id: str) -> None:
+        """Recorded at once, like a removal: the next step may remove the voter that it replaces."""
+        if self.state.identity() is not None:
+            voters = tuple(sorted({*self.recorded.member_ids, (name, member_id)}))
+            self._write_identity(replace(self.recorded, member_ids=voters))
+
     def switch_to_restored_cluster(self, restore: Restore) -> None:
         """Switch to the identity of the restored cluster."""
         self._write_identity(

@@ -149,6 +149,7 @@ async def promote(step: PromoteLearner, context: StepContext) -> None:
                 f"{name} is not in the member list any more.", remedy="Run the same command again."
             )
         if not entry.is_learner:
+            context.remember_promoted(name, as_hex(entry.id))
             return ""
         observed = await ask(context.connection)
         if not isinstance(observed.status(name), Known):
@@ -159,6 +160,7 @@ async def promote(step: PromoteLearner, context: StepContext) -> None:
             await leader_of(observed, context.connection).promote(entry.id)
         except (NotYet, Unavailable, UnknownOutcome) as error:
             return f"{error.why or error.what}{progress(name, observed)}"
+        context.remember_promoted(name, as_hex(entry.id))
         return ""
 
     def not_promoted(why: str) -> ClusterFailed:

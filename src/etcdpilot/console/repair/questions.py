@@ -27,7 +27,8 @@ def options_for(question: Question, answer: Repair | ManualTask) -> list[Option]
         return [(ACCEPT_LOSS,)]
     options: list[Option] = [("--lost", name) for name in command.values_of("--lost")]
     if question.topic is Topic.LOST_HOST and not options:
-        options = [("--lost", str(word)) for word in command.arguments if not is_option(word)]
+        names = command.arguments[:1] if command.verb == "member replace" else command.arguments
+        options = [("--lost", str(word)) for word in names if not is_option(word)]
     if question.topic is Topic.HISTORY:
         options += [("--member", name) for name in command.values_of("--member")]
     if "--new-ca" in command.words:

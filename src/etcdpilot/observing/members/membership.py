@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.model.etcd.answers import MemberEntry, MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.member_refs import retired
+from etcdpilot.model.member_refs import plain_name, retired
 from etcdpilot.model.reports.evidence import Inquiry, MemberEvidence
 from etcdpilot.model.spec.cluster import Roster, RosterEntry
 from etcdpilot.model.state.member_state import DoesNotRead, Standing
@@ -145,8 +145,10 @@ def own_answers(observed: EtcdObservation) -> list[Known[MemberStatus] | Unknown
 def called(roster: Roster, name: str, member_id: str) -> str:
     """The name of a recorded member, as `Roster.name_of` returns it: a member that is being
     replaced has another name than its replacement."""
-    replaced = any(entry.name == name and entry.retire == member_id for entry in roster.entries)
-    return retired(name) if replaced else name
+    entry = roster.entry(plain_name(name))
+    if entry is None or not entry.retire:
+        return name
+    return retired(entry.name) if entry.retire == member_id else entry.name
 
 
 def state_of(entry: MemberEntry, observed: EtcdObservation | None) -> MemberState:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from etcdpilot.model.advice import Advice
-from etcdpilot.model.member_refs import MemberRole, role_of
+from etcdpilot.model.member_refs import MemberRole, retired, role_of
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.membership import MemberState
@@ -67,7 +67,12 @@ from etcdpilot.planning.converge.new_cluster import (
     hardware_warnings,
     room_refusals,
 )
-from etcdpilot.planning.converge.repair_first import WHOLE, before_other_removals, repair_first
+from etcdpilot.planning.converge.repair_first import (
+    WHOLE,
+    before_other_removals,
+    repair_first,
+    without_failed_successors,
+)
 from etcdpilot.planning.converge.returned import (
     once_set_aside,
     returned_refusals,
@@ -103,6 +108,8 @@ def converging_plan(inputs: PlanningInput, waived: frozenset[str]) -> Plan:
     """
     if refused := plan_if_refused(inputs, waived):
         return refused
+    if removal := without_failed_successors(inputs):
+        return removal
     if preliminary := preliminary_plan(inputs):
         return preliminary
 
@@ -276,4 +283,5 @@ def voters_given_up(agreed: Plan) -> tuple[str, ...]:
         if isinstance(each.step, RemoveMember)
         and each.step.member in agreed.start.voters
         and role_of(each.step.member) is not MemberRole.RETIRED
+        and retired(each.step.member) not in agreed.start.voters
     )

@@ -12,7 +12,7 @@ from dataclasses import replace
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.member_refs import MemberRole, retired, role_of
+from etcdpilot.model.member_refs import MemberRole, plain_name, retired, role_of
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import FileSpec
@@ -293,6 +293,9 @@ def leave(name: str, inputs: PlanningInput, joined: Sequence[str] = ()) -> Itera
     yield from hand_over(name, inputs, joined)
     is_replaced = entry is None or role_of(name) is MemberRole.RETIRED
     why = "another member replaces it" if is_replaced else "it is no longer in the cluster file"
+    has_host = name in inputs.wanted.former_names
+    if entry and is_replaced and not has_host and plain_name(name) in voting(inputs.observed):
+        why = f"the move to {entry.peer_urls[0]} is taken back"
     yield RemoveMember(name, member_id, because=why)
     yield from clear(name, inputs)
 

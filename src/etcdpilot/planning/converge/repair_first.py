@@ -12,9 +12,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.edits import SpecEdit
-from etcdpilot.model.member_refs import MemberRole, plain_name, role_of
+from etcdpilot.model.member_refs import MemberRole, plain_name, retired, role_of
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import Directory, TlsMode
@@ -56,6 +57,29 @@ def repair_first(refused: Plan, inputs: PlanningInput) -> Plan:
     remedy = Remedy(first.remedy, way_to_take_back(waiting, present, inputs))
     facts = first.facts | {"present": first.facts.get("present", {}) | present}
     return replace(refused, refusals=(replace(first, remedy=remedy, facts=facts), *others))
+
+
+def without_failed_successors(inputs: PlanningInput) -> Plan | None:
+    """Remove new members that cannot start, while those that they replace still work.
+
+    That loses nothing, and the quorum gets no larger. The next plan lets them join anew.
+    """
+    observed = inputs.observed
+    failed = {
+        *lost_data(inputs),
+        *(x for x, on in observed.reachable.items() if on.is_between_crashes),
+    }
+    steps = [
+        RemoveMember(name, as_hex(entry.id), because="it has failed before the old one has left")
+        for name, entry in inputs.entries.items()
+        if name in failed
+        and observed.membership.state_of(retired(name)) is MemberState.VOTING
+        and observed.membership.state_of(name) in (MemberState.DOWN, MemberState.ADDED)
+    ]
+    if not steps or not observed.membership.quorum.holds:
+        return None
+    removal = plan_of(inputs, steps, warnings=(REPAIR_FIRST,))
+    return None if removal.refusals else replace(removal, continues=True)
 
 
 def before_other_removals(steps: Iterable[Step], inputs: PlanningInput) -> Plan | None:

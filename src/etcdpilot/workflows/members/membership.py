@@ -11,7 +11,8 @@ from etcdpilot.files.user_files import read_text
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import HostFailed, SpecError
+from etcdpilot.model.errors import HostFailed, Refused, SpecError
+from etcdpilot.model.member_refs import retired
 from etcdpilot.model.next_step import DISCARDING, first_repair
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.status import Status
@@ -158,7 +159,14 @@ def replace(name: str, host: str | None, waived: frozenset[str]) -> Change:
     async def edit(file: CurrentFile) -> str:
         if host:
             require_chosen_hosts(file.wanted, Command("member replace {}", name))
-        old = await id_to_replace(name, file, host)
+        async with cluster_context.open_cluster(file.wanted, file.state) as context:
+            if host is None and name in file.wanted.names:
+                await require_host(name, context)
+            status = await status_of_cluster(context)
+        if host and (taken_back := without_move(name, host, file, context.wanted, status)):
+            return taken_back
+        give_up_waiting(status, name, file)
+        old = id_to_replace(name, host, context.wanted, status)
         if not file.wanted.abilities.retires_in_file:
             assume_replacement(name, old, file)
             return file.text
@@ -190,28 +198,52 @@ def assume_replacement(name: str, old: str, file: CurrentFile) -> None:
     file.state.assume(OPERATIONS, (*rest, operation))
 
 
-async def id_to_replace(name: str, file: CurrentFile, host: str | None) -> str:
+def without_move(
+    name: str, host: str, file: CurrentFile, wanted: ClusterSpec, status: Status
+) -> str | None:
+    """Return the cluster file that takes an unfinished move back, if `host` is the old one.
+
+    The old member stays, and the new one retires. Only one member of a name can retire, so raise
+    Refused for a third host while both are voters.
+    """
+    listed = {row.name: row for row in status.members if row.id and row.state != "absent"}
+    old, new = listed.get(retired(name)), listed.get(name)
+    if old is None or old.name not in wanted.former_names or host == wanted.member(name).host:
+        return None
+    old_host = wanted.machine(old.name).host
+    can_go_back = old.state == "voting" and not (new and new.state == "voting")
+    if host == old_host and can_go_back:
+        text = set_member(file.text, name, "retire", new.id if new else None, file.place)
+        return set_host(text, name, host, file.place)
+    if new is None or not new.is_voter:
+        return None
+    back = Remedy("Take that move back first:", Command("member replace {} {}", name, old_host))
+    raise Refused(
+        f"The move of {name} from {old_host} to {wanted.member(name).host} is not finished.",
+        why="The old and the new member are both voters.",
+        remedy=back if can_go_back else Remedy("Finish that move first:", Command("apply")),
+        code="I1",
+    )
+
+
+def id_to_replace(name: str, host: str | None, wanted: ClusterSpec, status: Status) -> str:
     """The ID of the member, or of the one that an interrupted run was replacing. Empty if the
     running cluster does not have the member."""
-    async with cluster_context.open_cluster(file.wanted, file.state) as context:
-        if host is None and name in file.wanted.names:
-            await require_host(name, context)
-        status = await status_of_cluster(context)
-    give_up_waiting(status, name, file)
     row = next((row for row in status.members if row.name == name), None)
     state = row.state if row else "absent"
-    now = context.wanted.member(name) if name in file.wanted.names else None
+    now = wanted.member(name) if name in wanted.names else None
     if now and now.retire:
         # The new member may vote already. Then only another host means that it is to be replaced.
         is_repeated = state == "voting" and host in (None, now.host)
-        if is_repeated or not (row and row.is_voter):
+        is_still_listed = any(each.id == now.retire for each in status.members)
+        if is_repeated or is_still_listed or not (row and row.is_voter):
             return now.retire
     if row and row.id and state != "absent":
         return row.id
-    if name in file.wanted.names and any(each.state == "voting" for each in status.members):
+    if name in wanted.names and any(each.state == "voting" for each in status.members):
         return ""
     raise SpecError(
-        f"{name} is not a member of {file.wanted.name}.",
+        f"{name} is not a member of {wanted.name}.",
         remedy=Remedy("To see the members:", Command("member list")),
     )
 

@@ -10,6 +10,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.findings import Finding
+from etcdpilot.model.member_refs import retired
 from etcdpilot.model.next_step import (
     DISCARDING,
     PURPOSES,
@@ -91,6 +92,13 @@ class Situation:
     def votes(self, name: str) -> bool:
         return self.members.state_of(name) is MemberState.VOTING
 
+    def way_back(self, name: str) -> Command | None:
+        """Return the command that takes back the move of a member, while the old one works."""
+        wanted, old = self.inputs.wanted, retired(name)
+        if old not in wanted.former_names or not self.votes(old):
+            return None
+        return Command("member replace {} {}", name, wanted.machine(old).host)
+
     def first_choices(self) -> Iterator[Command]:
         """Yield what finishes an operation, and then the repairs that keep the cluster."""
         can_end_rescue = not self.damaged if self.members.quorum.holds else self.can_have_quorum
@@ -120,6 +128,9 @@ class Situation:
                 yield Command("restart --member {}", self.faults[0].where)
             lost = {*self.gone, *self.spoiled, *self.stuck} & self.inputs.wanted.names
             for name in sorted(lost & self.members.voters or lost):
+                if way_back := self.way_back(name):
+                    yield way_back
+                    continue
                 if not abilities.needs_host:
                     yield Command("member replace {}", name)
                 elif name in self.gone and not abilities.follows_manager:
@@ -201,6 +212,9 @@ class Situation:
         if self.moved >= self.members.voters and command.verb == "recover quorum":
             loses = ""  # it has the logs of all members
         purpose = f"{PURPOSES[command.verb]}. {loses}".rstrip(". ")
+        is_way_back = command in map(self.way_back, self.inputs.wanted.names)
+        if is_way_back:
+            purpose = f"Take the move back. The member still works on {command.arguments[1]}"
         repair = Repair(cause, Remedy(*edits, f"{purpose}:", command), command, loses)
         if gone := tuple(name for name in self.gone if name in command.arguments):
             return self.question_about_hosts(gone, repair)
@@ -225,7 +239,8 @@ class Situation:
         is_waiver = any(str(word).startswith("--allow-") for word in command.words)
         if "--keep-history" in command.words:
             return question_about_history(cause)
-        if edits or is_waiver or command.verb in ("member remove", "pki rotate-ca", *RESTORES):
+        is_large = command.verb in ("member remove", "pki rotate-ca", *RESTORES)
+        if edits or is_waiver or is_way_back or is_large:
             text = "No smaller repair is possible now. Do you accept this one?"
             return Question(cause, Topic.CONSENT, text, (repair,))
         return repair

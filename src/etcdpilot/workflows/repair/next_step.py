@@ -15,6 +15,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.edits import SpecEdit, spec_edits
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.member_refs import retired
 from etcdpilot.model.next_step import (
     DISCARDING,
     ON_NEW_MEMBERS,
@@ -39,6 +40,7 @@ from etcdpilot.state.runs import runs
 from etcdpilot.state.shared_problems import not_shared_yet
 from etcdpilot.workflows.change.open_operations import binding_operations
 from etcdpilot.workflows.change.plan_loop import require_no_refusals
+from etcdpilot.workflows.change.planning_input import listed_member_ids
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.repair.candidates import Situation, keeps_cluster
@@ -73,8 +75,10 @@ async def next_step(
     situation = Situation(diagnosis, inputs, operations)
     if obstacle := obstacle_in_api(situation):
         return ManualTask(cause, obstacle)
-    if inputs.wanted.names <= set(situation.gone) and desired.exists:
-        return question_about_all_hosts(situation, ManualTask(cause, Remedy(ON_NEW_MEMBERS)))
+    are_all_gone = inputs.wanted.names <= set(situation.gone) and not situation.members.quorum.holds
+    if are_all_gone and desired.exists:
+        remedy = recovery_on_old_host(inputs) or Remedy(ON_NEW_MEMBERS)
+        return question_about_all_hosts(situation, ManualTask(cause, remedy))
     tried = (*tried, *failed_for_good(context, inputs))
     choice = Choice(situation, Trials(cluster, context, inputs, situation.damaged), tried)
     if waiting := await choice.about_stopped():
@@ -135,6 +139,23 @@ def in_words_of_cause(step: Repair | Question) -> Repair | Question:
     if isinstance(step, Question):
         return replace(step, wording=remedy)
     return replace(step, remedy=remedy)
+
+
+def recovery_on_old_host(inputs: PlanningInput) -> Remedy | None:
+    """Prefer the data that an unfinished move has left on the old host to a backup."""
+    for member in inputs.wanted.members:
+        old = retired(member.name)
+        if (host := inputs.observed.reachable.get(old)) and host.data.has_member:
+            new_id = dict(listed_member_ids(inputs)).get(member.name)
+            return Remedy(
+                f"The old host of {member.name} has the data up to its move.",
+                SpecEdit("host", inputs.wanted.machine(old).host, member.name),
+                SpecEdit("retire", new_id, member.name),
+                Command("recover quorum").option(
+                    "--lost", *sorted(inputs.wanted.names - {member.name})
+                ),
+            )
+    return None
 
 
 def question_about_all_hosts(situation: Situation, task: ManualTask) -> Question:

@@ -32,7 +32,7 @@ from etcdpilot.workflows.change.open_operations import require_allowed
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed
 from etcdpilot.workflows.change.planning_input import look
 from etcdpilot.workflows.commands.table import open_change
-from etcdpilot.workflows.context.cluster_context import ClusterContext, open_through
+from etcdpilot.workflows.context.cluster_context import ClusterContext, open_cluster, open_through
 from etcdpilot.workflows.context.cluster_file import interpret
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
@@ -64,21 +64,25 @@ class Trials:
             change = await stack.enter_async_context(open_change(command, self.cluster))
             change = after_edits(change, edits)
             file = await read_and_edit(self.cluster.file, state, change)
-            if change.edit is not None:
+            hosts = {each.name: each.host for each in file.wanted_before.members}
+            moved = {x.name for x in file.wanted.members if x.host != hosts.get(x.name, x.host)}
+            if moved:  # the shared connections would lead to their present hosts
+                context = await stack.enter_async_context(open_cluster(file.wanted, state))
+            elif change.edit is not None:
                 edited = open_through(context.hosts, file.wanted, state, ())
                 context = await stack.enter_async_context(edited)
-            self.require_lock(context.wanted, change.lost, moving)
+            self.require_lock(context.wanted, change.lost, {moving, *moved})
             context.waived = change.waived
             plan = await plan_if_allowed(context, change)
             require_signers(plan, context.wanted, state, has_new_host=bool(moving))
         refusals = (x for x in plan.refusals if not (moving and x.code in WITHOUT_NEW_HOST))
         return replace(plan, refusals=tuple(refusals))
 
-    def require_lock(self, wanted: ClusterSpec, lost: frozenset[str], moving: str) -> None:
+    def require_lock(self, wanted: ClusterSpec, lost: frozenset[str], moved: set[str]) -> None:
         """Raise Refused if too few hosts answer for a lock on most of them."""
         voters = dict(self.inputs.recorded.member_ids).keys()
         names = (wanted.names | (voters & wanted.former_names)) - lost
-        missing = (self.inputs.observed.unreachable.keys() & names) - {moving}
+        missing = (self.inputs.observed.unreachable.keys() & names) - moved
         if wanted.abilities.lock is LockPlace.HOSTS and 2 * len(missing) >= len(names):
             if strangers := tuple(x for x in sorted(names) if is_of_another_state(x, self.inputs)):
                 raise of_another_state(self.inputs, strangers).error  # a recovery needs the state

@@ -1,0 +1,58 @@
+"""The new host of a moving member fails after its promotion, before the old member has left."""
+
+import re
+
+import pytest
+
+from lab.probes import until
+from tests.extent import only_long
+from tests.hosts.site import Site
+
+pytestmark = [only_long, pytest.mark.timeout(600)]
+
+
+def half_moved(lab, folder, size):
+    site = Site(lab, folder)
+    site.init(*(host.address for host in lab.hosts[:size])).apply()
+    move = ("member", "replace", "etcd-0", lab.hosts[3].address)
+    plan = site.run(*move, "--dry-run").stdout
+    promotion = int(re.search(r"(\d+)\. promote", plan)[1])
+    site.run_and_kill(f"after:{2 * promotion}", *move, "--yes")
+    site.expire_locks()
+    assert [x["state"] for x in site.json_output("status")["members"]] == ["voting"] * (size + 1)
+    site.ctl("put", "kept", "to the end")
+    return site, lab.hosts[0], lab.hosts[3]
+
+
+def assert_healthy_on(site, host):
+    assert site.healthy() and site.has_nothing_to_do()
+    assert host.address in site.file.read_text() and "retire" not in site.file.read_text()
+    assert site.ctl("get", "kept", "--print-value-only") == "to the end\n"
+
+
+def test_a_new_member_with_a_damaged_database_joins_anew(five_hosts, tmp_path):
+    site, _, new = half_moved(five_hosts, tmp_path, 3)
+    new.run("systemctl stop etcd; truncate -s 9000 /var/lib/etcd/member/snap/db")
+    new.run("systemctl start --no-block etcd")
+    until(lambda: new.show("etcd", "Result") != "success", 60)
+    print(site.run("repair", "--yes", timeout=400).stdout)
+    assert_healthy_on(site, new)
+
+
+def test_the_move_to_a_lost_host_is_taken_back(five_hosts, tmp_path):
+    site, old, new = half_moved(five_hosts, tmp_path, 3)
+    new.power_cut()
+    assert "--lost etcd-0" in site.run("repair", "--yes", code=3).stderr
+    print(site.run("repair", "--yes", "--lost", "etcd-0", timeout=400).stdout)
+    assert_healthy_on(site, old)
+
+
+def test_the_only_member_is_recovered_on_its_old_host(five_hosts, tmp_path):
+    site, old, new = half_moved(five_hosts, tmp_path, 1)
+    new.power_cut()
+    for edit in site.json_output("doctor")["next_step"]["edits"]:
+        line = f"{edit['key']}: '{edit['value']}'"
+        site.write(re.sub(rf"\b{edit['key']}: [^\s,}}]+", line, site.file.read_text()))
+    site.run("recover", "quorum", "--yes-i-mean", site.name, timeout=400)
+    site.apply()
+    assert_healthy_on(site, old)

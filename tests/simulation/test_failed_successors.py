@@ -1,0 +1,82 @@
+"""The new host fails while `member replace` moves a member that still works."""
+
+import pytest
+
+from tests.simulation.actions import fault
+from tests.simulation.editing import edit_for
+from tests.simulation.health import why_unhealthy
+from tests.simulation.sequence import followable
+from tests.simulation.variants import HOSTS
+
+OLD_HOST, NEW_HOST, THIRD_HOST = HOSTS[0], HOSTS[3], HOSTS[4]
+
+
+def fail_after(user, step, kind):
+    user.type(f"member replace etcd-0 {NEW_HOST}", killed_at=step)
+    fault(user, kind, 0)
+    user.world.pass_time(60)
+    return user
+
+
+def assert_healthy_on(user, host):
+    assert why_unhealthy(user) == ""
+    assert user.members[0] == {"name": "etcd-0", "host": host}
+    assert user.type("plan --exit-code").code == 0
+
+
+@pytest.mark.parametrize(
+    ("step", "kind", "command"),
+    [
+        ("start", "damage", "repair --yes"),
+        ("promote", "damage", f"member replace etcd-0 {NEW_HOST}"),
+        ("promote", "wipe", "repair --yes"),
+    ],
+)
+def test_a_new_member_that_loses_its_data_joins_anew(begin, step, kind, command):
+    user = fail_after(begin(), step, kind)
+    assert user.type(command).code == 0
+    assert_healthy_on(user, NEW_HOST)
+
+
+@pytest.mark.parametrize(
+    ("members", "step"), [(1, "configure"), (1, "start"), (3, "add"), (3, "promote")]
+)
+def test_the_move_to_a_lost_host_is_taken_back(begin, members, step):
+    user = fail_after(begin(members=members), step, "lose")
+    cluster_id = user.world.promises.cluster_id
+    assert user.type("repair --yes").error["facts"]["topic"] == "lost-host"
+    assert user.type("repair --yes --lost etcd-0").code == 0
+    assert_healthy_on(user, OLD_HOST)
+    assert user.world.promises.cluster_id == cluster_id
+
+
+@pytest.mark.parametrize("step", ["add", "promote"])
+def test_a_move_to_a_third_host_follows_the_way_back(begin, step):
+    user = fail_after(begin(), step, "lose")
+    refused = user.type(f"member replace etcd-0 {THIRD_HOST}")
+    assert user.type_literally(followable(user, refused)[0]).code == 0
+    assert user.type_literally(refused.words).code == 0
+    assert_healthy_on(user, THIRD_HOST)
+
+
+def test_apply_keeps_the_old_member_while_the_new_host_is_lost(begin):
+    user = fail_after(begin(), "promote", "lose")
+    user.type("apply")
+    assert len(user.world.leader.store.members) == 4
+
+
+@pytest.mark.parametrize("step", ["promote", "remove the old"])
+def test_the_only_member_is_recovered_on_its_old_host(begin, step):
+    user = fail_after(begin(members=1), step, "lose")
+    assert edit_for(user, user.type("doctor").documents.steps[0])
+    assert user.type("recover quorum").code == 0
+    assert user.type("apply").code == 0
+    assert_healthy_on(user, OLD_HOST)
+
+
+def test_a_stopped_cluster_counts_the_member_that_was_promoted_last(begin):
+    user = fail_after(begin(), "remove the old", "stop")
+    fault(user, "wipe", 1)
+    fault(user, "stop", 2)
+    assert user.type("repair --yes").code == 0
+    assert_healthy_on(user, NEW_HOST)
