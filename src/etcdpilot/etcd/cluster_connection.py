@@ -90,6 +90,7 @@ class ClusterConnection:
         self.distance = 0.0  # seconds to connect to the most distant member
         self.before_change: BeforeChange | None = None  # awaited before every changing call
         self._client: CoreClient | None = None
+        self._replaced: list[CoreClient] = []  # other tasks may still wait for their answers
 
     def log_in_as(self, user: str, password: Password) -> None:
         """For clusters with etcd's auth enabled. Applies to the next client."""
@@ -176,10 +177,14 @@ class ClusterConnection:
             return False
         self.endpoints[name] = replace(endpoint, secure=encrypted)
         self.changed_scheme.add(name)
-        await self.close()
+        if self._client is not None:
+            self._replaced.append(self._client)
+            self._client = None
         return True
 
     async def close(self) -> None:
+        while self._replaced:
+            await self._replaced.pop().close()
         if self._client is not None:
             await self._client.close()
             self._client = None

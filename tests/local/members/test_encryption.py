@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.etcd.errors import Unavailable
 from tests.etcd_versions import Etcd, all_versions
 from tests.extent import LONG, only_long
 from tests.local.changing import KILLED, Cluster, had_quorum
@@ -153,3 +156,17 @@ async def test_an_http_server_at_the_address_of_an_https_member_is_not_trusted()
         )
         crossing = ClusterConnection({"etcd-0": f"https://{place}"}, None, maybe_plain=("etcd-0",))
         assert await crossing.redetect_scheme("etcd-0") and not crossing.endpoints["etcd-0"].secure
+
+
+async def test_a_call_outlasts_the_correction_of_the_scheme_of_another_member(monkeypatch):
+    monkeypatch.setattr(
+        "etcdpilot.etcd.cluster_connection.speaks_tls", AsyncMock(return_value=True)
+    )
+    with socket.create_server(("127.0.0.1", 0)) as mute:
+        url = f"http://127.0.0.1:{mute.getsockname()[1]}"
+        connection = ClusterConnection({"etcd-0": url, "etcd-1": url}, None)
+        client = connection.client().at(connection.endpoints["etcd-0"])
+        assert await connection.redetect_scheme("etcd-1")
+        with pytest.raises(Unavailable):
+            await client.maintenance.status(timeout=0.2)
+        await connection.close()
