@@ -10,6 +10,7 @@ from etcdpilot.clusterfile.draft import ClusterDraft
 from etcdpilot.clusterfile.managed_options import why_option_is_owned
 from etcdpilot.clusterfile.pod_members import pod_options
 from etcdpilot.clusterfile.report import Path, Report
+from etcdpilot.model.etcd.etcd_option_table import LONGEST_ELECTION
 from etcdpilot.model.etcd.etcd_options import option, why_unavailable
 from etcdpilot.model.etcd.etcd_values import check_together, check_value, why_not_meant
 from etcdpilot.model.etcd.versions import Version
@@ -21,7 +22,6 @@ Options = dict[str, str]
 LOOPBACK_TIMERS = {"heartbeat-interval": "50", "election-timeout": "300"}
 SHORTEST_HEARTBEAT = "20"  # for an election timeout that is too short for the usual one
 ETCD_DEFAULT_TIMERS = {"heartbeat-interval": "100", "election-timeout": "1000"}
-LONGEST_ELECTION = 50_000  # etcd: `--election-timeout should be at most 50000ms`
 KEY = re.compile(r"[a-z][a-z0-9-]{0,99}")
 
 

@@ -12,6 +12,7 @@ from etcdpilot.lint.releases import Releases, failing, named
 from etcdpilot.lint.settings import EtcdStart, Setting, SettingSource
 from etcdpilot.lint.texts import Edit, LintFinding
 from etcdpilot.model.addresses import bracketed
+from etcdpilot.model.etcd.etcd_option_table import LONGEST_ELECTION
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS
 from etcdpilot.model.findings import Severity
 
@@ -200,17 +201,16 @@ def timers(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
     if setting and all(re.fullmatch("[0-9]{1,18}", each) for each in values):
         least = 5 * int(values[1])
         if int(values[0]) < least:
-            is_election = setting.option == "election-timeout"
-            edit = (
-                (setting.with_value(str(2 * least)),)
-                if is_election
-                else start.adding("election-timeout", str(2 * least))
-            )
+            option, value = "election-timeout", str(2 * least)
+            if 2 * least > LONGEST_ELECTION:
+                option, value = "heartbeat-interval", str(max(1, int(values[0]) // 10))
+            present = start.find(option)
+            edit = (present.with_value(value),) if present else start.adding(option, value)
             yield setting.finding(
                 "LINT-004",
                 f"leaves {values[0]} ms for an election, with a heartbeat every {values[1]} ms",
                 "etcd does not start if the election timeout is shorter than 5 heartbeats.",
-                f"Set election-timeout to {2 * least} on all members.",
+                f"Set {option} to {value} on all members.",
                 edits=edit,
             )
 

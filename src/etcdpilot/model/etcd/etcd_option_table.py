@@ -17,6 +17,8 @@ from enum import Enum
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.etcd.versions import Version
 
+LONGEST_ELECTION = 50_000  # milliseconds; etcd does not start with more
+
 
 class OptionKind(Enum):
     """What a value is, and so how it may be written; what etcd itself wants of it is in
@@ -106,7 +108,7 @@ MEMBER = (
     Row("config-file", PATH, owned=True),  # beside it etcd reads neither flags nor environment
     Row("snapshot-count", UINT),  # 100000 until 3.5, 10000 from 3.6 on
     Row("heartbeat-interval", MILLISECONDS, "100", limits=(1, None)),
-    Row("election-timeout", MILLISECONDS, "1000", limits=(1, 50_000)),
+    Row("election-timeout", MILLISECONDS, "1000", limits=(1, LONGEST_ELECTION)),
     Row("initial-election-tick-advance", BOOL, "true", since="3.1.14 3.2.19 3.3.4"),
     Row("listen-peer-urls", URLS, PEER_URL, owned=True),
     Row("listen-client-urls", URLS, CLIENT_URL, owned=True),

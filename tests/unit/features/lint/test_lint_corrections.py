@@ -112,6 +112,12 @@ def test_a_file_is_corrected_and_keeps_its_form(case, form, tmp_path):
     assert path.stat().st_mode & 0o777 == 0o750
 
 
+def test_a_heartbeat_that_fits_no_election_timeout_is_shortened(tmp_path):
+    path = tmp_path / "etcd.conf.yml"
+    path.write_text("name: a\ndata-dir: /d\nheartbeat-interval: 100000\n")
+    assert "Set heartbeat-interval to 100 on" in run(str(path)).output
+
+
 def test_lines_keep_their_own_ends_in_a_file_that_mixes_them(tmp_path):
     path = tmp_path / "etcd.conf.yml"
     path.write_bytes(b"name: a\r\ndata-dir: /d\nheartbeat-interval: 100ms\n")
