@@ -13,7 +13,7 @@ from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import Standing
 
-NO_QUORUM, NO_LEADER = "CLU-003", "CLU-026"
+NO_QUORUM, NO_LEADER, NEVER_STARTED = "CLU-003", "CLU-026", "CLU-006"
 
 
 def with_causes_first(found: Sequence[Finding], evidence: ClusterEvidence) -> list[Finding]:
@@ -21,7 +21,9 @@ def with_causes_first(found: Sequence[Finding], evidence: ClusterEvidence) -> li
     and the severity of the finding that says so."""
     known = {name for each in found if each.rule != APART for name in each.isolates}
     rest = [x for x in found if x.rule != APART or not known.intersection(x.isolates)]
-    for consequence in [each for each in rest if each.rule in (NO_QUORUM, NO_LEADER)]:
+    for consequence in [
+        each for each in rest if each.rule in (NO_QUORUM, NO_LEADER, NEVER_STARTED)
+    ]:
         members = without_leader(consequence, evidence)
         causes = [each for each in rest if members.intersection(each.isolates)]
         if not causes:
@@ -62,6 +64,8 @@ def as_severe_as(consequence: Finding, cause: Finding) -> Finding:
 
 def without_leader(consequence: Finding, evidence: ClusterEvidence) -> set[str]:
     """If too few members run, no connection between them would bring a quorum."""
+    if consequence.rule == NEVER_STARTED:  # a member announces its start through the leader
+        return {consequence.where}
     voters = standings_of_voters(evidence)
     names = {name for name, each in voters.items() if each is Standing.NO_LEADER}
     if consequence.rule == NO_LEADER:

@@ -85,7 +85,7 @@ def restarts(evidence: ClusterEvidence) -> Iterator[Finding]:
         if started and evidence.now.timestamp() - started > STABLE.total_seconds():
             continue  # systemd does not reset its counter while etcd runs
         if service.restarts >= MANY_RESTARTS:
-            because = f" The last cause in its log: {host.cause}." if host.cause else ""
+            because = f" The last cause in its log: {host.cause.rstrip('.')}." if host.cause else ""
             yield Finding.error(
                 "HOST-003",
                 host.name,

@@ -228,6 +228,11 @@ FAULTS: dict[str, Fault] = {
         "TLS-003",
         "m3",
     ),
+    "a peer certificate has lacked the address since the first start": (
+        cluster_evidence(dead(3, entry=entry(3, client_urls=())), findings=(WITHOUT_SAN,)),
+        "TLS-003",
+        "m3",
+    ),
     "a client has used up the connections": (
         cluster_evidence(
             replace(
