@@ -1,4 +1,4 @@
-"""The new host of a moving member fails after its promotion, before the old member has left."""
+"""Something fails while a member moves to another host, before the old member has left."""
 
 import re
 
@@ -11,15 +11,17 @@ from tests.hosts.site import Site
 pytestmark = [only_long, pytest.mark.timeout(600)]
 
 
-def half_moved(lab, folder, size):
+def half_moved(lab, folder, size, last_step="promote"):
     site = Site(lab, folder)
-    site.init(*(host.address for host in lab.hosts[:size])).apply()
+    site.init(*(host.address for host in lab.hosts[:size]))
+    site.edit(("\netcd:\n", "\netcd:\n  options: {quota-backend-bytes: 2097152}\n")).apply()
     move = ("member", "replace", "etcd-0", lab.hosts[3].address)
-    plan = site.run(*move, "--dry-run").stdout
-    promotion = int(re.search(r"(\d+)\. promote", plan)[1])
-    site.run_and_kill(f"after:{2 * promotion}", *move, "--yes")
+    plan = site.run(*move, code=3).stdout  # without --yes, it only shows the plan
+    number = int(re.search(rf"(\d+)\. {last_step}", plan)[1])
+    site.run_and_kill(f"after:{2 * number}", *move, "--yes")
     site.expire_locks()
-    assert [x["state"] for x in site.json_output("status")["members"]] == ["voting"] * (size + 1)
+    states = [each["state"] for each in site.json_output("status")["members"]]
+    assert len(states) == size + 1 and states.count("voting") == size + (last_step == "promote")
     site.ctl("put", "kept", "to the end")
     return site, lab.hosts[0], lab.hosts[3]
 
@@ -56,3 +58,11 @@ def test_the_only_member_is_recovered_on_its_old_host(five_hosts, tmp_path):
     site.run("recover", "quorum", "--yes-i-mean", site.name, timeout=400)
     site.apply()
     assert_healthy_on(site, old)
+
+
+def test_a_database_that_fills_up_beside_the_learner_is_repaired(five_hosts, tmp_path):
+    site, _, new = half_moved(five_hosts, tmp_path, 3, "start")
+    puts = (site.run("kv", "put", "big", "x" * 120_000, code=None) for _ in range(40))
+    assert any(each.returncode for each in puts) and "NOSPACE" in site.ctl("alarm", "list")
+    print(site.run("repair", "--yes", "--delete-history", timeout=400).stdout)
+    assert_healthy_on(site, new)

@@ -4,7 +4,7 @@ import pytest
 
 from tests.extent import QUICK, only_long
 from tests.simulation import advice, commands
-from tests.simulation.drawing import draw
+from tests.simulation.drawing import draw, draw_half_done
 from tests.simulation.sequence import FAILED, HEALTHY, live, shrink, story
 
 SEEDS = range(1, 16 if QUICK else 61)
@@ -93,6 +93,25 @@ def test_the_advice_holds_in_rare_situations(site, situation, monkeypatch):
     monkeypatch.setattr("tests.simulation.drawing.MAINTAINED", 0)  # it would change the sequences
     run = live(site, draw((ON_HOSTS | IN_PODS)[situation], only_pods=situation in IN_PODS))
     assert run.ending != FAILED, f"{run.problem}\n{run.transcript}"
+
+
+SEQUENCES = {
+    "a learner beside a full database": draw_half_done(59),
+    "a removal needs an edit": draw_half_done(130),
+    "a node is lost during a restore": draw_half_done(465),
+    "a lost member of a full external cluster": draw(500635),
+    "a restore without two hosts": draw(502650),
+    "members work again beside an open rescue": draw(503021),
+    "a replaced pod on a lost node": draw(504842, only_pods=True),
+    "no survivor has data, and a node is lost": draw(504931, only_pods=True),
+    "a node is lost after its pod was changed": draw(504934, only_pods=True),
+}
+
+
+@pytest.mark.parametrize("situation", SEQUENCES)
+def test_the_advice_heals_a_fault_beside_an_unfinished_change(site, situation):
+    run = live(site, SEQUENCES[situation])
+    assert run.ending == HEALTHY, f"{run.problem}\n{run.transcript}"
 
 
 def test_every_command_is_drawn_or_left_out_for_a_reason():

@@ -47,11 +47,13 @@ def has_ended(member: ChangedMember, host: HostObservation, platform: Platform) 
 async def look_unless_lost(name: str, context: StepContext) -> HostObservation | None:
     """Inspect a member's host. Return None if it is lost, and already counted as down."""
     try:
-        return await context.driver(name).inspect()
+        host = await context.driver(name).inspect()
     except HostFailed:
         if (await context.membership()).state_of(name) is MemberState.VOTING:
             raise
         return None
+    # On a silent node, only the pod of a member that leaves can be inspected.
+    return None if host.is_on_silent_node else host
 
 
 async def confirm_none_ended(context: StepContext) -> None:

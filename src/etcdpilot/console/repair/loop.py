@@ -279,7 +279,11 @@ class RepairLoop:
     def has_lost_host(self, earlier: Diagnosis) -> bool:
         before = earlier.inputs
         now = asyncio.run(self.look())[0].inputs
-        return bool(before and now and before.observed.reachable.keys() & now.observed.unreachable)
+        if before is None or now is None:
+            return False
+        placed = {name for name, host in before.observed.reachable.items() if not host.is_stranded}
+        stranded = (name for name, host in now.observed.reachable.items() if host.is_stranded)
+        return not placed.isdisjoint((*now.observed.unreachable, *stranded))
 
     def answer(self, question: Question) -> Repair:
         if sys.stdin.isatty() and not self.dry_run:

@@ -10,6 +10,7 @@ import click
 from etcdpilot.console.dialog import ask, prompting
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import Command, Remedy, is_option
+from etcdpilot.model.edits import spec_edits
 from etcdpilot.model.errors import LeftUnhealthy, Refused
 from etcdpilot.model.next_step import ManualTask, Question, Repair, Topic
 from etcdpilot.model.reports.survivors import RECOVERIES
@@ -39,7 +40,8 @@ def options_for(question: Question, answer: Repair | ManualTask) -> list[Option]
         options = options or [("--rebuild",)]
     elif command.verb == "restore" or question.topic is Topic.DATA_LOSS:
         options.append((ACCEPT_LOSS,))
-    if question.topic is Topic.CONSENT and answer.remedy.edits:
+    has_guess = any(each.key and each.is_guess for each in spec_edits(answer.remedy))
+    if has_guess or (question.topic is Topic.CONSENT and answer.remedy.edits):
         options.append(("--accept-guess",))
     return options
 

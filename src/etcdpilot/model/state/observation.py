@@ -196,6 +196,10 @@ class HostObservation:
         return self.runs or self.is_starting or self.service.active == "active"
 
     @property
+    def is_on_silent_node(self) -> bool:
+        return self.pod is not None and self.pod.is_node_silent
+
+    @property
     def is_between_crashes(self) -> bool:
         return self.service.restarts > 0 and not self.runs
 

@@ -42,12 +42,13 @@ def alarm_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[R
         moved = [step for step in moved if Trait.PAUSES_MEMBER not in step.traits]
     if observed.alarms and moved:
         raised = ", ".join(sorted({alarm.type.value for alarm in observed.alarms}))
+        is_complete = not inputs.observed.membership.unusable  # as a defragmentation needs it
+        repair = Command("recover nospace") if is_complete else Command("repair")
         yield Refusal(
             f"Cannot {moved[0].title} while an alarm is raised.",
             f"{raised} is raised.",
             Remedy(
-                "Repair that first:",
-                Command("recover nospace") if "NOSPACE" in raised else Command("doctor --deep"),
+                "Repair that first:", repair if "NOSPACE" in raised else Command("doctor --deep")
             ),
             "I22",
         )

@@ -135,14 +135,15 @@ def rescue_steps(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Step
 
 def rescued(inputs: PlanningInput) -> tuple[str, ...]:
     """Also voters that an interrupted change was to remove, if the others have no quorum without
-    them."""
+    them. A member that has yet to join has no service that could start."""
     wanted, observed = inputs.wanted, inputs.observed
+    joined = observed.membership.names or wanted.names
     leaving = observed.membership.voters - wanted.names
     is_needed = not once_others_run({*lost_data(inputs), *leaving}, observed).holds
     return tuple(
         name
         for name, host in observed.reachable.items()
-        if name in wanted.names
+        if (name in wanted.names and (name in joined or host.data.has_member))
         or (is_needed and name in leaving and not is_untouched(wanted, host))
     )
 

@@ -288,17 +288,20 @@ def outdated_recovery_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
 
 def running_member_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
     """Members on hosts that cannot be reached may still run, and continue the old cluster."""
-    lost = set(inputs.restore.lost)
-    for name, why in inputs.observed.unreachable.items():
-        if name in lost:
-            continue
+    silent = {
+        x: why for x, why in inputs.observed.unreachable.items() if x not in inputs.restore.lost
+    }
+    gone = "its machine is" if len(silent) == 1 else f"the machines of {listed(tuple(silent))} are"
+    for name, why in silent.items():
         yield Refusal(
             f"{name} cannot be stopped, because its {inputs.wanted.abilities.machine} cannot be reached.",
             f"{why}\nIf it still runs, the old cluster could continue next to the restored one.",
             Remedy(
-                f"Start the {inputs.wanted.abilities.machine}. If its machine is gone for good, leave the "
+                f"Start the {inputs.wanted.abilities.machine}. If {gone} gone for good, leave each lost "
                 "member out and replace it later:",
-                replace(Command.recorded(inputs.restore.verb), again=True).option("--lost", name),
+                replace(Command.recorded(inputs.restore.verb), again=True).option(
+                    "--lost", *silent
+                ),
             ),
             "I18",
         )

@@ -7,6 +7,7 @@ and after it has handed over, and not while another member is down, joining or b
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
@@ -29,6 +30,7 @@ from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.state.member_state import described
 from etcdpilot.model.state.membership import LAGGING
 from etcdpilot.model.state.observation import Observation
+from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.space_steps import (
     CompactHistory,
     DefragmentMember,
@@ -94,11 +96,27 @@ def nospace_plan(inputs: PlanningInput, keep: int, up_to: int = 0, *, prove: boo
         is_nearly_full(each.db_size, each.db_size_quota) for each in statuses
     ):
         return judged(inputs, [ProveWrite()], [])
+    if alarms and prove and (removals := tuple(learner_removals(inputs))):
+        again = "To let it join again afterwards: " + Command("apply")
+        first = plan_of(inputs, removals, warnings=(again,), without=NO_HOST_CHANGES)
+        return replace(first, continues=True)
     names = {entry.id: name for name, entry in inputs.entries.items()}
     raised = tuple(sorted({names.get(each.member_id, as_hex(each.member_id)) for each in alarms}))
     return judged(
         inputs, nospace_steps(inputs, raised, keep, up_to), list(inputs.observed.etcd.answers)
     )
+
+
+def learner_removals(inputs: PlanningInput) -> Iterator[RemoveMember]:
+    """Remove our own learners. The alarm blocks their promotion, and they block its repair."""
+    wanted = inputs.wanted
+    if not wanted.has_hosts or wanted.abilities.follows_manager:
+        return
+    for name, entry in inputs.entries.items():
+        if entry.is_learner and name in wanted.names:
+            yield RemoveMember(
+                name, as_hex(entry.id), because="a learner blocks the defragmentation"
+            )
 
 
 def nospace_steps(

@@ -162,7 +162,7 @@ class QuorumRecovery:
                 raise restore_plans.choice_refusal(self.gathering.found, self.options)
             if self.only_has_to_start(self.gathering, inputs, logs):
                 return None
-            chosen = restore_plans.chosen_of(self.gathering, named)
+            chosen = restore_plans.chosen_of(self.gathering, named, self.options.lost)
         except EtcdpilotError:
             self.show(self.gathering, None)
             raise

@@ -298,16 +298,15 @@ def still_lost(
     return tuple(name for name in options.lost if name not in ahead)
 
 
-def chosen_of(gathering: SurvivorCollector, named: str | None) -> Survivor:
+def chosen_of(gathering: SurvivorCollector, named: str | None, lost: tuple[str, ...]) -> Survivor:
     """The member whose data loses least, or the named one. ClusterFailed without usable data."""
     found = tuple(gathering.found)
     if not found:
+        restore = Command("restore latest").option("--lost", *lost)
         raise ClusterFailed(
             "None of the survivors' data can be used.",
             why="\n".join(f"{name}: {why}" for name, why in gathering.failed.items()),
-            remedy=Remedy(
-                about_copies(gathering), "Restore the newest backup:", Command("restore latest")
-            ),
+            remedy=Remedy(about_copies(gathering), "Restore the newest backup:", restore),
         ).with_facts(no_data=not gathering.logs)
     if named is None:
         return loses_least(found)

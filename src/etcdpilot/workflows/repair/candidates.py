@@ -34,7 +34,7 @@ from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.model.state.rollout import ChangedMember
 from etcdpilot.model.steps.certificate_steps import CreateAuthorities
 from etcdpilot.model.steps.member_steps import AddLearner
-from etcdpilot.model.steps.steps import RestartMember, StartMembers, WriteFiles
+from etcdpilot.model.steps.steps import RestartMember, StartMembers, StopMembers, WriteFiles
 from etcdpilot.observing.starts.log_endings import log_report
 from etcdpilot.planning.checks import data
 from etcdpilot.planning.checks.scattered import moved_members, new_address_refusals
@@ -135,7 +135,8 @@ class Situation:
                     yield Command("member replace {}", name)
                 elif name in self.gone and not abilities.follows_manager:
                     yield Command("member replace {} HOST", name)
-                yield Command("member remove {}", name)
+                if len(self.inputs.wanted.members) > 1:
+                    yield Command("member remove {}", name)
         elif not self.can_have_quorum:
             recover = Command("recover data") if self.damaged else Command("recover quorum")
             yield recover.option("--lost", *self.gone)
@@ -146,8 +147,9 @@ class Situation:
         if self.members.quorum.holds or not self.inputs.has_formed:
             return True
         observed = self.inputs.observed
-        lost = {x for x in self.members.voters if data.host_name(x, observed) in self.spoiled}
-        return data.once_others_run({*lost, *self.gone, *self.moved}, observed).holds
+        places = {*self.spoiled, *self.gone, *self.moved}
+        lost = {x for x in self.members.voters if data.host_name(x, observed) in places}
+        return data.once_others_run(lost, observed).holds
 
     def is_helped_by(self, command: Command, plan: Plan) -> bool:
         """Tell whether a plan does more than to start members that are known to fail."""
@@ -256,7 +258,7 @@ class Situation:
         can_leave = 2 * len(locked.intersection(self.gone)) < len(locked)
         if can_leave and isinstance(step, Repair) and step.command and step.command.placeholders:
             remove = Command("member remove {}", gone[0])
-            remedy = Remedy("Yes, and there is no other host:", remove)
+            remedy = Remedy("Yes, and there is no other host:", *step.remedy.edits, remove)
             answers.append(Repair(step.cause, remedy, remove))
         return Question(step.cause, Topic.LOST_HOST, text, tuple(answers))
 
@@ -286,6 +288,11 @@ def keeps_placement(change: ChangedMember | None, host: HostObservation) -> bool
 def only_restarts(plan: Plan) -> bool:
     restarts = any(isinstance(each.step, RestartMember) for each in plan.steps)
     return restarts and dict(plan.steps[-1].leaves.states) == dict(plan.start.states)
+
+
+def stops_majority(plan: Plan) -> bool:
+    stops = (each.step for each in plan.steps if isinstance(each.step, StopMembers))
+    return any(len(each.members) >= plan.start.quorum.needed for each in stops)
 
 
 def keeps_cluster(command: Command) -> bool:

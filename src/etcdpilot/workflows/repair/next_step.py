@@ -43,7 +43,7 @@ from etcdpilot.workflows.change.plan_loop import require_no_refusals
 from etcdpilot.workflows.change.planning_input import listed_member_ids
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
-from etcdpilot.workflows.repair.candidates import Situation, keeps_cluster
+from etcdpilot.workflows.repair.candidates import Situation, keeps_cluster, stops_majority
 from etcdpilot.workflows.repair.trials import Trials, input_for_trials
 
 MOST_TRIALS = 8  # for the first choices, and again for the last resorts
@@ -237,7 +237,11 @@ class Choice:
             command = Command("apply")  # only this can confirm several removals
         if command.verb == "apply":
             command = command.option("--allow-removal", *leaving)
-        return self.situation.step_for(command, edits)
+        step = self.situation.step_for(command, edits)
+        if isinstance(step, Repair) and "--new-ca" in command.words and stops_majority(plan):
+            text = "The members may work again with the old CA. May the rescue stop them?"
+            return Question(step.cause, Topic.CONSENT, text, (step,))
+        return step
 
     async def about_stopped(self) -> ManualTask | None:
         """Let a person end a maintenance, if only that is left or the quorum needs it."""
