@@ -14,7 +14,7 @@ pytestmark = [only_long, pytest.mark.timeout(600)]
 def half_moved(lab, folder, size, last_step="promote"):
     site = Site(lab, folder)
     site.init(*(host.address for host in lab.hosts[:size]))
-    site.edit(("\netcd:\n", "\netcd:\n  options: {quota-backend-bytes: 2097152}\n")).apply()
+    site.write(re.sub(r"(quota-backend-bytes:).*", r"\1 2097152", site.file.read_text())).apply()
     move = ("member", "replace", "etcd-0", lab.hosts[3].address)
     plan = site.run(*move, code=3).stdout  # without --yes, it only shows the plan
     number = int(re.search(rf"(\d+)\. {last_step}", plan)[1])

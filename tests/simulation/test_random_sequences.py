@@ -99,6 +99,7 @@ SEQUENCES = {
     "a learner beside a full database": draw_half_done(59),
     "a removal needs an edit": draw_half_done(130),
     "a node is lost during a restore": draw_half_done(465),
+    "the only member loses its new host": draw_half_done(1253),
     "a lost member of a full external cluster": draw(500635),
     "a restore without two hosts": draw(502650),
     "members work again beside an open rescue": draw(503021),

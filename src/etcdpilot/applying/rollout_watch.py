@@ -53,7 +53,7 @@ async def look_unless_lost(name: str, context: StepContext) -> HostObservation |
             raise
         return None
     # On a silent node, only the pod of a member that leaves can be inspected.
-    return None if host.is_on_silent_node else host
+    return None if host.silent_node else host
 
 
 async def confirm_none_ended(context: StepContext) -> None:

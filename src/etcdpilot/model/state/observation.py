@@ -196,8 +196,9 @@ class HostObservation:
         return self.runs or self.is_starting or self.service.active == "active"
 
     @property
-    def is_on_silent_node(self) -> bool:
-        return self.pod is not None and self.pod.is_node_silent
+    def silent_node(self) -> str:
+        """Name the node of its pod, if that does not report to Kubernetes."""
+        return self.pod.node if self.pod is not None and self.pod.is_node_silent else ""
 
     @property
     def is_between_crashes(self) -> bool:
@@ -315,8 +316,8 @@ class Observation:
     def without_silent_nodes(self) -> Observation:
         """A member on such a node can be replaced, but neither stopped nor copied."""
         silent = {
-            name: Unknown(f"The node {host.pod.node} of {name} does not report to Kubernetes.")
+            name: Unknown(f"The node {host.silent_node} of {name} does not report to Kubernetes.")
             for name, host in self.reachable.items()
-            if host.pod is not None and host.pod.is_node_silent
+            if host.silent_node
         }
         return replace(self, hosts=tuple((name, silent.get(name, x)) for name, x in self.hosts))

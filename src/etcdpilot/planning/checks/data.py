@@ -186,8 +186,9 @@ def can_start(name: str, observed: Observation) -> bool:
 
 def host_name(name: str, observed: Observation) -> str:
     """The name under which its host was observed. A member that is replaced on the same host shares
-    it with its replacement."""
-    return name if name in dict(observed.hosts) else plain_name(name)
+    it with its replacement, which can only join after it has left."""
+    has_own_host = name in dict(observed.hosts) or plain_name(name) in observed.membership.voters
+    return name if has_own_host else plain_name(name)
 
 
 def lost_refusal(
