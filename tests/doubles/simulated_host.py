@@ -87,8 +87,9 @@ class SimulatedHost:
     def data_observation(self, member: MemberSpec, cluster_id: str) -> DataObservation:
         """The data may still be in another directory than the cluster file says."""
         if self.data is None or self.data_path not in ("", member.paths.data):
+            is_created = self.data is None and bool(self.files)  # by each write
             return DataObservation(
-                self.other_files, False, self.other_files, 0, prepared=self.prepared
+                self.other_files or is_created, False, self.other_files, 0, prepared=self.prepared
             )
         ids = (as_hex(self.data), self.data_cluster or cluster_id)
         return DataObservation(True, True, self.other_files, 0, *ids, self.prepared)

@@ -64,5 +64,5 @@ def test_a_database_that_fills_up_beside_the_learner_is_repaired(five_hosts, tmp
     site, _, new = half_moved(five_hosts, tmp_path, 3, "start")
     puts = (site.run("kv", "put", "big", "x" * 120_000, code=None) for _ in range(40))
     assert any(each.returncode for each in puts) and "NOSPACE" in site.ctl("alarm", "list")
-    print(site.run("repair", "--yes", "--delete-history", timeout=400).stdout)
+    assert "failed" not in site.run("repair", "--yes", "--delete-history", timeout=400).stdout
     assert_healthy_on(site, new)

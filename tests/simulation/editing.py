@@ -1,5 +1,7 @@
 """Advice that is not a command: an edit of the cluster file."""
 
+import json
+
 from etcdpilot.state.directory import StateFolder
 from tests.simulation import in_pods
 from tests.simulation.documents import code_of, facts_of
@@ -26,7 +28,9 @@ def edit_member(document, edit):
     if isinstance(document["members"], int):
         document["members"] = [{"name": name} for name in in_pods.member_names(document)]
     for member in [each for each in document["members"] if each["name"] == edit["member"]]:
-        if edit["key"]:
+        if edit["key"] == "host":  # also in its URLs
+            member |= json.loads(json.dumps(member).replace(member["host"], edit["value"]))
+        elif edit["key"]:
             member[edit["key"]] = edit["value"]
         else:
             document["members"].remove(member)

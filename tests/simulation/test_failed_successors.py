@@ -34,7 +34,10 @@ def assert_healthy_on(user, host):
 )
 def test_a_new_member_that_loses_its_data_joins_anew(begin, step, kind, command):
     user = fail_after(begin(), step, kind)
-    assert user.type(command).code == 0
+    done = user.type(command)
+    assert done.code == 0
+    before_start = done.text.rpartition("] start etcd-0 as a learner")[0]
+    assert "] record the ID" in before_start or "] configure" in before_start  # its data directory
     assert_healthy_on(user, NEW_HOST)
 
 

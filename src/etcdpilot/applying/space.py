@@ -211,9 +211,12 @@ async def require_no_new_alarm(context: StepContext) -> None:
 
 async def prove_write(step: ProveWrite, context: StepContext) -> None:
     membership = await context.membership()
-    absent = context.wanted.former_names | (context.wanted.names - membership.names)
+    waiting = context.wanted.names - membership.names  # etcd may list old ones with these names
+    absent = context.wanted.former_names | waiting
     found = await prove(context.connection, nonce=secrets.token_hex(8), former=absent)
-    if failed := [proof for proof in found.proofs if not proof.holds]:
+    if failed := [
+        proof for proof in found.proofs if not proof.holds and proof.where not in waiting
+    ]:
         await require_no_new_alarm(context)
         raise ClusterFailed(
             "The cluster is not healthy yet.",

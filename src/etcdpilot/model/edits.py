@@ -37,7 +37,8 @@ class SpecEdit:
         if self.value is None:
             return Remedy(f"Remove {subject} from the cluster file.")
         value = str(self.value).lower() if isinstance(self.value, bool) else self.value
-        return Remedy(f"In the cluster file, set {subject} to `{value}`.")
+        urls = ", also in its URLs" if self.member and self.key == "host" else ""
+        return Remedy(f"In the cluster file, set {subject} to `{value}`{urls}.")
 
     @property
     def document(self) -> dict[str, Any]:

@@ -126,7 +126,9 @@ def test_no_member_is_defragmented_in_an_unhealthy_cluster() -> None:
         assert any(
             said in each.what
             for each in nospace_plan(
-                planning_input(cluster(), replace_alarm(found), MEMORY), 10
+                planning_input(cluster(), replace_alarm(found), MEMORY),
+                10,
+                prove="learner" not in said,
             ).refusals
         ), said
 
@@ -256,7 +258,10 @@ def test_a_completely_full_disk_is_recognised() -> None:
 def test_a_learner_cannot_be_promoted_while_the_database_is_full() -> None:
     learner = replace(status(2), is_learner=True)
     found = observation(status(0), status(1), learner, alarms=(NOSPACE,), learner="etcd-2")
-    (refusal,) = nospace_plan(planning_input(cluster(), found, MEMORY), 10).refusals
+    inputs = planning_input(cluster(), found, MEMORY)
+    (removal,) = steps(nospace_plan(inputs, 10))
+    assert removal.title == "remove etcd-2 (3)"
+    (refusal,) = nospace_plan(inputs, 10, prove=False).refusals  # as in automatic maintenance
     assert "etcdpilot apply" not in str(refusal.remedy) and "member remove 3" in str(refusal.remedy)
 
 

@@ -242,7 +242,8 @@ def prepare(
         return  # the plan refuses steps on hosts that cannot be reached
     absent = state is MemberState.ABSENT
     why = "a new member takes its place"
-    if host.data.has_files and (absent or not has_own_data(member.name, host, inputs)):
+    sets_aside = host.data.has_files and (absent or not has_own_data(member.name, host, inputs))
+    if sets_aside:
         if host.is_up or host.is_stopping:  # a pod on a silent node never ends by itself
             yield DisableService(member.name, because=why)
         yield set_aside(inputs.wanted, member.name, why)
@@ -257,7 +258,11 @@ def prepare(
         yield SaveSnapshot(because=f"{member.name} goes {change}")
     if needs_binary(inputs.wanted, host):
         yield InstallBinaries((member.name,), str(inputs.wanted.version))
-    files = differing(joining_files(member, peers, inputs), host, inputs.recorded, inputs.now)
+    all_files = joining_files(member, peers, inputs)
+    files = differing(all_files, host, inputs.recorded, inputs.now)
+    if not files and (sets_aside or not host.data.exists):
+        # A write also creates the data directory, which etcd cannot do in its sandbox.
+        files = tuple(each for each in all_files if each.path == member.paths.marker)
     if files:
         yield WriteFiles(((member.name, files),), because=f"{member.name} joins")
 
