@@ -2,10 +2,12 @@
 
 import pytest
 
+from tests.extent import only_long
 from tests.simulation.actions import fault
 from tests.simulation.editing import edit_for
 from tests.simulation.health import why_unhealthy
 from tests.simulation.sequence import followable
+from tests.simulation.terminal import KILLED
 from tests.simulation.variants import HOSTS
 
 OLD_HOST, NEW_HOST, THIRD_HOST = HOSTS[0], HOSTS[3], HOSTS[4]
@@ -83,3 +85,14 @@ def test_a_stopped_cluster_counts_the_member_that_was_promoted_last(begin):
     fault(user, "stop", 2)
     assert user.type("repair --yes").code == 0
     assert_healthy_on(user, NEW_HOST)
+
+
+@only_long
+@pytest.mark.parametrize(("kind", "host"), [("lose", OLD_HOST), ("damage", NEW_HOST)])
+def test_the_same_command_finishes_after_a_kill(begin, kind, host):
+    for moment in range(1, 40):
+        user = fail_after(begin(), "promote", kind)
+        command = f"member replace etcd-0 {host}"
+        if user.type(command, killed_at=moment).code == KILLED and "retire" in user.members[0]:
+            assert user.type(command).code == 0, moment
+        assert_healthy_on(user, host)
