@@ -85,6 +85,11 @@ def free_ports(count: int) -> list[int]:
     raise RuntimeError("no free ports between 12000 and 30000")
 
 
+def adjacent_ports() -> list[int]:
+    pairs = (free_ports(2) for _ in range(1000))
+    return next(pair for pair in pairs if pair[1] == pair[0] + 1)
+
+
 @dataclass
 class Pki:
     """One CA for clients and peers, a certificate for all members, and one for the client
@@ -264,7 +269,8 @@ class RawCluster:
         self.folder = folder
         folder.mkdir(parents=True, exist_ok=True)
         self.pki = Pki(folder) if tls else None
-        ports = iter(free_ports(2 * members))
+        # The advice for a new member assumes the same distance between the ports of each one.
+        ports = (port for _ in range(members) for port in adjacent_ports())
         names = "abcdefg"[:members]
         self.members = {
             name: RawMember(name, binaries, folder, next(ports), next(ports), self.pki, extra)
@@ -282,7 +288,7 @@ class RawCluster:
 
     def new_member(self, name: str) -> RawMember:
         """Choose ports for one more member. The caller adds it to the cluster and starts it."""
-        client_port, peer_port = free_ports(2)
+        client_port, peer_port = adjacent_ports()
         member = RawMember(
             name, self._binaries, self.folder, client_port, peer_port, self.pki, self._extra
         )
