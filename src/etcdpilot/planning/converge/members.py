@@ -262,7 +262,7 @@ def prepare(
     files = differing(all_files, host, inputs.recorded, inputs.now)
     if not files and (sets_aside or not host.data.exists):
         # A write also creates the data directory, which etcd cannot do in its sandbox.
-        files = tuple(each for each in all_files if each.path == member.paths.marker)
+        files = all_files[-1:]  # the marker
     if files:
         yield WriteFiles(((member.name, files),), because=f"{member.name} joins")
 
