@@ -49,7 +49,7 @@ class MemoryHost:
     @property
     def machine(self):
         machine = self.world.machines.get(self.login.host)
-        if machine is None or not machine.is_on or self.world.controller.is_dead:
+        if machine is None or not machine.is_reachable or self.world.controller.is_dead:
             error = OSError(113, "No route to host")
             raise unreachable(self.name, self.login, error) from error
         return machine
@@ -124,7 +124,7 @@ class MemoryHost:
 
     async def why_it_does_not_reach(self, host, port, seconds):
         await self.open()
-        return "" if self.network.listener(host, port) else "Connection refused"
+        return "" if self.network.listener(host, port, from_host=True) else "Connection refused"
 
     # ---- looking ----
 

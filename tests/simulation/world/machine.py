@@ -36,6 +36,8 @@ class Data:
     size: int = 0  # of its database, if that is more than is in use
     source: str = ""  # of a restore: `backup`, or `survivor`
     is_damaged: bool = False  # a page of its database; its WAL has every write
+    snapshot_index: int = 0  # as the leader, it sends a snapshot to a member that is behind this
+    first_index: int = 1  # of the entries in its WAL; the last one is `store.index`
 
     @property
     def identity(self):
@@ -139,6 +141,7 @@ class Service:
 class Machine:
     address: str
     is_on: bool = True
+    is_hidden: bool = False  # the controller cannot reach it, but the other machines can
     boots: int = 0
     files: dict[str, File] = field(default_factory=dict)
     releases: dict[str, str] = field(default_factory=dict)  # by the directory of the binaries
@@ -148,6 +151,10 @@ class Machine:
     services: dict[str, Service] = field(default_factory=dict)
     locks: dict[str, tuple[str, float, str]] = field(default_factory=dict)  # owner, renewed, step
     trial: Process | None = None  # a temporary etcd
+
+    @property
+    def is_reachable(self):
+        return self.is_on and not self.is_hidden
 
     def read(self, path):
         return self.files[path].content if path in self.files else b""

@@ -38,11 +38,14 @@ class Network:
         self.tunnels.append((host, port))
         return len(self.tunnels)
 
-    def listener(self, host, port):
+    def listener(self, host, port, *, from_host=False):
+        """As the controller sees it, or as another machine does."""
         if host == "127.0.0.1" and port <= len(self.tunnels):
-            host, port = self.tunnels[port - 1]
+            (host, port), from_host = self.tunnels[port - 1], True
         machine = self.world.machine_at(host)
         if machine is None or self.world.controller.is_dead:
+            return None
+        if host in self.world.machines and machine.is_hidden and not from_host:
             return None
         for process in (*(each.process for each in machine.services.values()), machine.trial):
             for option, prefix in (("listen-client-urls", ""), ("listen-peer-urls", "peer-")):
@@ -86,7 +89,7 @@ class Network:
     async def open_connection(self, host, port, *, ssl=None, **_):
         """Certificates are not checked here."""
         listener, machine = self.listener(host, port), self.world.machines.get(host)
-        if port == SSH_PORT and machine is not None and machine.is_on:
+        if port == SSH_PORT and machine is not None and machine.is_reachable:
             return None, Socket(None, None, is_encrypted=True)
         if listener is None:
             raise ConnectionRefusedError(111, "Connection refused")

@@ -59,12 +59,20 @@ def connect(processes, now):
     return removed
 
 
+def can_follow(process, leader):
+    """Committed entries that the leader lacks block a member, until a snapshot overwrites them."""
+    has_own_history = process.store.writes & ~leader.store.writes
+    return not has_own_history or process.store.index < leader.data.snapshot_index
+
+
 def can_lead(process):
     voters = process.store.voters
     votes = {
         each.id
         for each in (process, *process.peers)
-        if each.id in voters and each.store.position <= process.store.position
+        if each.id in voters
+        and each.store.position <= process.store.position
+        and can_follow(each, process)
     }
     return process.id in voters and len(votes) > len(voters) // 2
 
@@ -92,8 +100,12 @@ def follow(leader):
     """Its peers publish their names and client URLs, and get its store."""
     store = leader.store
     group = [each for each in (leader, *leader.peers) if each.id in store.members]
+    group = [each for each in group if can_follow(each, leader)]
     for process in group:
         process.leader = leader
+        if process.store.index < leader.data.snapshot_index:
+            process.data.snapshot_index = store.index
+            process.data.first_index = store.index + 1
         if not process.is_ready:
             name, urls = process.options["name"], process.urls("advertise-client-urls")
             store = store.with_member(
@@ -155,4 +167,4 @@ def joined(own, listed, peer):
         raise StartFailed(
             "panic: tocommit(9) is out of range [lastIndex(0)]. Was the raft log corrupted, truncated, or lost?"
         )
-    return Data(entry.id, peer.data.cluster_id, Store(members, term=0, index=0))
+    return Data(entry.id, peer.data.cluster_id, Store(members, term=0, index=0, terms=()))

@@ -41,7 +41,8 @@ class Store:
     members: dict[int, Member]
     removed: frozenset[int] = frozenset()
     term: int = 1
-    index: int = 1
+    index: int = 1  # of the last entry of the log. Every entry is committed and applied at once.
+    terms: tuple[tuple[int, int], ...] = ((1, 1),)  # the first index of each term, and the term
     line: tuple[int, int] = (3, 0)  # the cluster version
     keys: dict[bytes, Key] = field(default_factory=dict)
     history: tuple[tuple[bytes, bytes], ...] = ()  # as in the bucket `key`
@@ -59,7 +60,13 @@ class Store:
         """After one more entry of the log. Much quicker than `replace`."""
         new = object.__new__(Store)
         new.__dict__.update(self.__dict__, index=self.index + 1, **changes)
+        if new.term != self.term:
+            new.__dict__["terms"] = (*self.terms, (new.index, new.term))
         return new
+
+    def term_at(self, index):
+        """Return the term of an entry, also of one that the member's WAL no longer has."""
+        return next((term for first, term in reversed(self.terms) if first <= index), 0)
 
     @property
     def position(self):
@@ -129,7 +136,7 @@ class Store:
 
     def restored(self, members, bump):
         """As `etcdutl snapshot restore` leaves it."""
-        new = replace(self, members=members, removed=frozenset(), term=1, index=1)
+        new = replace(self, members=members, removed=frozenset(), term=1, index=1, terms=((1, 1),))
         if not bump:
             return new
         last = REVISION.unpack_from(self.history[-1][0])[0] if self.history else 0

@@ -96,8 +96,13 @@ class World:
         if self.kubernetes:
             self.kubernetes.report()
         if (leader := self.leader) and not leader.store.is_full:
-            writes = leader.store.writes | self.promises.acknowledge()
-            raft.replicate(leader, leader.store.put(CLIENT_KEY, b"", writes=writes))
+            self.write(leader)
+
+    def write(self, leader, key=CLIENT_KEY):
+        """Each write has its own value, so that two histories never look the same."""
+        writes = leader.store.writes | self.promises.acknowledge()
+        value = b"%d" % self.promises.writes
+        raft.replicate(leader, leader.store.put(key, value, writes=writes))
 
     def database(self, store, source):
         content = database_of(store)
