@@ -13,10 +13,7 @@ TYPED = "etcdpilot.typed"  # in `Context.meta`: the words after the name of the 
 
 # What other programs call our commands. One with a space is complete; others are looked up.
 OTHER_NAMES = {
-    **{
-        name: (f"ctl {name}",)
-        for name in ("alarm", "auth", "compaction", "elect", "lease", "lock", "role", "txn", "user")
-    },
+    **{name: (f"ctl {name}",) for name in ("alarm", "compaction", "elect", "lease", "lock", "txn")},
     "cert": ("pki",),
     "certs": ("pki",),
     "compact": ("ctl compaction",),
@@ -35,6 +32,7 @@ OTHER_NAMES = {
     "stop": ("down",),
     "uninstall": ("destroy",),
 }
+OF_AUTH = ("auth", "role", "user")  # `apply` would undo what `ctl` changes
 
 
 class SuggestingGroup(click.Group):
@@ -53,6 +51,8 @@ class SuggestingGroup(click.Group):
 
         found = self.find(ctx, (name,)) or self.find(ctx, OTHER_NAMES.get(name, ()))
         hint = f" Did you mean {' or '.join(found)}?" if found else did_you_mean(name, known)
+        if name in OF_AUTH and ctx.parent is None:
+            hint = f" Write users and roles into `auth` in the cluster file, and use apply. To look at them, use ctl {name}."
         ctx.fail(f"There is no command {name!r}.{hint}")
 
     def find(self, ctx: click.Context, names: tuple[str, ...]) -> list[str]:

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from etcdpilot.console.invocation import Invocation
     from etcdpilot.workflows.backup.restore_plans import RestoreOptions
     from etcdpilot.workflows.backup.survivors import SurvivorCollector
+    from etcdpilot.workflows.change.interface import Limit
 
 MEMBER = click.option(
     "--member", help="Remaining member whose data is used.  [default: the one that loses least]"
@@ -38,9 +39,11 @@ def recover_cluster(
     meant: str | None,
     base: str | None = None,
     dialog: Terminal | None = None,
+    limit: Limit | None = None,
 ) -> None:
     """`base`: a file, or the name of a backup."""
     from etcdpilot.workflows.backup.restore import QuorumRecovery, completed_restore, recover_quorum
+    from etcdpilot.workflows.change.interface import no_limit
 
     def report(doing: str) -> None:
         if call.prints_text:
@@ -54,7 +57,7 @@ def recover_cluster(
         finder = Finder(call.file, call.state, None)
         async with finder.snapshot(base) if base else nullcontext() as backup:
             recovery = QuorumRecovery(options, member, report, show, backup)
-            await recover_quorum(chosen, recovery, terminal)
+            await recover_quorum(chosen, recovery, terminal, limit or no_limit)
 
     chosen = call.select_cluster()
     terminal = dialog or Terminal(confirm_restore(meant, yes=call.yes), call.format)

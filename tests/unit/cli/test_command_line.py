@@ -41,13 +41,17 @@ def test_the_version_is_printed_by_the_usual_option() -> None:
         (["kv", "list"], "ls"),
         (["snapshot", "save"], "backup"),
         (["backup", "restore"], "etcdpilot restore"),
-        (["user", "list"], "ctl user"),
+        (["lease", "list"], "ctl lease"),
     ],
 )
 def test_a_mistyped_command_or_option_gets_a_suggestion(words: list[str], meant: str) -> None:
     ended = CliRunner().invoke(main, words)
     assert ended.exit_code == 2
     assert f"Did you mean {meant}?" in ended.output
+
+
+def test_the_hint_for_users_names_the_cluster_file() -> None:
+    assert "`auth` in the cluster file" in CliRunner().invoke(main, ["user", "add", "web"]).output
 
 
 def test_explain_knows_exactly_the_codes_in_messages() -> None:

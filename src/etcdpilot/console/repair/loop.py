@@ -59,6 +59,7 @@ from etcdpilot.workflows.repair.adoption import adopt, discard_if_unused, earlie
 from etcdpilot.workflows.repair.containers import rebuild_of
 from etcdpilot.workflows.repair.external import REPAIR, next_external_step, question_about_guess
 from etcdpilot.workflows.repair.next_step import next_step
+from etcdpilot.workflows.repair.only_cure import OnlyCure
 from etcdpilot.workflows.repair.rebuild import Rebuild
 from etcdpilot.workflows.repair.trials import after_edits
 
@@ -306,6 +307,7 @@ class RepairLoop:
         elif repair.command and repair.command.verb not in RESTORES:
             async with open_change(repair.command, self.cluster) as change:
                 edited = after_edits(change, spec_edits(repair.remedy))
+                edited = replace(edited, limit=self.only_cure(repair, repair.command))
                 dialog.show_plan(await endpoints.preview_on(self.cluster, edited))
         else:
             say(wrapped("", repair.remedy))
@@ -345,19 +347,26 @@ class RepairLoop:
             else:
                 change = await stack.enter_async_context(open_change(command, managed))
             change = after_edits(change, spec_edits(repair.remedy))
+            change = replace(change, limit=self.only_cure(repair, command))
             await endpoints.execute_on(self.cluster, change, dialog)
         if dialog.unhealthy and dialog.unhealthy.advice.edits:
             raise dialog.unhealthy
         if managed and command.verb == "restore":
             say(after_text(managed.wanted, restore.completed_restore(managed.state)))
 
+    def only_cure(self, repair: Repair, command: Command) -> OnlyCure:
+        if self.backup and command.words[:2] == ("restore", "latest"):
+            command = Command(words=("restore", self.backup, *command.words[2:]))
+        return OnlyCure(Remedy(*spec_edits(repair.remedy), command))
+
     def recover(self, repair: Repair, command: Command, dialog: RepairDialog) -> None:
         """Only the copies of the data show a loss, or separate histories. Then ask again."""
         accepts = ACCEPT_LOSS in command.words or (ACCEPT_LOSS,) in self.answers
         options = RestoreOptions(command.verb, command.values_of("--lost"), False, accepts)
         member = next(iter(command.values_of("--member")), None)
+        limit = self.only_cure(repair, command)
         try:
-            recover_cluster(self.call, options, member, None, self.backup, dialog)
+            recover_cluster(self.call, options, member, None, self.backup, dialog, limit)
         except Refused as refusal:
             ways = [x for x in refusal.advice.commands if x.verb in RECOVERIES]
             topic = LATE_TOPICS.get(refusal.code)

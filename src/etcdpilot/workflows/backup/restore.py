@@ -34,7 +34,15 @@ from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.backup.revisions import present_floor
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from etcdpilot.workflows.change.execute import execute
-from etcdpilot.workflows.change.interface import Agreement, Change, Dialog, Goal, Planner
+from etcdpilot.workflows.change.interface import (
+    Agreement,
+    Change,
+    Dialog,
+    Goal,
+    Limit,
+    Planner,
+    no_limit,
+)
 from etcdpilot.workflows.change.separate_histories import evidence_for_plan
 from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
@@ -307,7 +315,7 @@ def recovery_change(cluster: SelectedCluster, recovery: QuorumRecovery) -> Itera
 
 
 async def recover_quorum(
-    cluster: SelectedCluster, recovery: QuorumRecovery, dialog: Dialog
+    cluster: SelectedCluster, recovery: QuorumRecovery, dialog: Dialog, limit: Limit = no_limit
 ) -> None:
     with recovery_change(cluster, recovery) as change:
-        await execute(cluster.file, cluster.state, change, dialog)
+        await execute(cluster.file, cluster.state, replace(change, limit=limit), dialog)

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import AsyncExitStack
+from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.etcd.cluster_connection import ClientConfig
@@ -66,7 +67,7 @@ async def execute(
                 if not steps and not shows_empty:
                     dialog.show_plan(outcome.last)
                 return outcome
-            change = next_change
+            change = replace(next_change, limit=change.limit)
             file = await read_and_edit(path, state, change)
             context = await reopen(held, file, context)
 

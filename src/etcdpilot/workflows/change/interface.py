@@ -37,6 +37,7 @@ class CurrentFile:
 
 
 Planner = Callable[[ClusterContext], Awaitable[Plan]]
+Limit = Callable[[ClusterContext, Plan], Awaitable[Plan]]
 Edit = Callable[[CurrentFile], Awaitable[str]]
 Shortfall = Callable[[ClusterContext], Awaitable[LeftUnhealthy | None]]
 NextStage = Callable[[LockedContext, "ChangeOutcome"], Awaitable["Change | None"]]
@@ -70,6 +71,10 @@ def record_nothing(context: ClusterContext) -> None:
     """Write no record: most changes are planned again from the cluster file."""
 
 
+async def no_limit(context: ClusterContext, plan: Plan) -> Plan:
+    return plan
+
+
 @dataclass(frozen=True, slots=True)
 class Change:
     """Describes what a user wants to be changed.
@@ -92,6 +97,7 @@ class Change:
     then: NextStage | None = None
     # what the steps have not achieved, although the cluster is healthy after them
     shortfall: Shortfall | None = None
+    limit: Limit = no_limit  # cuts down or refuses each plan, also those of later stages
 
 
 class Dialog(Protocol):

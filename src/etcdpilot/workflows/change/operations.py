@@ -201,12 +201,9 @@ async def start(context: ClusterContext) -> Plan:
             code="TOOL-004",
         )
     starting = start_plan(inputs)
-    if starting.steps:
-        return starting
-    if is_housekeeping(whole):
-        return whole
-    context.waiting = whole
-    return starting
+    is_all = not starting.steps and is_housekeeping(whole)
+    context.waiting = None if is_all else whole
+    return whole if is_all else starting
 
 
 async def stop(context: ClusterContext) -> Plan:

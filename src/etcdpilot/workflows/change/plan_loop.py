@@ -88,7 +88,7 @@ async def plan_if_allowed(context: ClusterContext, change: Change) -> Plan:
     from etcdpilot.workflows.change.separate_histories import with_histories_checked
 
     await require_allowed(context, change.command)
-    plan = await change.plan(context)
+    plan = await change.limit(context, await change.plan(context))
     plan = await with_histories_checked(plan, context)
     if context.wanted.has_hosts:
         return plan

@@ -132,7 +132,7 @@ async def finish_housekeeping(stage: Stage, first: Plan) -> Plan | None:
         return context.waiting
     if not first.start.quorum.voters:
         return None  # after a first start the member IDs are known already
-    rest = await operations.plan(context)
+    rest = await stage.change.limit(context, await operations.plan(context))
     context.state.keep_assumed()
     if not is_housekeeping(rest):
         return rest

@@ -215,7 +215,8 @@ class Choice:
                 if more := spec_edits(error.advice):
                     waiting.append((command, (*edits, *more)))
             step = self.seen[command, edits]
-            if isinstance(step, Repair) or (step and asks_at_once):
+            is_cure = isinstance(step, Repair) and command.verb not in self.trials.beyond_cure
+            if is_cure or (step and asks_at_once):
                 return step
             question = question or step
         return question

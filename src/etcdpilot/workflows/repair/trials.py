@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from contextlib import AsyncExitStack
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from etcdpilot.applying.ca_signer import require_signers
 from etcdpilot.libs.identifiers import as_hex
@@ -35,6 +35,7 @@ from etcdpilot.workflows.commands.table import open_change
 from etcdpilot.workflows.context.cluster_context import ClusterContext, open_cluster, open_through
 from etcdpilot.workflows.context.cluster_file import interpret
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.repair.only_cure import OnlyCure
 
 WITHOUT_NEW_HOST = ("I2", "I8", "I18")  # refusals that end when the successor can join
 ANY_TOKEN = "trial"
@@ -47,6 +48,7 @@ class Trials:
     context: ClusterContext
     inputs: PlanningInput
     damaged: Collection[str]  # members that cannot start with their data
+    beyond_cure: set[str] = field(default_factory=set)  # verbs whose plans `repair` would refuse
 
     async def plan(self, command: Command, edits: Sequence[SpecEdit] = ()) -> Plan:
         """Return the first plan of a command. Raises what the command would raise before that."""
@@ -75,6 +77,8 @@ class Trials:
             context.waived = change.waived
             plan = await plan_if_allowed(context, change)
             require_signers(plan, context.wanted, state, has_new_host=bool(moving))
+            if (await OnlyCure(Remedy(command))(context, plan)).refusals:
+                self.beyond_cure.add(command.verb)
         refusals = (x for x in plan.refusals if not (moving and x.code in WITHOUT_NEW_HOST))
         return replace(plan, refusals=tuple(refusals))
 

@@ -1,0 +1,100 @@
+"""`repair` applies no edit of the cluster file that is not the cure, and takes no access away."""
+
+import pytest
+
+from tests.extent import only_long
+from tests.simulation.actions import edit, fault
+from tests.simulation.advice import advised
+from tests.simulation.health import why_unhealthy
+from tests.simulation.variants import NEW
+
+
+def has_option(user):
+    return ["max-txn-ops" in each.options for each in user.world.processes]
+
+
+def upgrade_in_file(user):
+    with user.site.editing() as document:
+        document["etcd"] |= {"version": NEW, "source": {"directory": str(user.site.binaries(NEW))}}
+
+
+@pytest.mark.parametrize(
+    "variant", [{}, {"origin": "adopted"}, pytest.param({"in_pods": True}, marks=only_long)]
+)
+def test_a_stopped_member_starts_as_it_last_ran(begin, variant):
+    user = begin(**variant)
+    edit(user, "option", 0)
+    fault(user, "stop", 0)
+    assert user.type("repair --yes").code == 0, user.transcript[-1]
+    assert has_option(user) == [False] * 3
+
+
+def test_a_start_does_not_make_an_edit_count_as_applied(begin):
+    user = begin()
+    edit(user, "option", 0)
+    fault(user, "stop", 0)
+    assert user.type("up").code == 0
+    fault(user, "wipe", 1)
+    assert user.type("repair --yes").code == 3
+    assert not any(has_option(user))
+
+
+@pytest.mark.parametrize(
+    ("change", "named"),
+    [
+        (upgrade_in_file, f"+ etcd.version: {NEW}"),
+        (lambda user: edit(user, "option", 0), "+ etcd.options.max-txn-ops: 200"),
+        (lambda user: edit(user, "members", 0), "+ members[etcd-3]"),
+    ],
+)
+def test_a_replacement_stops_before_an_edit_and_goes_on_without_it(begin, change, named):
+    user = begin()
+    applied = user.site.read()
+    change(user)
+    fault(user, "wipe", 2)
+    result = user.type("repair --yes")
+    assert result.code == 3 and not result.events("done"), user.transcript[-1]
+    assert named in result.error["facts"]["edits"]
+    user.site.write(applied)
+    assert user.type("repair --yes").code == 0
+    assert why_unhealthy(user) == ""
+
+
+@pytest.mark.parametrize(
+    ("wiped", "answer"), [(1, ""), (2, "--rebuild"), (3, "--accept-data-loss")]
+)
+def test_the_printed_command_repairs_and_applies_the_edit(begin, wiped, answer):
+    user = begin()
+    edit(user, "option", 0)
+    for member in range(wiped):
+        fault(user, "wipe", member)
+    result = user.type(f"repair --yes {answer}".strip())
+    assert result.code == 3 and result.error["facts"]["edits"], user.transcript[-1]
+    assert not any(has_option(user))
+    assert user.type(" ".join(advised(result)[-1])).code == 0, user.transcript[-1]
+    assert has_option(user) == [True] * 3
+    fault(user, "wipe", 0)
+    assert user.type("repair --yes").code == 0, user.transcript[-1]
+
+
+def test_an_interrupted_change_is_finished(begin):
+    user = begin()
+    edit(user, "option", 0)
+    for killed_at in range(10, 200, 5):
+        if not any(has_option(user)):
+            user.type("apply", killed_at)
+    assert set(has_option(user)) == {False, True}
+    fault(user, "wipe", 0)
+    assert user.type("repair --yes").code == 0, user.transcript[-1]
+    assert has_option(user) == [True] * 3
+
+
+def test_a_member_is_replaced_although_users_differ_and_they_stay(begin):
+    user = begin(auth=True)
+    with user.site.editing() as document:
+        document["auth"] = {"enabled": True}
+    fault(user, "wipe", 0)
+    result = user.type("repair --yes")
+    assert result.code == 3 and "remove the user web" in result.text, user.transcript[-1]
+    assert len(user.world.processes) == 3
+    assert "remove the user web" in user.type("plan").text
