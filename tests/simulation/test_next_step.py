@@ -143,7 +143,9 @@ def test_a_waiting_restart_does_not_hide_the_question_about_a_lost_node(begin):
     edit(user, "option", 0)
     assert document_of(user, "doctor")["next_step"]["topic"] == "lost-host"
     assert repair(user, answers=True).error["facts"]["edits"]
-    assert user.type("member replace etcd-0").code == 0
+    with user.site.editing() as document:
+        del document["etcd"]["options"]
+    assert repair(user, answers=True).code == 0, user.transcript[-1]
 
 
 def test_a_leaving_member_is_started_for_the_quorum_if_no_node_takes_another(begin):
