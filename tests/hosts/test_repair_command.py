@@ -336,3 +336,18 @@ def test_yes_edits_no_cluster_that_etcdpilot_has_built(three_hosts, tmp_path):
     site.file.unlink()
     host.run("systemctl stop etcd")
     assert "-f FILE" in site.run("repair", "--yes", *selecting([host]), code=1).stderr
+
+
+@only_long
+def test_members_that_only_the_controller_cannot_reach_are_not_given_up(site):
+    site.adopt()
+    site.stop(site.hosts[0])
+    for host in site.hosts[1:]:
+        site.lab.cut("ctl", host.name)
+    lost = ("--lost", "etcd-2", "--lost", "etcd-3")
+    for command in (("repair", "--yes"), ("recover", "quorum", "--yes-i-mean", site.name)):
+        said = site.run(*command, *lost, code=3).stderr
+        print(said)
+        assert f"{site.hosts[0].address} reaches etcd-3" in said
+    site.hosts[0].run(next(line for line in said.splitlines() if "systemctl start" in line))
+    until(lambda: site.etcdctl("put joined yes"), 60)

@@ -76,6 +76,7 @@ class Question:
     text: str
     answers: tuple[Repair | ManualTask, ...]
     wording: Advice = ""  # of all answers together, if a finding has it already
+    caution: str = ""  # what could not be checked; also shown if an option gives the answer
 
     @property
     def remedy(self) -> Remedy:

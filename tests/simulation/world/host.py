@@ -25,6 +25,7 @@ from etcdpilot.model.reports.starts import DataReport, StartEvidence
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.state import observation
 from etcdpilot.observing.installed.adoptable_members import ASK_RELEASE, FIRST_BYTES
+from etcdpilot.observing.probes.from_hosts import KNOCK
 from tests.simulation.world import raft
 from tests.simulation.world.machine import PANIC, UNITS, Data, File, Service, StartFailed, Unit
 from tests.simulation.world.salvage import DAMAGED
@@ -87,6 +88,9 @@ class MemoryHost:
             return f"log\0{PANIC}\0written\0\0".encode() if is_damaged else b""
         if script == READ_JOURNAL:
             return b'\0\0{"level":"info","ts":"2026-01-01T00:00:00Z","msg":"ready"}\n-- cursor: 1\n'
+        if script == KNOCK:
+            listener = self.network.listener(arguments[0], int(arguments[1]), from_host=True)
+            return b"open" if listener else b"closed"
         if script == SEND:
             return sent_files(self.machine, *arguments)
         if script == ASK_RELEASE:

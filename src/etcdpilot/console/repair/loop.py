@@ -195,6 +195,8 @@ class RepairLoop:
             error = LeftUnhealthy("etcdpilot cannot repair this by itself.", remedy=remedy)
             raise error.with_facts(**step.facts)
         self.show_causes(step, diagnosis)
+        if isinstance(step, Question) and step.caution:
+            say(wrapped("! ", step.caution))
         repair = self.answer(step) if isinstance(step, Question) else step
         if repair in self.tried_for(diagnosis):
             if self.unconfirmed:

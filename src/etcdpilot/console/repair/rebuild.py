@@ -30,6 +30,7 @@ from etcdpilot.observing.restore_source import Terms, judged_source
 from etcdpilot.state.directory import StateFolder, state_home
 from etcdpilot.state.lock import locked
 from etcdpilot.workflows.repair.containers import SEPARATE
+from etcdpilot.workflows.repair.lost_hosts import require_left_out_lost
 from etcdpilot.workflows.repair.rebuild import NewCluster, Rebuild
 from etcdpilot.workflows.repair.remains import Remains
 
@@ -89,6 +90,10 @@ class RebuildDialog:
         if not (is_wanted or remains.damage or source.alarms):
             return None
         peer_urls = self.peer_urls(remains, best, source)
+        stored = remains.results[best].members if best else ()
+        lost_members = () if self.is_directory else self.left_out
+        if caution := await require_left_out_lost(self.rebuild, lost_members, stored):
+            say(wrapped("! ", caution))
         needs: dict[Option, str] = {(ACCEPT_LOSS,): " ".join(lost)} if lost else {}
         for name in self.left_out:
             option = REBUILD if self.is_directory else ("--lost", name)

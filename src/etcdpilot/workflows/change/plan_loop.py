@@ -9,6 +9,7 @@ from dataclasses import replace
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import StalePlanError
+from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.plans.events import Done, Event, Planned
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.plans.saved_plans import first_difference, without_reason
@@ -20,6 +21,7 @@ from etcdpilot.state.runs import RunRecord
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change.generations import StageGenerations
 from etcdpilot.workflows.change.interface import Agreement, Change, Dialog, Goal
+from etcdpilot.workflows.change.lost_members import require_lost
 from etcdpilot.workflows.change.open_operations import (
     close_described,
     open_described,
@@ -88,7 +90,9 @@ async def plan_if_allowed(context: ClusterContext, change: Change) -> Plan:
     from etcdpilot.workflows.change.separate_histories import with_histories_checked
 
     await require_allowed(context, change.command)
+    cautions = await require_lost(context, change.lost) if change.command in RESTORES else ()
     plan = await change.limit(context, await change.plan(context))
+    plan = replace(plan, warnings=(*plan.warnings, *cautions))
     plan = await with_histories_checked(plan, context)
     if context.wanted.has_hosts:
         return plan

@@ -27,6 +27,7 @@ from etcdpilot.workflows.context.cluster_context import open_external
 from etcdpilot.workflows.members.in_place import preview_correction, unfinished_edits
 from etcdpilot.workflows.repair.candidates import FULL, question_about_history
 from etcdpilot.workflows.repair.containers import SEPARATE, larger_quota, rebuild_of
+from etcdpilot.workflows.repair.lost_hosts import probed_external
 
 REPAIR = Command("repair")  # as the command of a step: an adoption, or work on volumes
 BY_API = ("recover nospace", "defrag", "member update", "member promote")
@@ -66,6 +67,8 @@ async def next_external_step(
         try:
             plan = await plan_of_repair(config, repair)
             require_no_refusals(plan)
+            if plan.steps and isinstance(step, Question) and step.topic is Topic.LOST_HOST:
+                return await probed_external(step, diagnosis.evidence)
             if plan.steps:
                 return step
         except EtcdpilotError as error:

@@ -44,6 +44,7 @@ from etcdpilot.workflows.change.planning_input import listed_member_ids
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.repair.candidates import Situation, keeps_cluster, stops_majority
+from etcdpilot.workflows.repair.lost_hosts import probed
 from etcdpilot.workflows.repair.trials import Trials, input_for_trials
 
 MOST_TRIALS = 8  # for the first choices, and again for the last resorts
@@ -87,7 +88,7 @@ async def next_step(
     if step is None or (isinstance(step, Question) and situation.gone and diagnosis.quorum.holds):
         step = await choice.best_of(situation.last_resorts(), asks_at_once=True) or step
     chosen = in_words_of_cause(step) if step else choice.blocked_recovery() or choice.task()
-    chosen = situation.mount_before(chosen) or chosen
+    chosen = await probed(situation.mount_before(chosen) or chosen, situation.gone, context)
     stops = situation.stops_of_returned()
     if not stops or isinstance(chosen, Repair):
         return chosen

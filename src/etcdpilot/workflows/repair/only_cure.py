@@ -9,8 +9,8 @@ from etcdpilot.clusterfile.settings import settings_of
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.observing.recorded_state import remember
-from etcdpilot.planning.checks import side_effects
 from etcdpilot.planning.checks.applied_files import differences
+from etcdpilot.planning.converge import side_effects
 from etcdpilot.state.records import GENERATION
 from etcdpilot.workflows.change.outdated_copies import is_tracked
 from etcdpilot.workflows.change.planning_input import look, with_users_observed

@@ -1,0 +1,35 @@
+"""What the hosts that answer see of members that seem lost."""
+
+from __future__ import annotations
+
+from dataclasses import field
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.errors import Refused
+from etcdpilot.model.sentences import listed
+
+STOP_THEM = "To give up a member that runs, stop its etcd or its machine first, and run this again."
+
+
+@dataclass(frozen=True, slots=True)
+class Sightings:
+    alive: dict[str, tuple[str, str]] = field(
+        default_factory=dict
+    )  # peer URL, host that reaches it
+    unprobed: tuple[str, ...] = ()
+
+    @property
+    def caution(self) -> str:
+        text = f"No host could probe {listed(self.unprobed)}. Make sure that no etcd runs there."
+        return text if self.unprobed else ""
+
+    def refusal(self, remedy: Remedy) -> Refused:
+        verb = "is" if len(self.alive) == 1 else "are"
+        seen = (f"{host} reaches {name} at {url}." for name, (url, host) in self.alive.items())
+        return Refused(
+            f"{listed(tuple(self.alive))} {verb} not lost, and may accept writes.",
+            why=" ".join(seen),
+            remedy=Remedy(remedy, STOP_THEM),
+            code="REF-044",
+        )

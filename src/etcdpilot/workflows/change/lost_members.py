@@ -1,0 +1,72 @@
+"""Probes members from the other hosts before they count as lost.
+
+If only this machine cannot reach them, a recovery would start a second cluster beside theirs.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection
+from contextlib import suppress
+
+from etcdpilot.drivers.registry import driver_of
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.reports.sightings import Sightings
+from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.observing.probes.from_hosts import look_from
+from etcdpilot.state.restores import begun, unfinished
+from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+
+async def require_lost(context: ClusterContext, lost: Collection[str]) -> tuple[str, ...]:
+    """Return warnings for the plan. Raises Refused if a host reaches one of these members."""
+    restore = unfinished(context.state)
+    if restore and restore.started:
+        lost = set(lost) - set(restore.lost)  # the new cluster is in use without them already
+    sightings = await sightings_of(context, lost)
+    if sightings.alive:  # their hosts may have come back since the last login
+        for name in sightings.alive:
+            context.hosts.try_again(name)
+        sightings = await sightings_of(context, lost)
+    if sightings.alive:
+        raise sightings.refusal(await ways_forward(context))
+    return (sightings.caution,) if sightings.caution else ()
+
+
+async def sightings_of(context: ClusterContext, lost: Collection[str]) -> Sightings:
+    """Leave out the members whose hosts answer: a plan sees and stops them."""
+    wanted = context.wanted
+    if not lost or not wanted.abilities.has_shell:
+        return Sightings(unprobed=tuple(sorted(lost)))
+    reached = await reached_members(context)
+    shells = {x.host: driver_of(wanted, x.name, context.hosts).run_script for x in reached}
+    taken = {url for each in reached for url in each.advertise_peer_urls}
+    silent = (x for x in (*wanted.members, *wanted.former) if x.name in lost and x not in reached)
+    return await look_from(shells, {x.name: set(x.advertise_peer_urls) - taken for x in silent})
+
+
+async def reached_members(context: ClusterContext) -> list[MemberSpec]:
+    async def if_reached(member: MemberSpec) -> MemberSpec | None:
+        with suppress(HostFailed):
+            await context.hosts.reach(member.name)
+            return member
+        return None
+
+    members = (*context.wanted.members, *context.wanted.former)
+    return list(filter(None, await asyncio.gather(*map(if_reached, members))))
+
+
+async def ways_forward(context: ClusterContext) -> Remedy:
+    """A stopped member is started by hand, because the lock needs most hosts."""
+    wanted, lines = context.wanted, list[str | Command]()
+    may_start = not (wanted.abilities.follows_manager or begun(context.state))
+    for member in await reached_members(context) if may_start else ():
+        host = await driver_of(wanted, member.name, context.hosts).inspect()
+        has_data = host.data.has_member and host.data.cluster_id == context.identity.cluster_id
+        is_kept_down = not host.is_enabled or member.name not in wanted.names
+        if has_data and not (host.runs or is_kept_down):
+            lines.append(f"{member.name} is only stopped. Start it on {member.host}:")
+            lines.append(Command.shell("systemctl start --no-block {}", member.service.unit))
+    access = "Restore the network or SSH from this machine, or use one that reaches all hosts:"
+    return Remedy(*lines, access, Command("doctor"))

@@ -1,0 +1,59 @@
+"""Keeps `repair` from giving up members that the hosts which answer can reach."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from dataclasses import replace
+
+from etcdpilot.libs.snapshot.table_values import StoredMember
+from etcdpilot.model.advice import REPAIR_ON_HOSTS, Remedy
+from etcdpilot.model.next_step import ManualTask, NextStep, Question, Topic
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.sightings import Sightings
+from etcdpilot.observing.probes.from_hosts import look_from
+from etcdpilot.workflows.change.lost_members import sightings_of, ways_forward
+from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.repair.rebuild import Rebuild
+
+ALL_HOSTS = Remedy("Name the hosts of all members:", REPAIR_ON_HOSTS)
+
+
+def unless_alive(question: Question, sightings: Sightings, ways: Remedy) -> Question:
+    """Take away the answers that give up a member, if it runs."""
+    if not sightings.alive:
+        return replace(question, caution=sightings.caution)
+    refusal = sightings.refusal(ways)
+    task = ManualTask(question.cause, refusal.advice)
+    return Question(question.cause, question.topic, f"{refusal.what} {refusal.why}", (task,))
+
+
+async def probed(step: NextStep, gone: Collection[str], context: ClusterContext) -> NextStep:
+    if not isinstance(step, Question) or step.topic is not Topic.LOST_HOST:
+        return step
+    sightings = await sightings_of(context, gone)
+    ways = await ways_forward(context) if sightings.alive else Remedy()
+    return unless_alive(step, sightings, ways)
+
+
+async def probed_external(question: Question, evidence: ClusterEvidence) -> Question:
+    members = (each for each in evidence.members if each.name == question.cause.where)
+    urls = {each.name: each.entry.peer_urls if each.entry else () for each in members}
+    shells = {each.machine.name: each.machine.run for each in evidence.installed}
+    return unless_alive(question, await look_from({} if evidence.pods else shells, urls), ALL_HOSTS)
+
+
+async def require_left_out_lost(
+    rebuild: Rebuild, left_out: Collection[str], stored: Iterable[StoredMember]
+) -> str:
+    """Return what could not be probed. Raises Refused if a member runs that a rebuild lacks."""
+    members = rebuild.members.values()
+    lists = (each.place.options.get("initial-cluster", "") for each in members)
+    pairs = (pair.strip().partition("=") for each in lists for pair in each.split(","))
+    known: dict[str, Iterable[str]] = {name: (url,) for name, _, url in pairs}
+    known |= {each.name or f"{each.id:x}": each.peer_urls for each in stored}
+    taken = {url for each in members for url in each.place.peer_urls}
+    shells = {each.place.host or "this machine": each.run_script for each in members}
+    sightings = await look_from(shells, {x: set(known.get(x, ())) - taken for x in left_out})
+    if sightings.alive:
+        raise sightings.refusal(ALL_HOSTS)
+    return sightings.caution
