@@ -40,6 +40,7 @@ from etcdpilot.model.etcd.comparison import is_quick_to_hash
 from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.reports.health import Health
 from etcdpilot.model.state.restore_record import Restore, can_bump, restore_flags
+from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.restore_steps import (
     ActivateRestoredData,
     PrepareData,
@@ -47,7 +48,7 @@ from etcdpilot.model.steps.restore_steps import (
     SwitchToRestoredCluster,
 )
 from etcdpilot.model.steps.steps import StartMembers
-from etcdpilot.observing.members.member_status import ask
+from etcdpilot.observing.members.member_status import DECIDING_SECONDS, ask
 from etcdpilot.observing.recorded_state import former_ids
 from etcdpilot.state.restores import (
     delete_copies,
@@ -185,6 +186,10 @@ async def prove_restored(step: ProveRestored, context: StepContext) -> None:
     is_compared = all(hashes.get(name) for name in step.members)
     health = await prove(context.connection, nonce=restore.cluster_id, compare=not is_compared)
     require_healthy(health, step.members, restore.verb)
+    statuses = (await ask(context.connection, DECIDING_SECONDS)).answers
+    written = WrittenCluster(restore.cluster_id, restore.first_revision)
+    for name in step.members:
+        written.require_shown(name, statuses.get(name))
     context.is_proven = True
     if step.is_last:
         complete(restore, context)

@@ -20,22 +20,25 @@ from etcdpilot.hosts.script_output import answers
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.state.written_cluster import WrittenCluster
 
 PIECE = 128 * BLOCK
 PATIENCE = 600.0
 
-# $1 the data directory, $2 that of the WAL, $3 the user, $4 the volume of Bitnami's chart.
+# $1 the data directory, $2 that of the WAL, $3 the user, $4 the volume of Bitnami's image,
+# $5 its engine. There, old scripts fail if they find a `member_id` that they have not written.
 PLACES = r"""
 set -eu
 umask 077
-data=$1 wal=$2 user=$3 volume=$4 snap=$1/member/snap new=${4:-$1}/member.repair
+data=$1 wal=$2 user=$3 volume=$4 engine=$5 snap=$1/member/snap new=${4:-$1}/member.repair
 blocker=$wal/ffffffffffffffff-0000000000000000.wal
-shift 4
+shift 5
 tell_chart() { [ -z "$volume" ] || { echo "$1" >"$data/member_id" && rm -f -- "$volume/member_removal.log"; }; }
+[ -z "$engine" ] || [ -e "$data/member_id" ] || tell_chart() { :; }
 enter() { [ ! -L "$new" ] && cd -- "$new" && [ -O . ] || { echo "$new is not ours" >&2; exit 1; }; }
 """
 LOOK = r"""
-printf 'stamp\0%s\0' "$(cat -- "$new/stamp" 2>/dev/null)"
+for each in stamp written; do printf '%s\0' "$each" "$(cat -- "$new/$each" 2>/dev/null)"; done
 [ ! -e "$blocker" ] || printf 'blocked\0\0'
 [ ! -e "$new/moved" ] || printf 'moved\0\0'
 for each in "$snap"/* "$wal"/*.wal; do
@@ -121,6 +124,7 @@ class SwapState:
     stamp: str  # of the repair whose new files are complete
     has_begun: bool
     is_done: bool
+    written: WrittenCluster | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,7 +148,7 @@ class MemberData:
 
     async def run(self, doing: str, script: str, *arguments: str, stdin: bytes = b"") -> bytes:
         places = (self.place.data, self.place.wal, self.place.user, self.bitnami_volume)
-        words = (PLACES + script, *places, *arguments)
+        words = (PLACES + script, *places, "".join(self.place.log.container[:1]), *arguments)
         doing = f"{doing} {self.place.data}"
         return await self.run_script(doing, *words, stdin=stdin, seconds=PATIENCE)
 
@@ -152,7 +156,9 @@ class MemberData:
         said = answers(await self.run("reading", LOOK))
         has_begun = bool(said["stamp"][0] and (said["blocked"] or said["moved"]))
         is_done = has_begun and not said["blocked"]
-        return SwapState(tuple(said["file"]), said["stamp"][0], has_begun, is_done)
+        cluster_id, _, revision = said.first("written").partition(" ")
+        written = WrittenCluster(cluster_id, int(revision)) if revision.isdecimal() else None
+        return SwapState(tuple(said["file"]), said["stamp"][0], has_begun, is_done, written)
 
     async def copy_data(self, into: Path) -> None:
         for size, _, path in (each.split(" ", 2) for each in (await self.look()).files):

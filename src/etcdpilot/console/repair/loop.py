@@ -124,6 +124,7 @@ class RepairLoop:
                 is_settled = time.monotonic() > self.settled_at
                 self.choose_cluster()
                 diagnosis, step = asyncio.run(self.look_or_advise())
+                self.report.verify(diagnosis.evidence, is_last=step is None)
                 if self.continue_adoption(diagnosis):
                     continue
                 if step is None:

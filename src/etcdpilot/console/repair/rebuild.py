@@ -70,7 +70,7 @@ class RebuildDialog:
                 self.ask("A repair was interrupted. Its new data will be put in place.", {})
             elif not (stamp := await self.rebuild.prepare(partial(self.choose, work), work)):
                 return
-            await self.rebuild.finish(stamp)
+            self.report.unverified = await self.rebuild.finish(stamp)
         for member in self.rebuild.members.values():
             self.report.changes.append(f"replace the data in {member.place.data}")
             self.report.kept.append((member.place.host, member.aside(stamp)))

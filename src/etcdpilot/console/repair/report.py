@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from typing import Any
 
 from etcdpilot.console import errors
 from etcdpilot.console.advice import selection
 from etcdpilot.console.documents import finding_document, plan_document
 from etcdpilot.console.text import clean, marked, wrapped
+from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.edits import AccessEdit, ServiceEdit
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.correction_steps import CorrectMembers, RecordCorrections
 from etcdpilot.model.steps.steps import InstallBinaries, MoveDataAside, Step, WriteFiles
 
@@ -24,6 +27,7 @@ class RepairReport:
     plans: list[Plan] = field(default_factory=list)
     changes: list[str] = field(default_factory=list)
     kept: list[tuple[str, str]] = field(default_factory=list)  # a host or a member, and a path
+    unverified: dict[str, WrittenCluster] = field(default_factory=dict)  # by rebuilt member
     backup: str | None = None
     cluster_file: str | None = None  # of an adoption
     error: EtcdpilotError | None = None  # why it has ended before the cluster was healthy
@@ -48,6 +52,13 @@ class RepairReport:
                     if each.rejoins and each.had_data:
                         self.kept.append((each.target.host, f"{each.data}/member.{each.stamp}"))
 
+    def verify(self, evidence: ClusterEvidence, *, is_last: bool) -> None:
+        """Raise ClusterFailed if a rebuilt member serves other data, or none at the last look."""
+        statuses = statuses_of(evidence)
+        for name in [each for each in self.unverified if is_last or each in statuses]:
+            self.unverified[name].require_shown(name, statuses.get(name))
+            del self.unverified[name]
+
     def text(self) -> str:
         sections = {
             "What was wrong": [f"{x.where}: {x.what} [{x.rule}]" for x in self.causes.values()],
@@ -60,7 +71,10 @@ class RepairReport:
         for title, rows in sections.items():
             if rows and self.changes:
                 lines += [f"{title}:", *(wrapped("  ", clean(row)) for row in dict.fromkeys(rows))]
-        if self.error is None:
+        if self.error is None and self.unverified:
+            what = "The data is replaced, but not verified: no member was started. It must show {}."
+            lines.append(wrapped("! ", what.format(*self.unverified.values())))
+        elif self.error is None:
             lines.append(marked(True, "Repaired." if self.changes else "Nothing needs a repair."))
         return "\n".join(lines)
 
@@ -71,6 +85,7 @@ class RepairReport:
             "plans": [plan_document(each) for each in self.plans],
             "changes": self.changes,
             "kept": [{"place": place or None, "path": path} for place, path in self.kept],
+            "unverified": [{"member": name, **asdict(x)} for name, x in self.unverified.items()],
             "backup": self.backup,
             "cluster_file": self.cluster_file,
             "error": self.error and errors.document(self.error, selection()),

@@ -16,10 +16,11 @@ from typing import Protocol
 
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts.member_data import BLOCK_STARTS, CLEAR, SWAP, MemberData, SwapState, new_stamp
-from etcdpilot.libs.identifiers import member_id
+from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.libs.salvage.new_member import raft_files, write_database
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.state.written_cluster import WrittenCluster
 
 
 class MemberSupervisor(Protocol):
@@ -88,6 +89,7 @@ class Rebuild:
             StoredMember(member_id(urls, token), name, urls, (), False)
             for name, urls in new.peer_urls.items()
         ]
+        written = f"{as_hex(cluster_id(x.id for x in founders))} {new.revision}".encode()
         with writing(database):
             write_database(new.snapshot, database, founders, new.revision)
         await self.run_on([*self.members], "cleaning", CLEAR)
@@ -96,12 +98,13 @@ class Rebuild:
             await member.require_room(database.stat().st_size)
             with database.open("rb") as file:
                 await member.send("db", file)
-            notes = {"id": b"%x" % founder.id, "stamp": stamp.encode()}
+            notes = {"id": b"%x" % founder.id, "written": written, "stamp": stamp.encode()}
             for name, content in (raft_files(founder, founders) | notes).items():
                 await member.send(name, BytesIO(content))
         return stamp
 
-    async def finish(self, stamp: str) -> None:
+    async def finish(self, stamp: str) -> dict[str, WrittenCluster]:
+        """Return what each member must show."""
         states = {name: each for name, each in (await self.look()).items() if each.stamp == stamp}
         waiting = [name for name, each in states.items() if not each.is_done]
         for name in waiting:
@@ -111,6 +114,7 @@ class Rebuild:
         for name in states:
             await self.supervisor.start(name)
         await self.run_on([*states], "cleaning", CLEAR)
+        return {name: each.written for name, each in states.items() if each.written}
 
     async def run_on(self, names: Sequence[str], doing: str, script: str) -> None:
         for name in names:
