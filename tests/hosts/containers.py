@@ -72,7 +72,7 @@ class EngineHost:
         return self.host.run(f"mkdir -p {APP}; cd {APP}; {script}", check=check, timeout=300)
 
     def clean(self):
-        self.run(f"docker ps -aq | xargs -r docker rm -f; rm -rf {APP}")
+        self.run(f"docker ps -aq | xargs -r docker rm -f; rm -rf {APP} /var/lib/etcd-etcd")
 
     def compose(self, text, *names):
         self.run(f"install -d -m 700 -o 1001 {' '.join(names)}")

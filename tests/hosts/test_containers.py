@@ -1,5 +1,7 @@
 """`doctor` and `repair` with real Docker, Compose and Podman."""
 
+import json
+import shlex
 import subprocess
 
 import pytest
@@ -231,3 +233,126 @@ def test_an_adoption_says_that_a_wrapped_member_leaves_its_container(site, tmp_p
         site.run(f"rm {script} {unit}")
     assert f"is started by the script {script}" in said, said
     assert "etcd runs outside it" in said, said
+
+
+FLAGS = "--data-dir /d/x --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://etcd:2379"
+MOVED = "/var/lib/etcd-etcd/x:/d/x"
+
+
+def compose_file(site, *lines, end=""):
+    service = ("container_name: etcd", f"image: {IMAGE}", f"command: etcd {FLAGS}", *lines)
+    text = "services:\n  etcd:\n" + "".join(f"    {each}\n" for each in service) + end
+    site.run(f"printf %s {shlex.quote(text)} >docker-compose.yml")
+
+
+def findings(site, **how):
+    return json.loads(site.pilot("doctor -o json", code=None, **how).stdout)["findings"]
+
+
+def recreations(site, **how):
+    lines = (line for each in findings(site, **how) for line in lines_of(each))
+    return {line for line in lines if " up -d " in line}
+
+
+def test_data_on_no_volume_comes_first_and_survives_the_printed_move(site):
+    compose_file(site)
+    site.run("docker-compose up -d")
+    site.fill("etcd")
+
+    first, *others = findings(site)
+
+    assert first["rule"] == "DATA-022" and MOVED in first["remedy"]
+    assert "up -d" not in json.dumps(others)
+    compose_file(site, f"volumes: ['{MOVED}']")
+    for line in lines_of(first):
+        site.run(line)
+    down_and_up(site, "etcd")
+
+
+@only_long
+@pytest.mark.parametrize("engine", ["docker", "podman"])
+@pytest.mark.parametrize("how", ["", "--rm", "-v /d", "--rm -v /d", "--tmpfs /d --user 1001"])
+def test_the_printed_move_saves_the_data_of_a_container_without_compose(site, engine, how):
+    site.run("podman load -i /root/etcd.tar")
+    run = f"{engine} run -d --name etcd --net host {how} {{}} {IMAGE} etcd {FLAGS}"
+    run = run.replace("//etcd:", "//127.0.0.1:").replace("--tmpfs /d", "--tmpfs /d:mode=777")
+    try:
+        site.run(run.format(""))
+        site.fill("etcd", engine=engine)
+        first = site.first_finding(over_ssh=True)
+        assert first["rule"] == "DATA-022"
+        site.pilot("repair --yes", code=1)
+        for line in lines_of(first):
+            site.run(line)
+        site.run(f"{engine} rm -fv etcd", check=False)
+        until(lambda: not site.run(f"{engine} ps -aq").stdout)
+        site.run(run.format(f"-v {MOVED}"))
+        site.wait_for_keys("etcd", engine=engine)
+    finally:
+        site.run("podman rm -af")
+
+
+@only_long
+def test_a_unit_that_creates_a_container_without_a_volume_is_not_restarted(site):
+    unit = "/etc/systemd/system/etcd.service"
+    run = f"/usr/bin/docker run --rm --name etcd --net host {IMAGE} /usr/local/bin/etcd"
+    site.run(f"printf '[Service]\\nExecStart={run}' >{unit}; systemctl start etcd")
+    try:
+        site.fill("etcd")
+        first, *others = findings(site)
+        assert first["rule"] == "DATA-022" and "systemctl" not in json.dumps(others)
+    finally:
+        site.run(f"systemctl stop etcd; rm {unit}; systemctl daemon-reload")
+
+
+@only_long
+@pytest.mark.parametrize("volume", ["${DATA:-./other}", "store"])
+def test_compose_is_advised_only_with_the_variables_that_lead_to_the_data(site, volume):
+    named = "volumes:\n  store:\n    name: ${STORE:-other}\n"
+    compose_file(site, f"volumes: ['{volume}:/d']", end=named)
+    variables = "DATA=./etcd STORE=kept"
+    site.run(f"{variables} docker-compose up -d")
+    site.fill("etcd")
+    assert not recreations(site)
+
+    site.run(f"printf '%s\\n' {variables} >prod.env")
+    site.run("docker-compose down && docker-compose --env-file prod.env up -d")
+    site.wait_for_keys("etcd")
+    (line,) = recreations(site, over_ssh=True)
+    site.run(f"cd /; {line.replace(' up ', ' up --force-recreate ')}")
+    site.wait_for_keys("etcd")
+
+
+@only_long
+def test_a_backup_reaches_a_volume_that_is_mounted_only_while_it_is_used(site):
+    options = f"{{type: none, o: bind, device: {APP}/etcd}}"
+    compose_file(
+        site, "volumes: ['bound:/d']", end=f"volumes:\n  bound:\n    driver_opts: {options}"
+    )
+    site.run("mkdir etcd; docker-compose up -d")
+    site.fill("etcd")
+    site.pilot("backup save saved.db")
+    site.run("docker exec etcd etcdctl put /app/late value; docker stop etcd")
+    assert "No damage" in json.dumps(findings(site))
+
+    site.run("rm -r etcd/x/member")
+    site.pilot("repair --backup saved.db --accept-data-loss --yes")
+
+    site.wait_for_keys("etcd")
+
+
+@only_long
+def test_a_rebuild_fails_if_the_member_then_serves_other_data(site):
+    site.compose(CLOSED, "etcd")
+    site.damage("etcd")
+    # Empties the directory before the start, as some start scripts do.
+    wrapper = site.host.root / APP[1:] / "docker"
+    wrapper.write_text(
+        f'#!/bin/sh\n[ $1 != start ] || rm -r {APP}/etcd/member\n/usr/bin/docker "$@"'
+    )
+    wrapper.chmod(0o755)
+    until(lambda: "panic" in site.pilot("logs etcd").stdout)
+
+    done = site.run(f"PATH={APP}:$PATH etcdpilot repair --yes", check=False)
+
+    assert done.returncode == 6 and "must show the cluster ID" in done.stderr

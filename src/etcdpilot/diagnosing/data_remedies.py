@@ -13,7 +13,7 @@ import posixpath
 from etcdpilot.diagnosing.cluster_state import members_of, quorum_of, standing
 from etcdpilot.diagnosing.option_edits import change_options, installed_as, target_of
 from etcdpilot.diagnosing.options import is_on
-from etcdpilot.diagnosing.start_faults import FailedMember, entries_of
+from etcdpilot.diagnosing.start_faults import FailedMember, entries_of, is_outsider
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.edits import Rejoin, ServiceEdit, SetAside
 from etcdpilot.model.knowledge import Known
@@ -23,6 +23,7 @@ from etcdpilot.model.reports.starts import DAMAGES, StartFault
 from etcdpilot.model.sentences import listed
 
 MOUNT_FIRST = "If its disk is not mounted, or `data-dir` has changed, correct that and start it. That loses nothing."
+APART = "It is not in the member list. If it is a separate cluster, look at its host alone."
 LOOK_AGAIN = Command("doctor")
 LOOK_AT_ALL = Command("doctor --host HOST…")
 
@@ -51,9 +52,12 @@ def data_remedy(
             "Do not start it with this data. Ask the remaining members how it can join again:",
             LOOK_AT_ALL,
         )
-    voting = tuple(x for x in failed if may_vote(x))
+    if is_outsider(member, evidence):
+        later = "Otherwise repair the others first. Then this says how it rejoins: " + LOOK_AGAIN
+        return Remedy(APART, replacement(member, evidence) if quorum_of(evidence).holds else later)
+    voting = tuple(x for x in failed if may_vote(x) and not is_outsider(x, evidence))
     spoiled = tuple(x for x in voting if x.is_spoiled and not can_be_rebuilt(x, evidence))
-    voters = max(voters_of(member, evidence), len(voting))
+    voters = max(len(voting), *(voters_of(each, evidence) for each in (member, *voting)))
     if voters - len(spoiled) > voters // 2:
         if can_be_rebuilt(member, evidence):
             return rebuilding(member, evidence)
@@ -210,7 +214,7 @@ def joining(member: FailedMember, evidence: ClusterEvidence, change: Command | N
         change_options(installed_as(member.asked, evidence), options),
         "Start it:",
         reloading(member),
-        manager.resume,
+        manager.with_changes,
         Remedy("When it runs, give it its vote:", Command("member promote")) if is_learner else "",
         edits=[Rejoin(target, is_guess), *(guessed_start if may_be_retired else ())],
     )

@@ -56,7 +56,7 @@ def restart_with(changes: Changes, evidence: ClusterEvidence, *names: str) -> Re
     members = [x for x in evidence.installed if x.files and (x.name in names or not names)]
     edits = Remedy(*(change_options(each, changes) for each in members))
     if edits and members[0].engine:
-        return Remedy(edits, "Then, one member at a time:", *(x.manager.start for x in members))
+        return Remedy(edits, "Then, one at a time:", *(x.manager.with_changes for x in members))
     if not edits or not members[0].log.unit:
         return edits and Remedy("Change one member at a time. The kubelet restarts it.", edits)
     restart = Command.shell("systemctl daemon-reload && systemctl restart {}", members[0].log.unit)

@@ -26,6 +26,7 @@ from etcdpilot.diagnosing import (
 )
 from etcdpilot.diagnosing.causes import merged, with_causes_first
 from etcdpilot.diagnosing.cluster_state import CLUSTER, with_workable_advice
+from etcdpilot.diagnosing.containers import with_unkept_data
 from etcdpilot.diagnosing.histories import with_histories, without_choosing_starts
 from etcdpilot.diagnosing.pod_rules import with_pod_findings
 from etcdpilot.model.findings import Finding
@@ -111,4 +112,5 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
     down = {finding.where for finding in found if finding.rule in ("CLU-004", "DATA-001")}
     shown = (finding for finding in found if finding.rule != NOT_SHOWN or finding.where not in down)
     found = merged(with_workable_advice(shown, evidence), evidence)
+    found = with_unkept_data(found, evidence)
     return tuple(sorted(found, key=lambda finding: finding.severity.rank))

@@ -140,7 +140,13 @@ def failed_member(seen: StartEvidence, evidence: ClusterEvidence) -> FailedMembe
     known = {*found.first_peers, *(url for _, _, urls in found.data.members for url in urls)}
     others = (url for each in entries_of(evidence) for url in each.peer_urls)
     is_ours = entry is not None or bool((known - set(seen.asked.peer_urls)).intersection(others))
+    is_ours |= found.is_empty and is_outsider(found, evidence)  # a founder names only itself
     return replace(found, is_supported=is_ours and quorum_of(evidence).holds)
+
+
+def is_outsider(member: FailedMember, evidence: ClusterEvidence) -> bool:
+    """Tell whether the member list lacks it, unless that is of an etcd that has taken its ports."""
+    return bool(entries_of(evidence)) and member.entry is None and not member.seen.listeners
 
 
 def entries_of(evidence: ClusterEvidence) -> tuple[MemberEntry, ...]:

@@ -212,6 +212,10 @@ def start_commands(
     """systemd may have given up on the unit, or still have its old files."""
     unit, name = member.seen.unit, member.asked.log.unit
     has_given_up = unit.restarts > 1 or unit.properties.get("Result") == "start-limit-hit"
+    if member.asked.log.container and (
+        is_edited or is_on(member.asked.options, "force-new-cluster")
+    ):
+        return evidence.manager_of(member.asked.name).with_changes
     command = start(member, evidence)
     reload = Command.shell("systemctl daemon-reload") if unit.properties else reloading(member)
     return Remedy(
@@ -262,6 +266,7 @@ def remedy_for(crash: Crash, member: FailedMember, evidence: ClusterEvidence) ->
         return repair
     is_edited = crash.fault in (StartFault.OPTION, StartFault.OTHER) or bool(crash.failure)
     is_edited |= any(isinstance(each, FileEdit) for each in member_edits(repair))
+    is_edited |= bool(member.asked.log.container) and crash.fault is StartFault.RELEASE
     return Remedy(repair, "Then start it:", start_commands(member, evidence, is_edited=is_edited))
 
 

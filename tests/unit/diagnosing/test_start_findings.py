@@ -394,3 +394,26 @@ def test_a_stopped_member_loses_force_new_cluster_before_its_start(value) -> Non
     options = {**start.asked.options, "force-new-cluster": value}
     first, *_ = diagnose(all_down(replace(start, asked=replace(start.asked, options=options))))
     assert str(first.remedy).startswith("First remove `force-new-cluster`")
+
+
+def outsider(*lines: str, **data):
+    """The first host of a cluster names only itself, and has left the member list."""
+    start = seen(4, SERVES, STOPS, *lines, data=data)
+    options = {**start.asked.options, "initial-cluster": f"m4={entry(4).peer_urls[0]}"}
+    return replace(start, asked=replace(start.asked, options=options))
+
+
+@pytest.mark.parametrize(
+    "data", [EMPTY, {"damage": BAD_WAL, "voters": 1}], ids=["empty", "damaged"]
+)
+def test_a_host_outside_the_member_list_rejoins_and_nothing_is_restored(data) -> None:
+    first, *_ = diagnose(cluster_evidence(starts=(outsider(**data),)))
+    assert f"etcdpilot member add m4 {entry(4).peer_urls[0]}" in commands(first)
+    assert "backup" not in str(first.remedy) and "--host" not in str(first.remedy)
+
+
+def test_a_host_outside_the_member_list_waits_for_others_that_have_no_quorum() -> None:
+    without_quorum = cluster_evidence(dead(1), dead(2), dead(3), starts=(outsider(**EMPTY),))
+    for evidence in (without_quorum, all_down(outsider(**EMPTY), seen(2, SERVES, STOPS))):
+        own = next(each for each in diagnose(evidence) if each.where == "m4")
+        assert "the others" in str(own.remedy) and commands(own)[-1] == "etcdpilot doctor"

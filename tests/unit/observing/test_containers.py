@@ -1,33 +1,56 @@
 """What the answer of an engine says about the members in its containers."""
 
 import json
+from dataclasses import replace
 
 import pytest
 
+from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.lint.member_files import MemberFiles
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.state.installed import FileRole, StartFile
 from etcdpilot.observing.installed.containers import find_containers
+from etcdpilot.observing.installed.host_views import with_container
 from etcdpilot.observing.installed.own_machine import members_at
+from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.repair.containers import rebuild_of
+from tests.unit.start_evidence import LINES, all_down, seen
+
+BITNAMI = ("/opt/bitnami/scripts/etcd/entrypoint.sh", "/opt/bitnami/scripts/etcd/run.sh")
+NAMED = {"Type": "volume", "Name": "data", "Source": "/engine/data"}
+PROJECT = {
+    f"com.docker.compose.{name}": value
+    for name, value in {
+        "project": "app",
+        "service": "etcd",
+        "config-hash": "abc",
+        "project.working_dir": "/app",
+        "project.config_files": "/files/compose.yaml",
+        "project.environment_file": "/a.env,/b.env",
+    }.items()
+}
 
 
-def found(*words, mount="/d", labels=None, **host):
+def found(*words, mount="/d", labels=None, source=None, volume=None, env=(), config="", **host):
+    """`config`: what Compose prints."""
     container = {
         "Name": "/store",
         "Path": words[0],
         "Args": words[1:],
-        "Config": {"Env": ["DATA=/d/x", "ETCD_ROOT_PASSWORD=secret"], "Labels": labels},
+        "Config": {"Env": ["DATA=/d/x", "ETCD_ROOT_PASSWORD=secret", *env], "Labels": labels},
         "State": {"Status": "restarting", "Pid": 0},
-        "Mounts": [{"Destination": mount, "Source": "/volume"}],
+        "Mounts": [{"Destination": mount, "Source": "/volume", **(source or {})}],
         "HostConfig": {"NetworkMode": "bridge", **host},
         "NetworkSettings": {"Networks": None},
     }
+    volumes = [] if volume is None else [{"Name": "data", "Driver": "local", **volume}]
+    said = f"docker\0{json.dumps([container])}\0docker\0{json.dumps(volumes)}\0"
 
     class Machine(LocalMachine):
-        async def run(self, *_):
-            return f"docker\0{json.dumps([container])}\0podman\0\0".encode()
+        async def run(self, doing, *_):
+            return (config if "Compose" in doing else said).encode()
 
     return find_containers(Machine())
 
@@ -44,9 +67,81 @@ def test_the_data_is_found_on_the_host(words):
     assert [each.options for each in found(*words)] == [{"data-dir": "/volume/x"}]
 
 
-def test_bitnamis_script_has_its_own_defaults():
-    (member,) = found("entrypoint.sh", "/opt/bitnami/scripts/etcd/run.sh", mount="/bitnami/etcd")
+@pytest.mark.parametrize("words", [BITNAMI, (BITNAMI[0], "etcd")])
+def test_bitnamis_scripts_ignore_the_users_data_directory(words):
+    (member,) = found(*words, mount="/bitnami/etcd", env=["ETCD_DATA_DIR=/bitnami/etcd/own"])
     assert member.data == "/volume/data"
+    (member,) = found(*words, env=["ETCD_DATA_DIR=/d"])
+    assert [each.path for each in member.engine.unkept] == ["/bitnami/etcd/data"]
+
+
+@pytest.mark.parametrize("mount", ["/bitnami/etcd", "/bitnami/etcd/data"])
+def test_a_rebuild_keeps_its_files_outside_the_directory_that_bitnamis_script_empties(mount):
+    (data,) = rebuild_of(found(*BITNAMI, mount=mount)).members.values()
+    assert not data.aside("old").startswith(data.place.data + "/")
+
+
+@pytest.mark.parametrize(
+    ("volume", "subpath", "place"),
+    [
+        ({}, "", "/engine/data/x"),
+        ({}, "sub", "/engine/data/sub/x"),
+        ({"Options": {"type": "none", "o": "bind", "device": "/disk/"}}, "sub", "/disk/sub/x"),
+        ({"Options": {"type": "nfs", "o": "addr=nas", "device": ":/etcd"}}, "", None),
+        ({"Driver": "plugin"}, "", None),
+        (None, "", None),
+    ],
+)
+def test_the_source_of_a_volume_is_believed_only_if_its_data_stays_there(volume, subpath, place):
+    mounts = [{"Target": "/d", "VolumeOptions": {"Subpath": subpath}}]
+    members = found("etcd", "--data-dir=/d/x", source=NAMED, volume=volume, Mounts=mounts)
+    assert (None if members[0].is_data_guessed else members[0].data) == place
+    assert bool(rebuild_of(members)) == bool(place) and not members[0].engine.unkept
+
+
+@pytest.mark.parametrize("words", [("start.sh", "etcd"), ("etcd", "--config-file=/in/image")])
+async def test_data_that_a_script_or_an_unread_file_may_place_is_not_judged(words):
+    (member,) = found(*words, env=["ETCD_DATA_DIR=/d"], labels=PROJECT, config="etcd abc")
+    engine = (await with_container(member)).engine
+    assert member.is_data_guessed and not engine.unkept and not engine.is_reproduced
+
+
+@pytest.mark.parametrize(
+    ("config", "verb"),
+    [("etcd abc\nname: data", "up"), ("etcd abd\nname: data", "config"), ("etcd abc", "config")],
+)
+async def test_compose_recreates_a_container_only_with_the_same_service_and_volume(config, verb):
+    how = {"source": NAMED, "volume": {}, "labels": PROJECT, "config": config}
+    engine = (await with_container(*found("etcd", "--data-dir=/d", **how))).engine
+    (command,) = engine.with_changes.commands
+    files = "--project-directory /app --env-file /a.env --env-file /b.env -f /files/compose.yaml"
+    assert str(command).startswith(f"docker compose -p app {files} {verb}")
+    assert str(engine.start) == "docker start store"
+
+
+@pytest.mark.parametrize("line", LINES.values(), ids=LINES)
+@pytest.mark.parametrize(
+    ("how", "forbidden"),
+    [
+        ({"mount": "/other"}, {"up"}),
+        ({"env": ["ETCD_WAL_DIR=/wal"]}, {"up"}),
+        ({"source": NAMED | {"Name": "a" * 64}}, {"up"}),
+        ({"mount": "/other", "AutoRemove": True}, {"up", "stop", "restart"}),
+        ({"mount": "/other", "Tmpfs": {"/d": ""}}, {"up", "stop", "restart"}),
+        ({"source": NAMED, "volume": {"Options": {"type": "tmpfs"}}}, {"up", "stop", "restart"}),
+    ],
+)
+async def test_data_without_a_lasting_volume_comes_first_and_no_advice_deletes_it(
+    line, how, forbidden
+):
+    (member,) = found("etcd", "--data-dir=/d", labels=PROJECT, config="etcd abc data", **how)
+    member = await with_container(member)
+    start = replace(seen(2, line), asked=question_about(member))
+
+    first, *others = diagnose(all_down(start, installed=(member,)))
+
+    assert first.rule == "DATA-022"
+    assert not forbidden & {w for x in others for c in Remedy(x.remedy).commands for w in c.words}
 
 
 def test_clients_proxies_and_pods_are_no_members():

@@ -51,7 +51,7 @@ def repair_directory(loop: RepairLoop, path: str, wal: str | None, name: str | N
         create = Command.shell("install -d -m 700 -o {} {}", owner, place.wal)
         remedy = Remedy("Pass the member's --wal-dir. If its WAL is lost, first run:", create)
         raise SpecError(f"There is no {place.wal}.", remedy=remedy)
-    data = MemberData(LocalMachine().run, place)
+    data = MemberData(LocalMachine().run, place, found[0].safe_place if found else "")
     user = StoppedByUser(data, next(iter(found), None))
     say("… checking that nothing starts etcd with this data")
     asyncio.run(user.stop(place.name))

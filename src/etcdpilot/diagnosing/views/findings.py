@@ -100,6 +100,8 @@ def remedy_for(member: MemberViews, mistakes: Sequence[Mistake]) -> Remedy:
     changes = {name: value for each in mistakes for name, value in each.changes.items()}
     if member.others and is_on(member.options, "force-new-cluster"):
         changes["force-new-cluster"] = None  # with it, the restart would leave the others
+    if installed.engine and installed.data.endswith(".etcd") and member.seen.data_folders:
+        changes["data-dir"] = installed.engine.folders[0].path  # the default follows the name
     linted = compatible(each.linted for each in mistakes if each.linted)
     files = MemberFiles(installed.files).with_edits([x for each in linted for x in each.edits])
     changed = files.with_options(changes)
@@ -118,7 +120,7 @@ def remedy_for(member: MemberViews, mistakes: Sequence[Mistake]) -> Remedy:
     if is_empty:
         return Remedy(remedy, "Do not start it yet: it has no data.")
     if installed.engine:
-        return Remedy(remedy, "Then apply the file, one member at a time:", installed.engine.start)
+        return Remedy(remedy, "Then, one member at a time:", installed.engine.with_changes)
     if not installed.log.unit or not (edits or mistakes[0].rule == comparisons.NOT_IN_FORCE):
         return remedy or Remedy("Correct the file, and restart the member.")
     careful = (

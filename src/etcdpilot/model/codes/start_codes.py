@@ -113,4 +113,10 @@ START_CODES: dict[str, Explanation] = {
         IS_DOWN,
         "Free space, or mount or repair the disk, then start the member. Delete nothing in its data directory.",
     ),
+    "DATA-022": Explanation(
+        "The data of a container is on no lasting volume",
+        "Its data directory is in the container itself, on an anonymous volume, or in a tmpfs.",
+        "A new container starts empty. With a tmpfs or `--rm`, a stop is enough to delete the data.",
+        "Copy the data to the host and mount it, as the finding says, before any other change.",
+    ),
 }

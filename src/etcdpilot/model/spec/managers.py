@@ -138,6 +138,12 @@ class Manager:
 
     @property
     @copy_first
+    def with_changes(self) -> Remedy:
+        """Start it with options that were changed since its stop."""
+        return Remedy(self.resume)
+
+    @property
+    @copy_first
     def after_repair(self) -> Remedy:
         """Start it with data that was replaced in place."""
         return Remedy(self.resume)

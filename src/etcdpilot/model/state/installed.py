@@ -104,6 +104,7 @@ class HostView:
     right_cas: tuple[tuple[str, str | None, str], ...] = ()  # path, its text, and the right one
     log_files: int = 0  # of its WAL and its raft snapshots
     complaints: tuple[str, ...] = ()  # recent lines of its journal about handshakes and names
+    container: Engine | None = None  # that its unit has created
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,6 +126,7 @@ class InstalledMember:
     files: tuple[StartFile, ...] = ()  # in the order of reading; none that its manager rewrites
     seen: HostView = field(default_factory=HostView)
     unset_variables: tuple[str, ...] = ()  # that its unit's command uses
+    safe_place: str = ""  # for the files of a repair, if its script may empty the data directory
 
     @property
     def engine(self) -> Engine | None:

@@ -13,7 +13,9 @@ from etcdpilot.hosts.script_output import answers
 from etcdpilot.model.addresses import is_address
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.peer_urls import urls_in
+from etcdpilot.model.spec.containers import OWN_ENGINE
 from etcdpilot.model.state.installed import HostView, InstalledMember
+from etcdpilot.observing.installed.containers import find_containers
 from etcdpilot.rendering.process_options import environment_options, flag_options
 
 ENDINGS = (".crt", ".key", ".pem", "-key.pem")
@@ -37,9 +39,12 @@ for name; do timeout 1 getent ahosts "$name" >/dev/null; [ $? = 2 ] && say unres
     grep -aE 'rejected connection.*(unsupported versions|no cipher suite|has expired|revoked)|dial tcp: lookup ')"
 exit 0
 """
+# $1 a service; then the command of Compose. Variables from the shell leave no label.
+CONFIG = 'name=$1 && shift && timeout 9 "$@" config --hash "$name" && timeout 9 "$@" config'
 
 
 async def with_host_view(member: InstalledMember) -> InstalledMember:
+    member = await with_container(member)
     if not (member.files or member.host):
         return member
     urls = urls_in(*(value.replace("=", ",") for value in member.options.values()))
@@ -60,10 +65,27 @@ async def with_host_view(member: InstalledMember) -> InstalledMember:
         complaints=tuple("".join(said["complaints"]).splitlines()),
         log_files=len(said["log"]),
         running=options if is_comparable else None,
+        container=member.seen.container,
     )
     if member.engine:  # it has its own names, addresses and paths
-        view = HostView(view.free_bytes, log_files=view.log_files)
+        own = view.data_folders & {member.data}
+        view = HostView(view.free_bytes, data_folders=own, log_files=view.log_files)
     return replace(member, seen=view)
+
+
+async def with_container(member: InstalledMember) -> InstalledMember:
+    """Add what a new container would keep. A unit that runs one creates it at each start."""
+    engine, machine = member.engine, member.machine
+    if engine and engine.signs:
+        with suppress(HostFailed):
+            script = OWN_ENGINE + CONFIG
+            shown = await machine.run("asking Compose", script, engine.service, *engine.compose)
+            is_same = engine.signs <= set(shown.decode(errors="replace").split())
+            return replace(member, manager=replace(engine, is_reproduced=is_same))
+    for each in find_containers(machine) if member.program.endswith(("docker", "podman")) else ():
+        if each.engine and each.engine.is_up and member.name in (each.name, each.engine.unit):
+            return replace(member, seen=HostView(container=replace(each.engine, is_lasting=False)))
+    return member
 
 
 def with_right_cas(member: InstalledMember, everyone: Sequence[InstalledMember]) -> InstalledMember:

@@ -54,6 +54,8 @@ async def examine(
         return replace(found, data=Unknown("its host does not have the `stat` of GNU coreutils"))
     if asked.is_data_guessed and not any(x.path == asked.snap for x in found.files):
         why = f"{asked.where} does not show where it is, and it is not in {asked.data}"
+        if asked.data.startswith("/proc/0/"):
+            why = f"its host can read it only while {asked.where} runs"
         return replace(found, data=Unknown(why), files=(), free_bytes=None, free_inodes=None)
     if earlier and isinstance(earlier.data, Known) and earlier.files == found.files:
         return replace(found, data=earlier.data)

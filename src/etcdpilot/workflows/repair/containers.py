@@ -38,7 +38,7 @@ def rebuild_of(installed: Sequence[InstalledMember]) -> Rebuild | None:
     }
     if not members or len(members) < len(installed):
         return None
-    data = {name: MemberData(x.machine.run, question_about(x)) for name, x in members.items()}
+    data = {x.name: MemberData(x.machine.run, question_about(x), x.safe_place) for x in installed}
     return Rebuild(data, EngineSupervisor(members))
 
 
