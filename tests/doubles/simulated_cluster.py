@@ -21,7 +21,7 @@ from etcdpilot.model.spec.files import (
     Text,
 )
 from etcdpilot.model.state.restore_record import Former, Restore
-from etcdpilot.model.steps.adoption_steps import MoveIntoService
+from etcdpilot.model.steps.adoption_steps import MoveIntoService, TryServices
 from etcdpilot.model.steps.certificate_steps import (
     AdvanceCaRotation,
     CreateAuthorities,
@@ -235,7 +235,7 @@ class SimulatedCluster(SimulatedMembers):
             case StopTimers(members):
                 for name in members:
                     self.hosts[name].files.pop(enabled_timer(self.wanted.member(name)), None)
-            case ProbePeer() | CompactHistory() | ProveWrite():
+            case ProbePeer() | CompactHistory() | ProveWrite() | TryServices():
                 pass
             case RenewClients(clients):
                 signer = self.recorded.authority(client_authority(self.wanted))

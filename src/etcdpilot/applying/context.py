@@ -52,6 +52,7 @@ class StepContext:
     show_wait: Callable[[str], None] = field(init=False)  # shows what the present step waits for
     # By member, for a rollback. They include keys, so they are never recorded.
     previous_certificates: dict[str, dict[str, FileToWrite]] = field(default_factory=dict)
+    own_units: dict[str, list[FileToWrite]] = field(default_factory=dict)  # before a restore
     to_start: list[str] = field(default_factory=list)  # by the rest of a rolling plan
     reconfigured: set[str] = field(default_factory=set)  # by this plan
     just_started: dict[str, HostObservation] = field(default_factory=dict)

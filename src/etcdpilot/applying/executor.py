@@ -26,7 +26,7 @@ from etcdpilot.applying.rollback import disable_rollback
 from etcdpilot.model.errors import ClusterFailed, HostFailed, StalePlanError
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.steps.adoption_steps import MoveIntoService
+from etcdpilot.model.steps.adoption_steps import MoveIntoService, TryServices
 from etcdpilot.model.steps.certificate_steps import (
     AdvanceCaRotation,
     CreateAuthorities,
@@ -169,6 +169,10 @@ class StepExecutor(StepContext):
                 return services.restart(step, self)
             case MoveIntoService():
                 return services.move_into_service(step, self)
+            case TryServices():
+                from etcdpilot.applying.new_services import try_services
+
+                return try_services(step, self)
             case StopMembers():
                 return services.stop_all(step.members, self)
             case DisableService():

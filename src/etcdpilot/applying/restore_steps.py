@@ -14,6 +14,7 @@ from pathlib import Path
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.health import prove
 from etcdpilot.applying.members import hand_over_first
+from etcdpilot.applying.new_services import return_to_own_units
 from etcdpilot.applying.old_members import (
     Hosts,
     look_again,
@@ -160,7 +161,10 @@ async def start_restored(step: StartMembers, context: StepContext) -> None:
     if restore.source.old_logs is not None:
         note_restore(context.state, restore.with_logs(None))
     try:
-        await start(step, context)
+        try:
+            await start(step, context)
+        except ClusterFailed as failed:
+            await return_to_own_units(step.members, failed, context)
     except (ClusterFailed, HostFailed):
         # No member has old data any more, so all other repairs are safe, and one may be needed.
         note_restore(context.state, record(context).moved_on())

@@ -76,7 +76,7 @@ def document(cluster: AdoptedCluster) -> dict[str, Any]:
             **urls_of(member, encrypted="mode" not in written["tls"]),
             **({"options": options} if options else {}),
             **({"tls-files": paths} if paths else {}),
-            **nested(place),
+            **with_capabilities(nested(place), member),
         }
         for member, options, paths, place in zip(members, own, files, places, strict=True)
     ]
@@ -143,6 +143,16 @@ def nested(settings: Mapping[str, str]) -> dict[str, dict[str, str]]:
         section, _, key = name.partition(".")
         found.setdefault(section, {})[key] = value
     return found
+
+
+def with_capabilities(sections: dict[str, Any], member: FoundMember) -> dict[str, Any]:
+    """Let root go on using the files of other users. The rest of the sandbox stays."""
+    if not member.uses_files_of_others:
+        return sections
+    urls = (*member.urls("listen-client-urls"), *member.urls("listen-peer-urls"))
+    binds = " CAP_NET_BIND_SERVICE" if any(MemberUrl.parse(x).port < 1024 for x in urls) else ""
+    settings = {"CapabilityBoundingSet": f"CAP_DAC_OVERRIDE{binds}"}
+    return sections | {"service": sections.get("service", {}) | {"settings": settings}}
 
 
 def files_of(member: FoundMember) -> dict[str, str]:

@@ -24,6 +24,11 @@ make_user() {
 }
 """
 
+# Matches the drop-ins that would start another etcd than the new unit.
+REPLACED_DROP_INS = r"""
+replaced='^\s*(ExecStart|EnvironmentFile|User|Group|Type)\s*=|^[^#;]*ETCD_\w+='
+"""
+
 # $1 a file of somebody else. It may be there again although an earlier one was kept, for example
 # after Ansible has written it again. So the earlier ones get numbers.
 KEEP = r"""
@@ -86,6 +91,7 @@ WRITE = (
     MAKE_USER
     + MAKE_DATA_DIRECTORY
     + KEEP
+    + REPLACED_DROP_INS
     + r"""
 set -eu
 umask 077
@@ -150,7 +156,7 @@ take_place() {
 # Settings of others that would start another etcd than the new unit. systemd only reads files that end with .conf.
 keep_drop_ins() {
     for setting in "/etc/systemd/system/$unit.d"/*.conf; do
-        if grep -qsE '^\s*(ExecStart|EnvironmentFile|User|Group|Type)\s*=|^[^#;]*ETCD_\w+=' -- "$setting"; then
+        if grep -qsE "$replaced" -- "$setting"; then
             keep "$setting"
             sync -- "${setting%/*}"
         fi

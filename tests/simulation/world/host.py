@@ -14,6 +14,7 @@ from etcdpilot.hosts.failed_start_scripts import EXAMINE
 from etcdpilot.hosts.interface import HostFacts
 from etcdpilot.hosts.lock import STALE_SECONDS, lock_state
 from etcdpilot.hosts.remote_machine import SEND
+from etcdpilot.hosts.service_trial import TRY_SERVICE
 from etcdpilot.hosts.shell import lock_lost_on
 from etcdpilot.hosts.stand_in import IN_PLACE_OF_UNIT
 from etcdpilot.hosts.survey import FoundEtcd
@@ -24,7 +25,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import DataReport, StartEvidence
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.state import observation
-from etcdpilot.observing.installed.adoptable_members import ASK_RELEASE, FIRST_BYTES
+from etcdpilot.observing.installed.adoptable_members import ASK_RELEASE, FIRST_BYTES, OF_OTHERS
 from etcdpilot.observing.probes.from_hosts import KNOCK
 from tests.simulation.world import raft
 from tests.simulation.world.machine import PANIC, UNITS, Data, File, Service, StartFailed, Unit
@@ -97,6 +98,8 @@ class MemoryHost:
             return f"etcd Version: {self.machine.binaries(arguments[0])[1]}".encode()
         answers = {
             SIZE: b"0",
+            OF_OTHERS: b"",
+            TRY_SERVICE: b"",
             ACTIVITY: b"0",
             FIRST_BYTES: b"\x7fE",
             v2_store.CHECK_AS_ROOT: b"none",

@@ -27,6 +27,7 @@ class FoundMember:
     is_script: bool = False  # its program, which may start a container
     signed_by: str = ""  # the CA of its server certificate, if no option names it
     is_read: bool = True  # False: its host is missing, and it is modelled on another member
+    uses_files_of_others: bool = False  # as root, which a sandbox would not let it do
 
     @property
     def name(self) -> str:

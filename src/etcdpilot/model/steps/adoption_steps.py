@@ -1,8 +1,9 @@
-"""A step for members that something else has started."""
+"""Steps for members that something else has started."""
 
 from __future__ import annotations
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.step_facts import HasReason, KeepsMembership, OfMember, Trait
 
 
@@ -25,3 +26,22 @@ class MoveIntoService(OfMember, KeepsMembership, HasReason):
     @property
     def action(self) -> str:
         return f"restart {self.member} as a service"
+
+
+@dataclass(frozen=True, slots=True)
+class TryServices(KeepsMembership):
+    """Check with the user and the sandbox of each new unit that it can use its files."""
+
+    written: tuple[tuple[str, tuple[str, ...]], ...]  # by member, the files that later steps write
+    replaces_data: bool
+    with_own_units: tuple[str, ...]  # these return to their present units if the new ones fail
+
+    traits = Trait.HARMLESS | Trait.NEEDS_NO_MEMBERS | Trait.PART_OF_ROTATION
+    hosts = ()
+
+    @property
+    def members(self) -> tuple[str, ...]:
+        return tuple(member for member, _ in self.written)
+
+    def __str__(self) -> str:
+        return f"check that the new service of {listed(self.members)} can use its files"

@@ -14,7 +14,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.files import FileSpec, LeafCertificate
 from etcdpilot.model.spec.plan_phrases import FOR_HOSTS, Wording
 from etcdpilot.model.state.membership import Membership, MemberState
-from etcdpilot.model.steps.adoption_steps import MoveIntoService
+from etcdpilot.model.steps.adoption_steps import MoveIntoService, TryServices
 from etcdpilot.model.steps.certificate_steps import (
     CertificateStep,
 )
@@ -326,6 +326,7 @@ Step = (
     | StartMembers
     | RestartMember
     | MoveIntoService
+    | TryServices
     | RecordCorrections
     | EmptyMembers
     | CorrectMembers

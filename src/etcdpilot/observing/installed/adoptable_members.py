@@ -50,6 +50,15 @@ exit 0
 )
 
 
+# Prints those of the paths, and of the directories above them, that are not root's.
+OF_OTHERS = r"""
+for path; do
+    while [ -n "$path" ]; do
+        [ ! -e "$path" ] || [ -O "$path" ] || echo "$path"
+        path=${path%/*}
+    done
+done
+"""
 FIRST_BYTES = 'head -c 2 -- "$1" || :'
 
 
@@ -189,6 +198,17 @@ async def with_authority(host: SshHost, member: FoundMember) -> FoundMember:
         if isinstance(trusted, Known) and chain(certificate.value, trusted.value):
             return replace(member, signed_by=path)
     return member
+
+
+async def with_file_owners(host: SshHost, member: FoundMember) -> FoundMember:
+    """Find out whether the member needs root's power to use the files of other users."""
+    if member.user != "root" or member.is_static_pod:
+        return member
+    files = (path for name, path in member.options.items() if name.endswith("-file"))
+    paths = (*files, f"{member.data}/member/snap/db", member.wal)
+    absolute = (each for each in paths if each.startswith("/"))
+    printed = await runner(host)("reading the owners of its files", OF_OTHERS, *absolute)
+    return replace(member, uses_files_of_others=bool(printed))
 
 
 async def content_or_nothing(host: SshHost, path: str) -> bytes:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator
 from datetime import datetime
 from typing import Protocol, assert_never
@@ -129,3 +130,13 @@ def option_refusals(inputs: PlanningInput, *, formed: bool) -> Iterator[Refusal]
         if member.name in hosts:
             options = member_options(wanted, member, initial)
             yield from platform_of(wanted).option_refusals(member, hosts[member.name], options)
+
+
+def setting_lines(file: FileSpec) -> list[str]:
+    return lasting_lines(file.content.text) if isinstance(file.content, Text) else []
+
+
+def lasting_lines(text: str) -> list[str]:
+    """Leave out what changes with the identity of the cluster, and with its member list."""
+    lines = [] if is_marker(text) else text.splitlines()
+    return [each for each in lines if not re.search("initial.cluster", each, re.IGNORECASE)]

@@ -24,6 +24,7 @@ from etcdpilot.planning.checks.lifetimes import (
     late_clock_refusals,
     reload_warnings,
 )
+from etcdpilot.planning.checks.new_services import with_services_tried
 from etcdpilot.planning.checks.nodes import node_refusals, with_control_plane
 from etcdpilot.planning.checks.ownership import (
     foreign_cluster_refusals,
@@ -141,6 +142,7 @@ def plan_of(
         found += check.refusals(inputs, steps)
     if steps or not found:
         steps = with_failover_paused(inputs, with_control_plane(inputs, steps))
+        steps = with_services_tried(inputs, steps)
     general = (*reload_warnings(inputs, steps), *program_warnings(inputs, steps))
     general += () if found else tuple(stopped_warnings(inputs, steps))
     warnings = tuple(corrected(workable(each, first)) for each in (*warnings, *general))

@@ -15,7 +15,7 @@ from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.next_step import REPAIR, Topic
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
-from etcdpilot.model.spec.files import FileSpec, Text
+from etcdpilot.model.spec.files import Text
 from etcdpilot.model.state.generations import AppliedFile, SettingChange
 from etcdpilot.model.steps.consumer_steps import UpdateConsumer
 from etcdpilot.model.steps.step_facts import Trait
@@ -24,10 +24,10 @@ from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
 from etcdpilot.model.steps.user_steps import SetRootPassword, StartWithoutLogin, UserStep
 from etcdpilot.planning.checks.applied_files import edit_lines, essential
 from etcdpilot.planning.checks.data import crashing_members
+from etcdpilot.planning.checks.files import lasting_lines, setting_lines
 from etcdpilot.planning.checks.last_runs import releases
 from etcdpilot.planning.converge.services import differing_options
 from etcdpilot.planning.converge.users import user_warnings
-from etcdpilot.rendering.marker import is_marker
 
 VERSION = "etcd.version"
 ENTRY = re.compile(r"members(\[[^]]*\])?")
@@ -101,16 +101,6 @@ def changes_members(plan: Plan) -> bool:
     before = set(map(plain_name, plan.start.names))
     after = set(map(plain_name, plan.steps[-1].leaves.names)) if plan.steps else before
     return bool(after - before or before - after - set(map(plain_name, plan.start.unusable)))
-
-
-def setting_lines(file: FileSpec) -> list[str]:
-    return lasting_lines(file.content.text) if isinstance(file.content, Text) else []
-
-
-def lasting_lines(text: str) -> list[str]:
-    """Leave out what changes with the identity of the cluster, and with its member list."""
-    lines = [] if is_marker(text) else text.splitlines()
-    return [each for each in lines if not re.search("initial.cluster", each, re.IGNORECASE)]
 
 
 def has_other_settings(inputs: PlanningInput) -> bool:

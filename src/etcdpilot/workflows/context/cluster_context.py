@@ -30,6 +30,7 @@ from etcdpilot.workflows.context.state_places import state_of
 if TYPE_CHECKING:
     from etcdpilot.applying.host_lock import HeldLock
     from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.spec.files import FileToWrite
     from etcdpilot.model.state.locks import Holder
     from etcdpilot.model.state.observation import Observation
     from etcdpilot.model.steps.steps import Step
@@ -56,6 +57,7 @@ class ClusterContext:
     )
     done: list[Step] = field(default_factory=list)  # steps that this run has completed
     waiting: Plan | None = None  # changes of the cluster file that `start` leaves to `apply`
+    own_units: dict[str, list[FileToWrite]] = field(default_factory=dict)  # that a restore replaces
     lock: HeldLock | None = None  # while it is held
     taken_over: Holder | None = None  # whose expired lock, until the journal says so
     external_identity: Identity | None = None  # as its members report it

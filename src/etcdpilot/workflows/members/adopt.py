@@ -45,6 +45,7 @@ from etcdpilot.observing.installed.adoptable_members import (
     release_of,
     start_evidence,
     with_authority,
+    with_file_owners,
 )
 from etcdpilot.observing.members.member_status import DECIDING_SECONDS, ask
 from etcdpilot.planning.commands.adoption import (
@@ -241,7 +242,7 @@ async def member_on(host: SshHost, login: HostArgument) -> FoundMember | None:
     require_adoptable(found[0])
     member = await with_authority(host, found[0])
     require_manageable(member)
-    return member
+    return await with_file_owners(host, member)
 
 
 def require_adoptable(member: FoundMember) -> None:

@@ -1,0 +1,54 @@
+"""Proves new services before members stop together. Unlike in a rolling change, no first member
+shows a mistake while the others still serve."""
+
+from __future__ import annotations
+
+from etcdpilot.model.plans.plans import PlanningInput
+from etcdpilot.model.spec.files import FileSpec
+from etcdpilot.model.steps.adoption_steps import TryServices
+from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.steps import Step, WriteFiles
+from etcdpilot.planning.checks.adopted import is_as_found
+from etcdpilot.planning.checks.data import data_elsewhere
+from etcdpilot.planning.checks.files import lasting_lines, setting_lines
+from etcdpilot.rendering.process_options import options_in_force
+from etcdpilot.rendering.unit import unit_path
+
+
+def with_services_tried(inputs: PlanningInput, steps: tuple[Step, ...]) -> tuple[Step, ...]:
+    """Begin with a trial if running members stop, and systemd then gets other settings."""
+    hosts = inputs.observed.reachable
+    running = {name for name, host in hosts.items() if host.runs}
+    stops = (x for x in steps if Trait.MAY_COST_QUORUM in x.traits and running & set(x.hosts))
+    if (stop := next(stops, None)) is None:
+        return steps
+    later = steps[steps.index(stop) :]
+    starting = {name for step in later if Trait.STARTS in step.traits for name in step.hosts}
+    written = (each for step in later if isinstance(step, WriteFiles) for each in step.files)
+    changed = tuple(
+        (name, files)
+        for name, files in written
+        if name in starting and changes_service(inputs, name, files)
+    )
+    if not changed:
+        return steps
+    replaces_data = Trait.ENDS_CLUSTER in stop.traits
+    # Without new data, members stop for certificates with which their own units cannot work.
+    own = tuple(name for name, _ in changed if replaces_data and has_own_unit(inputs, name))
+    paths = tuple((name, tuple(file.path for file in files)) for name, files in changed)
+    return (TryServices(paths, replaces_data, own), *steps)
+
+
+def changes_service(inputs: PlanningInput, name: str, files: tuple[FileSpec, ...]) -> bool:
+    unit, host = unit_path(inputs.wanted.machine(name)), inputs.observed.reachable[name]
+    present = {each.path: lasting_lines(each.text) for each in host.files}
+    has_unit = any(file.path == unit for file in inputs.files[name])
+    return has_unit and any(setting_lines(x) != present.get(x.path, []) for x in files)
+
+
+def has_own_unit(inputs: PlanningInput, name: str) -> bool:
+    """Tell whether the user's unit runs the member, and would join the others with new data."""
+    host = inputs.observed.reachable[name]
+    splits = options_in_force(host).get("force-new-cluster", "false") != "false"
+    moves = name in data_elsewhere(inputs.wanted, inputs.observed)
+    return host.runs and is_as_found(inputs.wanted, host) and not (splits or moves)
