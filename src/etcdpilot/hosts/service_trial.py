@@ -20,7 +20,8 @@ done <"$1"
 
 # $1 the name of the unit, $2 its user, $3 its new text, $4 IN_SANDBOX; then pairs of a need and a
 # path. `read`: a file that stays. `reach`: one that will be written for the user. `write`: data or
-# a log. `renew`: data that will be replaced. Prints what the service cannot do, `unknown`, or nothing.
+# a log. `renew`: data that will be replaced.
+# Prints what the service cannot do, `unknown`, or nothing.
 # The trial has only the settings that limit access, also those of the drop-ins that will stay.
 TRY_SERVICE = (
     MAKE_USER

@@ -36,7 +36,7 @@ from etcdpilot.model.state.observation import (
     Observation,
     Process,
 )
-from etcdpilot.model.steps.adoption_steps import MoveIntoService
+from etcdpilot.model.steps.adoption_steps import MoveIntoService, TryServices
 from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation
 from etcdpilot.model.steps.member_steps import MoveLeader
 from etcdpilot.model.steps.steps import (
@@ -263,6 +263,8 @@ def test_a_rescue_gives_adopted_members_the_files_of_etcdpilot(new_authority: bo
     found = rescue_plan(inputs, new_authority=new_authority)
     steps = [each.step for each in found.steps if not isinstance(each.step, AdvanceCaRotation)]
     assert not found.refusals
+    assert isinstance(steps[0], TryServices)
+    steps = steps[1:]
     assert [type(each) for each in steps] == [
         StopMembers,
         InstallBinaries,

@@ -31,6 +31,7 @@ class Trait(Flag):
     RESTARTS = auto()  # a running member ends, and must come back with its data
     INTERRUPTS_CLIENTS = auto()  # they must connect or log in again, although no member pauses
     TAKES_ACCESS = auto()  # somebody may read less afterwards
+    FOLLOWS_AUTH = auto()  # makes users, roles or authentication match the cluster file
     ENDS_CLUSTER = auto()  # its keys are not served any more afterwards
     SWITCHES_FAILOVER = auto()  # added to a plan according to its other steps
     ONCE_IS_ENOUGH = auto()  # an equal step later in the plan is left out

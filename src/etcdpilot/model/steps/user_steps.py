@@ -11,6 +11,8 @@ from etcdpilot.model.spec.users import Grant, Login
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.step_facts import KeepsMembership, OfMembers, Trait
 
+OF_AUTH = Trait.NEEDS_MAJORITY | Trait.FOLLOWS_AUTH
+
 
 @dataclass(frozen=True, slots=True)
 class SaveRole(KeepsMembership):
@@ -26,7 +28,7 @@ class SaveRole(KeepsMembership):
 
     @property
     def traits(self) -> Trait:
-        return Trait.NEEDS_MAJORITY | (Trait.TAKES_ACCESS if self.revokes else Trait.NONE)
+        return OF_AUTH | (Trait.TAKES_ACCESS if self.revokes else Trait.NONE)
 
     def __str__(self) -> str:
         parts = []
@@ -53,7 +55,7 @@ class SaveUser(KeepsMembership):
 
     @property
     def traits(self) -> Trait:
-        return Trait.NEEDS_MAJORITY | (Trait.TAKES_ACCESS if self.revokes else Trait.NONE)
+        return OF_AUTH | (Trait.TAKES_ACCESS if self.revokes else Trait.NONE)
 
     def __str__(self) -> str:
         parts = []
@@ -82,7 +84,7 @@ class RemoveUser(KeepsMembership):
     user: str
     ends: tuple[str, ...]
 
-    traits = Trait.NEEDS_MAJORITY | Trait.TAKES_ACCESS
+    traits = OF_AUTH | Trait.TAKES_ACCESS
     hosts = ()
 
     def __str__(self) -> str:
@@ -97,7 +99,7 @@ class RemoveRole(KeepsMembership):
     role: str
     ends: tuple[str, ...]
 
-    traits = Trait.NEEDS_MAJORITY | Trait.TAKES_ACCESS
+    traits = OF_AUTH | Trait.TAKES_ACCESS
     hosts = ()
 
     def __str__(self) -> str:
@@ -112,7 +114,7 @@ class EnableAuthentication(KeepsMembership):
 
     programs: tuple[str, ...]  # titles of consumers
 
-    traits = Trait.NEEDS_MAJORITY | Trait.INTERRUPTS_CLIENTS | Trait.TAKES_ACCESS
+    traits = OF_AUTH | Trait.INTERRUPTS_CLIENTS | Trait.TAKES_ACCESS
     hosts = ()
 
     def __str__(self) -> str:
@@ -122,7 +124,7 @@ class EnableAuthentication(KeepsMembership):
 
 @dataclass(frozen=True, slots=True)
 class DisableAuthentication(KeepsMembership):
-    traits = Trait.NEEDS_MAJORITY
+    traits = OF_AUTH
     hosts = ()
 
     def __str__(self) -> str:

@@ -20,11 +20,11 @@ from etcdpilot.model.state.generations import AppliedFile, SettingChange
 from etcdpilot.model.steps.consumer_steps import UpdateConsumer
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import InstallBinaries, Step, WriteFiles, changes_running_member
-from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
-from etcdpilot.model.steps.user_steps import SetRootPassword, StartWithoutLogin, UserStep
+from etcdpilot.model.steps.timer_steps import StopTimers
 from etcdpilot.planning.checks.applied_files import edit_lines, essential
 from etcdpilot.planning.checks.data import crashing_members
 from etcdpilot.planning.checks.files import lasting_lines, setting_lines
+from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.checks.last_runs import releases
 from etcdpilot.planning.converge.services import differing_options
 from etcdpilot.planning.converge.users import user_warnings
@@ -86,8 +86,8 @@ def applies_any(plan: Plan, edits: Sequence[SettingChange], inputs: PlanningInpu
         if key.startswith("consumers"):
             return any(isinstance(step, UpdateConsumer) for step in steps)
         if key.startswith("backup"):
-            has_timers = any(isinstance(step, StartTimers | StopTimers) for step in steps)
-            return has_timers or any(map(setting_lines, files))
+            stops_timers = any(isinstance(step, StopTimers) for step in steps)
+            return stops_timers or any(map(setting_lines, files))
         if key.startswith("auth"):  # users are judged by their steps, but this may be an option
             return configures and key == "auth.enabled"
         certifies = any(not isinstance(file.content, Text) for file in files)
@@ -133,8 +133,7 @@ def edit_refusal(edits: Iterable[SettingChange], by_hand: Remedy) -> Refusal:
 
 
 def changes_access(step: Step) -> bool:
-    """A new password of root is the cure of a lost one, and has its own question."""
-    return isinstance(step, UserStep) and not isinstance(step, SetRootPassword | StartWithoutLogin)
+    return Trait.FOLLOWS_AUTH in step.traits
 
 
 def without_user_changes(plan: Plan, inputs: PlanningInput, by_hand: Remedy) -> Plan:
@@ -143,10 +142,10 @@ def without_user_changes(plan: Plan, inputs: PlanningInput, by_hand: Remedy) -> 
     changes = list(filter(changes_access, steps))
     if not changes:
         return plan
-    kept = tuple(each for each in plan.steps if not changes_access(each.step))
+    kept = [each for each in steps if not changes_access(each)]
     later = steps[steps.index(changes[0]) :]
     is_needed = any(isinstance(x, UpdateConsumer) or Trait.PAUSES_MEMBER in x.traits for x in later)
-    if is_needed or all(Trait.SWITCHES_FAILOVER in each.step.traits for each in kept):
+    if is_needed or all(Trait.SWITCHES_FAILOVER in each.traits for each in kept):
         refusal = Refusal(
             f"Users or roles differ from the cluster file. {ACCESS}",
             "\n".join(f"The cluster file asks to {each}." for each in changes),
@@ -157,4 +156,11 @@ def without_user_changes(plan: Plan, inputs: PlanningInput, by_hand: Remedy) -> 
         return replace(plan, refusals=(refusal,))
     obsolete = list(user_warnings(inputs, steps))
     warnings = (each for each in plan.warnings if each not in obsolete)
-    return replace(plan, steps=kept, warnings=(*warnings, f"{ACCESS} They stay as they are."))
+    as_planned = replace(inputs, observed=replace(inputs.observed, membership=plan.start))
+    return replace(
+        plan_of(as_planned, kept),
+        warnings=(*warnings, f"{ACCESS} They stay as they are."),
+        changes=plan.changes,
+        new_client_urls=plan.new_client_urls,
+        continues=plan.continues,
+    )

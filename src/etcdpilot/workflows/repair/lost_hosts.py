@@ -39,7 +39,7 @@ async def probed_external(question: Question, evidence: ClusterEvidence) -> Ques
     members = (each for each in evidence.members if each.name == question.cause.where)
     urls = {each.name: each.entry.peer_urls if each.entry else () for each in members}
     shells = {each.machine.name: each.machine.run for each in evidence.installed}
-    return unless_alive(question, await look_from({} if evidence.pods else shells, urls), ALL_HOSTS)
+    return unless_alive(question, await look_from(shells, urls), ALL_HOSTS)
 
 
 async def require_left_out_lost(

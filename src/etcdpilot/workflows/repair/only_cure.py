@@ -13,7 +13,7 @@ from etcdpilot.planning.checks.applied_files import differences
 from etcdpilot.planning.converge import side_effects
 from etcdpilot.state.records import GENERATION
 from etcdpilot.workflows.change.outdated_copies import is_tracked
-from etcdpilot.workflows.change.planning_input import look, with_users_observed
+from etcdpilot.workflows.change.planning_input import look, look_at_whole_cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.cluster_file import read_file
 
@@ -48,5 +48,5 @@ class OnlyCure:
             if side_effects.applies_any(plan, needless, inputs):
                 return replace(plan, refusals=(side_effects.edit_refusal(edits, self.by_hand),))
         if changes_access:
-            inputs = await with_users_observed(context, inputs)
+            inputs = await look_at_whole_cluster(context)
         return side_effects.without_user_changes(plan, inputs, self.by_hand)
