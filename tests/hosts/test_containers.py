@@ -356,3 +356,32 @@ def test_a_rebuild_fails_if_the_member_then_serves_other_data(site):
     done = site.run(f"PATH={APP}:$PATH etcdpilot repair --yes", check=False)
 
     assert done.returncode == 6 and "must show the cluster ID" in done.stderr
+
+
+# Like Bitnami's with several members: it sets the data directory, and empties it after a failure.
+RUN_SCRIPT = """#!/bin/sh
+export ETCD_DATA_DIR=/bitnami/etcd/data
+[ ! -e $ETCD_DATA_DIR/member/wal/f*.wal ] || /bin/rm -r $ETCD_DATA_DIR/member
+exec etcd
+"""
+
+
+@only_long
+@pytest.mark.parametrize("moment", ["truncate 64000000", "chown member.aside", "ln -fT"])
+def test_a_killed_rebuild_outlasts_a_start_script_that_empties_the_data(site, moment):
+    script = "/opt/bitnami/scripts/etcd/run.sh"
+    site.run(
+        f"printf %s {shlex.quote(RUN_SCRIPT)} >run.sh; chmod +x run.sh; install -d -o 1001 etcd"
+    )
+    mounts = f"-v /bin/sh:/bin/sh -v /bin/rm:/bin/rm -v {APP}/run.sh:{script} -v {APP}/etcd:/bitnami/etcd"
+    variables = "-e ETCD_DATA_DIR=/ignored -e ETCD_ADVERTISE_CLIENT_URLS=http://127.0.0.1:2379"
+    site.run(f"docker run -d --name etcd --net host -u 1001 {mounts} {variables} {IMAGE} {script}")
+    site.fill("etcd")
+    site.run("docker stop etcd; truncate -s 8192 etcd/data/member/snap/db; docker start etcd")
+    kill_repair(site, *moment.split())
+    site.run("docker start etcd")
+    until(lambda: not site.run("ls etcd/data/member/wal/f*.wal", check=False).stdout)
+
+    site.pilot("repair --yes --rebuild")
+
+    site.wait_for_keys("etcd")

@@ -111,6 +111,5 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
         found = membership.with_stops(found, evidence)
     down = {finding.where for finding in found if finding.rule in ("CLU-004", "DATA-001")}
     shown = (finding for finding in found if finding.rule != NOT_SHOWN or finding.where not in down)
-    found = merged(with_workable_advice(shown, evidence), evidence)
-    found = with_unkept_data(found, evidence)
+    found = with_unkept_data(merged(with_workable_advice(shown, evidence), evidence), evidence)
     return tuple(sorted(found, key=lambda finding: finding.severity.rank))

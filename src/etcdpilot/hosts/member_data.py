@@ -39,7 +39,7 @@ enter() { [ ! -L "$new" ] && cd -- "$new" && [ -O . ] || { echo "$new is not our
 """
 LOOK = r"""
 for each in stamp written; do printf '%s\0' "$each" "$(cat -- "$new/$each" 2>/dev/null)"; done
-[ ! -e "$blocker" ] || printf 'blocked\0\0'
+[ ! -e "$blocker" ] && [ ! -e "$new/blocked" ] || printf 'blocked\0\0'
 [ ! -e "$new/moved" ] || printf 'moved\0\0'
 for each in "$snap"/* "$wal"/*.wal; do
     [ ! -f "$each" ] || stat -L --printf 'file\0%s %.9Y %n\0' -- "$each"
@@ -69,9 +69,11 @@ for each in "$data/member" "$snap" "$wal"; do
     [ -d "$each" ] || { mkdir -- "$each" && chown -h -- "${user:-$(stat -L -c %u:%g -- "$data")}" "$each"; }
 done
 mkdir -p -- "$blocker" && sync -f -- "$wal"
+[ -z "$volume" ] || { touch blocked && sync -f .; } # the script may delete the blocker with the data
 """
 SWAP = r"""
 enter
+put() { [ -n "$volume" ] && ln -fT -- "$@" || mv -fT -- "$@"; } # a link outlasts the script's deletion
 old=${volume:-$data}/member.$(cat stamp)
 if [ ! -e moved ]; then
     if [ ! -e "$old" ]; then
@@ -91,11 +93,11 @@ if [ ! -e moved ]; then
     chown -h --reference "$snap" -- "$old/snap" "$old/wal" "$old"
     sync -f -- . "$wal" && touch moved && sync -f .
 fi
-for each in db *.snap; do [ ! -e "$each" ] || mv -fT -- "$each" "$snap/$each"; done
-for each in *.wal; do [ ! -e "$each" ] || mv -fT -- "$each" "$wal/$each"; done
+for each in db *.snap; do [ ! -e "$each" ] || put "$each" "$snap/$each"; done
+for each in *.wal; do [ ! -e "$each" ] || put "$each" "$wal/$each"; done
 [ ! -e id ] || tell_chart "$(cat id)"
 touch -- "$data/member" && sync -f -- . "$wal"
-rmdir -- "$blocker" && sync -f -- "$wal"
+rmdir -- "$blocker" && rm -f blocked && sync -f -- . "$wal"
 """
 # $1 the place for the old data.
 SET_ASIDE = r"""

@@ -40,7 +40,7 @@ for name; do timeout 1 getent ahosts "$name" >/dev/null; [ $? = 2 ] && say unres
 exit 0
 """
 # $1 a service; then the command of Compose. Variables from the shell leave no label.
-CONFIG = 'name=$1 && shift && timeout 9 "$@" config --hash "$name" && timeout 9 "$@" config'
+CONFIG = OWN_ENGINE + 'x=$1; shift; timeout 9 "$@" config --hash "$x" && timeout 9 "$@" config'
 
 
 async def with_host_view(member: InstalledMember) -> InstalledMember:
@@ -78,8 +78,7 @@ async def with_container(member: InstalledMember) -> InstalledMember:
     engine, machine = member.engine, member.machine
     if engine and engine.signs:
         with suppress(HostFailed):
-            script = OWN_ENGINE + CONFIG
-            shown = await machine.run("asking Compose", script, engine.service, *engine.compose)
+            shown = await machine.run("asking Compose", CONFIG, engine.service, *engine.compose)
             is_same = engine.signs <= set(shown.decode(errors="replace").split())
             return replace(member, manager=replace(engine, is_reproduced=is_same))
     for each in find_containers(machine) if member.program.endswith(("docker", "podman")) else ():
