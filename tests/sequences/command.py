@@ -18,9 +18,11 @@ from typing import Any
 from lab import forking
 from lab.etcd_binaries import etcd_folder
 from lab.laboratory import Lab
+from tests.sequences.copies import CopiesRunner, has_releases, is_about_copies
 from tests.sequences.drawing import draw
+from tests.sequences.drawing_copies import draw_copies
 from tests.sequences.places import ROOT, HostsPlace, LocalPlace, Place
-from tests.sequences.running import Run, run
+from tests.sequences.running import Run, Runner, run
 from tests.sequences.sequence import MOST_MEMBERS, Sequence, shorter
 
 TIMES = 2  # a shorter sequence counts as good if it succeeds this often
@@ -30,16 +32,26 @@ Attempt = Callable[[Sequence], Run]
 def is_possible(sequence: Sequence) -> bool:
     """Whether this machine has every release of etcd that the sequence needs."""
     upgrades = (command.words[1] for command in sequence.commands if command.words[0] == "upgrade")
-    return all(
+    return has_releases(sequence) and all(
         (etcd_folder() / release / "etcd").exists() for release in (sequence.release, *upgrades)
     )
+
+
+def run_at(place: Place, sequence: Sequence) -> Run:
+    return run(place, sequence, CopiesRunner if is_about_copies(sequence) else Runner)
+
+
+def drawn(seed: int, arguments: argparse.Namespace) -> Sequence:
+    if arguments.copies:
+        return draw_copies(seed, hosts=arguments.hosts)
+    return draw(seed, arguments.length, hosts=arguments.hosts)
 
 
 def run_locally(sequence: Sequence) -> Run:
     with tempfile.TemporaryDirectory(
         prefix="etcdpilot-sequence-", ignore_cleanup_errors=True
     ) as folder:
-        return run(LocalPlace(Path(folder)), sequence)
+        return run_at(LocalPlace(Path(folder)), sequence)
 
 
 @contextmanager
@@ -53,7 +65,7 @@ def attempts(*, hosts: bool) -> Iterator[Attempt]:
 
     with Lab.up(MOST_MEMBERS, purpose="sequences") as lab:
         place: Place = HostsPlace(SavedClusters(lab))
-        yield lambda sequence: run(place, sequence)
+        yield lambda sequence: run_at(place, sequence)
 
 
 def minimize(sequence: Sequence, attempt: Attempt, most: int) -> Sequence:
@@ -123,7 +135,7 @@ def command(arguments: argparse.Namespace) -> int:
         print(table(arguments.table), end="")
         return 0
     if arguments.show:
-        print(draw(arguments.seed, arguments.length, hosts=arguments.hosts), end="")
+        print(drawn(arguments.seed, arguments), end="")
         return 0
     # An exception instead of a sudden end, so that the cluster of this run is removed.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
@@ -135,10 +147,8 @@ def command(arguments: argparse.Namespace) -> int:
     into.parent.mkdir(parents=True, exist_ok=True)
     logs = into.parent / "sequences"
     seeds = range(arguments.seed, arguments.seed + arguments.runs)
-    chosen = [
-        (f"{place}-{seed}", seed, draw(seed, arguments.length, hosts=arguments.hosts))
-        for seed in seeds
-    ]
+    prefix = f"{place}-copies" if arguments.copies else place
+    chosen = [(f"{prefix}-{seed}", seed, drawn(seed, arguments)) for seed in seeds]
     if arguments.replay:
         chosen = [
             (Path(file).stem, 0, Sequence.parse(Path(file).read_text()))
@@ -209,6 +219,11 @@ def asked() -> argparse.Namespace:
         "--hosts",
         action="store_true",
         help="run members on test hosts with systemd instead of as local processes; needs root",
+    )
+    parser.add_argument(
+        "--copies",
+        action="store_true",
+        help="short sequences in which copies of the data disagree, or edits are unapplied",
     )
     parser.add_argument(
         "--release", default="", help="run only sequences that begin with this release of etcd"

@@ -54,20 +54,11 @@ class Run:
     itself: bool = False  # this machine or the test failed, not etcdpilot
 
 
-def run(place: Place, sequence: Sequence) -> Run:
+def run(place: Place, sequence: Sequence, kind: type[Runner]) -> Run:
     found, began = Run(), time.monotonic()
-    runner = Runner(place, ExpectedState.at_first(sequence), found)
+    runner = kind(place, ExpectedState.at_first(sequence), found)
     try:
-        place.start(sequence)
-        runner.begin_writing()
-        for command in sequence.commands:
-            if command.words == ("destroy",):
-                runner.end()
-                runner.destroy(command.faults)
-                break
-            runner.carry_out(command)
-        else:
-            runner.end()
+        runner.live(sequence)
     except Violation as violation:
         found.problem = str(violation)
         found.said.append(place.log_tails())
@@ -114,6 +105,17 @@ class Runner:
         self.removed: set[str] = set()  # members whose removal the user has confirmed
         self.undo: list[tuple[float, Undo]] = []  # when a fault ends, and how
         self.also: list[tuple[Words, RunningCommand]] = []
+
+    def live(self, sequence: Sequence) -> None:
+        self.place.start(sequence)
+        self.begin_writing()
+        for command in sequence.commands:
+            if command.words == ("destroy",):
+                self.end()
+                self.destroy(command.faults)
+                return
+            self.carry_out(command)
+        self.end()
 
     # One command
 
