@@ -131,15 +131,18 @@ faults-simulation: $(STAMP)
 	@$(BIN)/python lab/simulate --seed $(SEED) --runs 20000
 	@$(BIN)/python lab/simulate --seed $(SEED) --runs 2000 --operator
 	@$(BIN)/python lab/simulate --seed $(SEED) --runs 2000 --half-done
+	@$(BIN)/python lab/simulate --seed $(SEED) --runs 3000 --copies
 
 faults-parsers: $(STAMP)
 	@$(BIN)/python -m tests.fuzzing --seed $(SEED) --runs 50000
 
 faults-sequences: $(STAMP) lab
 	@$(BIN)/python lab/sequences --seed $(SEED) --runs 100
+	@$(BIN)/python lab/sequences --seed $(SEED) --runs 100 --copies
 
 faults-sequences-hosts: $(STAMP) lab
 	@$(BIN)/python lab/sequences --seed $(SEED) --runs 20 --hosts
+	@$(BIN)/python lab/sequences --seed $(SEED) --runs 20 --hosts --copies
 
 bench: $(VENV)/.bench   ## measure speeds; fails if one is over its budget. ROUNDS=1 is quicker and less exact
 	@missed=""; \

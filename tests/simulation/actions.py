@@ -4,8 +4,9 @@ import shlex
 
 from etcdpilot.libs.envelope.keys import public_key_of
 from etcdpilot.state.directory import StateFolder
-from tests.simulation import disasters, in_pods, sharing
+from tests.simulation import copy_faults, disasters, in_pods, sharing
 from tests.simulation.drawing import DAYS, FAULTS
+from tests.simulation.endings import lost_hosts
 from tests.simulation.site import AUTH, NAMES
 from tests.simulation.variants import RELEASES
 
@@ -22,6 +23,12 @@ def prepare(user, action):
     """Carry out a fault or an edit. Returns the command to type, or None."""
     if action.name in (*FAULTS, *in_pods.FAULTS):
         fault(user, action.name, action.pick)
+        return None
+    if action.name in copy_faults.FAULTS:
+        copy_faults.happen(user, action.name, action.pick)
+        return None
+    if action.name in copy_faults.DRAFTS:
+        copy_faults.draft(user, action.name.split()[1], action.pick)
         return None
     if action.name == "disaster":
         return disasters.strike(user, action.pick)
@@ -84,8 +91,7 @@ def arguments_of(user, command, pick):
             is_recorded = option and any(site.home.glob("backups/*.stream"))
             return ("--at latest", "--at 20s")[option == 3] if is_recorded else "latest"
         case "recover quorum" | "recover data":
-            lost = (each for each in members if not user.world.machines[each["host"]].is_on)
-            return " ".join(f"--lost {each['name']}" for each in lost)
+            return " ".join(f"--lost {each['name']}" for each in lost_hosts(user))
         case "pki rotate-ca":
             if site.variant.tls == "signer" and not sharing.rotation(StateFolder(site.state)):
                 user.say("writes another outside signer into the cluster file")
@@ -302,6 +308,8 @@ def end_faults(user, *, hosts_return):
     of an external cluster."""
     world, variant = user.world, user.site.variant
     sharing.end_faults(user)
+    for machine in world.machines.values():
+        machine.is_hidden = False
     if hosts_return:
         bring_back(user, [each for each in world.machines.values() if not each.is_on])
     if variant.tls == "given" and world.seconds > 300 * DAY:

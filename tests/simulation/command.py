@@ -10,6 +10,7 @@ from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 
 from tests.simulation import drawing
+from tests.simulation.copies import draw_copies
 from tests.simulation.operated import sequences as operated
 from tests.simulation.operated.installation import operated_site
 from tests.simulation.protecting import protected
@@ -34,6 +35,9 @@ def asked():
     parser.add_argument("--protected", action="store_true", help="with encryption and the recorder")
     parser.add_argument("--operator", action="store_true", help="the operator manages the clusters")
     parser.add_argument("--half-done", action="store_true", help="a fault after one killed change")
+    parser.add_argument(
+        "--copies", action="store_true", help="copies of the data disagree, or edits are unapplied"
+    )
     return parser.parse_args()
 
 
@@ -49,7 +53,8 @@ def tools_for(draw):
 
 
 def run_share(draw, seeds):
-    """Returns counts, the seeds of each kind of failure, and the processor time."""
+    """Returns counts, the seeds of each kind of failure, and the processor time. A kind is a
+    pair: whether it is harm, and its text."""
     counts, failures, began = Counter(), defaultdict(list), time.process_time()
     opened, live, _ = tools_for(draw)
     with opened() as site:
@@ -62,7 +67,7 @@ def run_share(draw, seeds):
             counts.update({("command", *key): number for key, number in run.counts.items()})
             counts["ending", run.ending] += 1
             if run.ending == FAILED:
-                failures[run.kind].append(seed)
+                failures[run.is_harm, run.kind].append(seed)
                 print(f"seed {seed}: {run.problem}", flush=True)
     return counts, failures, time.process_time() - began
 
@@ -91,10 +96,17 @@ def print_counts(counts):
             print(f"{sum(numbers.values()):>8}  {name:<28}{details}".rstrip())
 
 
+def print_failures(title, failures):
+    print(f"\n{title}: {sum(map(len, failures.values()))}")
+    for kind, seeds in failures.items():
+        print(f"{len(seeds):>8}  {kind}\n          seeds {sorted(seeds)[:6]}")
+
+
 def command(options):
     """Returns the exit code."""
     draw = partial(drawing.draw, only_pods=options.pods, second=options.second_machine)
     draw = partial(drawing.draw_half_done, only_pods=options.pods) if options.half_done else draw
+    draw = draw_copies if options.copies else draw
     draw = partial(draw_protected, draw) if options.protected else draw
     draw = operated.draw if options.operator else draw
     if options.runs == 1:
@@ -110,16 +122,16 @@ def command(options):
             seconds += own_seconds
             for kind, failed in own_failures.items():
                 failures[kind] += failed
-        kinds = sorted(failures, key=lambda kind: -len(failures[kind]))
+        kinds = sorted(failures, key=lambda kind: (not kind[0], -len(failures[kind])))
         for text, _ in pool.map(
             partial(shrunk_story, draw), [min(failures[kind]) for kind in kinds[: options.shrink]]
         ):
             print(text, end="\n\n", flush=True)
     print_counts(counts)
-    for kind in kinds:
-        print(
-            f"\n{len(failures[kind]):>8}  {kind}\n          seeds {sorted(failures[kind])[:6]}",
-            end="",
-        )
+    for is_harm, title in (
+        (True, "losses and other harm"),
+        (False, "dead ends and other failures"),
+    ):
+        print_failures(title, {kind[1]: failures[kind] for kind in kinds if kind[0] == is_harm})
     print(f"\n{options.runs} sequences, {seconds / options.runs:.2f} s of processor time for each")
     return int(bool(failures))

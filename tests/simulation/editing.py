@@ -3,7 +3,7 @@
 import json
 
 from etcdpilot.state.directory import StateFolder
-from tests.simulation import in_pods
+from tests.simulation import in_pods, unapplied
 from tests.simulation.documents import code_of, facts_of
 
 
@@ -74,6 +74,8 @@ def edit_for(user, problem):
         edit(user, document, argument)
         if document != user.site.read():
             user.say(f"edits the cluster file: {edit.__name__} {argument}")
+            before = unapplied.wishes_of(user.site)
             user.site.write(document)
+            user.intended |= dict(unapplied.wishes_of(user.site).items() - before.items())
             return True
     return False

@@ -38,7 +38,7 @@ def needs_expired_member(user, end):
 
 
 def lost_hosts(user):
-    return [each for each in user.members if not user.world.machines[each["host"]].is_on]
+    return [each for each in user.members if not user.world.machines[each["host"]].is_reachable]
 
 
 def is_everything_lost(user):

@@ -44,6 +44,8 @@ def is_task_for_person(user, result):
     first = advised[0] if advised else [""]
     if (user.site.home / "team-away").exists():  # Mount the store.
         return True
+    if any(each.is_hidden for each in user.world.machines.values()):  # Repair the network.
+        return True
     if is_everything_lost(user):  # Start a machine.
         return True
     if asks_for_key(user, result.error):  # Where is the recovery key?

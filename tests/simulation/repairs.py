@@ -1,17 +1,20 @@
 """Runs `repair --yes`, and judges how it ends."""
 
+from itertools import pairwise
+
 from etcdpilot.state.directory import StateFolder
 from tests.simulation import sharing
 from tests.simulation.health import faults
 from tests.simulation.questions import is_question, is_task_for_person
 from tests.simulation.terminal import KILLED
-from tests.simulation.user import Failure
+from tests.simulation.user import Failure, Harm
 
 MOST_ANSWERS = 6
 
 
-def repair(user, *, killed_at=0, answers=False):
-    """Repeat it after a kill. With `answers`, the user then agrees to what it asks."""
+def repair(user, *, killed_at=0, answers=False, pick=0):
+    """Repeat it after a kill. With `answers`, the user then agrees to what it asks. `pick`
+    chooses among histories."""
     promises = user.world.promises
     was_restoring = sharing.begun(StateFolder(user.site.state))
     cluster_id = promises.cluster_id
@@ -20,18 +23,28 @@ def repair(user, *, killed_at=0, answers=False):
     if result.code == KILLED:
         result = user.type("repair --yes")
     if promises.cluster_id != cluster_id and not (was_restoring or was_destroyed):
-        raise Failure("`repair --yes` has replaced the cluster without a question.")
+        raise Harm("`repair --yes` has replaced the cluster without a question.")
     judge(user, result)
     for _ in range(MOST_ANSWERS if answers else 0):
         ways = (
             tuple(each["argv"][1:]) for each in result.error.get("commands", ()) if each["argv"]
         )
-        answer = next((words for words in ways if words[0] == "repair"), None)
-        if answer is None or "--host" in answer or result.code == 0:
+        offered = [words for words in ways if words[0] == "repair"]
+        if not offered or "--host" in offered[0] or result.code == 0:
             break
-        result = user.type_literally(answer)
+        histories = [words for words in offered if "--member" in words]
+        answer = histories[pick % len(histories)] if offered[0] in histories else offered[0]
+        result = user.type_literally(with_member(user, answer, pick))
         judge(user, result)
     return result
+
+
+def with_member(user, words, pick=0):
+    """Fill in `--member NAME`, if the advice leaves the choice of a history open."""
+    name = user.members[pick % len(user.members)]["name"]
+    return tuple(
+        name if pair == ("--member", "NAME") else pair[1] for pair in pairwise(("", *words))
+    )
 
 
 def judge(user, result):

@@ -14,8 +14,8 @@ from tests.simulation.editing import edit_as_advised, edit_for
 from tests.simulation.endings import EXCLUSIONS, QUESTIONS, lost_hosts
 from tests.simulation.health import why_unhealthy
 from tests.simulation.questions import is_question
-from tests.simulation.repairs import judge, repair
-from tests.simulation.user import Failure, User
+from tests.simulation.repairs import judge, repair, with_member
+from tests.simulation.user import Failure, Harm, User
 from tests.simulation.variants import RELEASES
 
 MOST_COMMANDS = 25  # of the advice, at the end
@@ -41,6 +41,7 @@ class Run:
     problem: str
     transcript: str
     counts: Counter
+    is_harm: bool = False  # otherwise, a failure is a dead end or a wrong output
 
     @property
     def kind(self):
@@ -50,7 +51,7 @@ class Run:
 
 def live(site, sequence):
     site.begin(sequence.variant, 1)
-    user, ending, problem = User(site), HEALTHY, ""
+    user, ending, problem, is_harm = User(site), HEALTHY, "", False
     try:
         if any(each.outdated for each in sequence.actions):
             user.second = second_machine.clone_of(user)
@@ -58,14 +59,14 @@ def live(site, sequence):
             act(user, action)
         settle(user, hosts_return=sequence.hosts_return)
     except Failure as failure:
-        problem = str(failure)
+        problem, is_harm = str(failure), isinstance(failure, Harm)
         allowed = (*QUESTIONS, *EXCLUSIONS) if isinstance(failure, DeadEnd) else ()
         ending = next((each.code for each in allowed if each.applies(user, failure)), FAILED)
     except Exception as error:
         user.transcript.append(traceback.format_exc())
         ending, problem = FAILED, f"The simulation raises {type(error).__name__}."
     transcript = "\n".join(user.transcript).replace(str(site.root), "")
-    return Run(ending, problem, transcript, user.counts)
+    return Run(ending, problem, transcript, user.counts, is_harm)
 
 
 def act(user, action):
@@ -79,7 +80,7 @@ def act(user, action):
             second_machine.act_there(user, action.outdated, there, catches_up=bool(action.then))
         return
     if action.name == "repair":
-        repair(user, killed_at=action.killed_at, answers=bool(action.then))
+        repair(user, killed_at=action.killed_at, answers=bool(action.then), pick=action.pick)
         return
     if action.name == "fatal change":
         fatal_changes.try_and_correct(user, action)
@@ -148,7 +149,9 @@ def filled_in(user, words):
     """The user only fills in a spare host, the newest backup, signed certificates, or binaries."""
     match words:
         case ("repair", *rest) if "--yes" not in rest:
-            return (*words, "--yes")
+            return with_member(user, (*words, "--yes"))
+        case ("repair", *rest) if "NAME" in rest:
+            return with_member(user, words)
         case ("restore", "FILE", *rest):
             return ("restore", "latest", *rest)
         case ("state", "take-over", *_) if needs_recovery_key(user):

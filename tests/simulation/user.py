@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.places import PLAIN_COPIES
-from tests.simulation import advice, company, folder, in_pods, sharing
-from tests.simulation.commands import LOOKING, STOPPING
+from tests.simulation import advice, company, consent, folder, in_pods, sharing, unapplied
+from tests.simulation.commands import LOOKING, MAINTAINING, STOPPING
 from tests.simulation.terminal import KILLED, Result
 from tests.simulation.variants import HOSTS
 from tests.simulation.world.api import EtcdApi
@@ -26,6 +26,10 @@ class Failure(Exception):
     """Its text says what is wrong, without names and numbers where possible."""
 
 
+class Harm(Failure):
+    """Writes or access were lost, a second cluster was made, or an edit applied unasked."""
+
+
 class User:
     def __init__(self, site):
         self.site, self.world = site, site.world
@@ -38,6 +42,8 @@ class User:
         self.unfinished = []  # a command that has asked the user to start etcd, and to repeat it
         self.chosen_hosts = {}  # by suggestion: a repeated one gets the same host
         self.meanwhile = []  # what happens after each of the next steps, if anything
+        self.images = {}  # of the disks, by machine
+        self.intended = unapplied.wishes_of(site)  # when a command last began to apply the file
 
     def say(self, text):
         self.transcript.append(f"# {text}")
@@ -84,7 +90,7 @@ class User:
         before = self.snapshot(name) if name in LOOKING else None
         self.transcript.append(f"$ etcdpilot {shlex.join(words)}")
         try:
-            result = self.site.run(words, killed_at, self.between_steps)
+            result = self.run_for_judges(name, words, killed_at)
         except (Endless, NotSimulated) as error:
             raise Failure(f"`{name}`: {type(error).__name__}: {error}") from error
         ending = "killed" if result.code == KILLED else f"exit {result.code}"
@@ -97,9 +103,34 @@ class User:
             raise Failure(f"`{name}` only looks, and has changed {min(changed)[0]}")
         return result
 
+    def run_for_judges(self, name, words, killed_at):
+        """Consent ends with its run, unless that leaves its change unfinished."""
+        if name in LOOKING:
+            return self.site.run(words, killed_at, self.between_steps)
+        world, ledger = self.world, self.world.ledger
+        changes, earlier, backups = world.changes, ledger.consent, consent.backups_of(self)
+        before = unapplied.before_repair(self) if name == "repair" else None
+        ledger.begin(consent.consent_of(world, name, words, backups), backups)
+        result = self.site.run(words, killed_at, self.between_steps)
+        ledger.end(result.text, is_killed=result.code == KILLED)
+        if before:
+            for problem in unapplied.harm_of_repair(self, before):
+                world.promises.harm(problem)
+        if world.changes == changes and result.code != KILLED:
+            ledger.consent = earlier
+            return result
+        if result.code == 0 and not (earlier and sharing.begun(StateFolder(self.site.state))):
+            ledger.spend_consent()
+        elif earlier >= 0 and not consent.names_backup(name, words):
+            ledger.consent &= ledger.owed  # only a restore covers later writes
+        if name not in ("repair", *MAINTAINING):
+            self.intended = unapplied.wishes_of(self.site)
+        return result
+
     def between_steps(self):
         if self.meanwhile and (happen := self.meanwhile.pop(0)):
-            happen()
+            with self.world.ledger.disaster():
+                happen()
 
     def announce(self, name, words):
         """Tell the promises what the user agrees to with this command."""
@@ -108,14 +139,20 @@ class User:
         promises.may_stop |= "--allow-interruption" in words
         promises.is_destroyed |= name == "destroy"
         if name == "repair":
-            is_answered = bool({"--lost", "--rebuild", "--accept-data-loss"} & set(words))
+            answers = {"--lost", "--rebuild", "--accept-data-loss", "--member"}
+            is_answered = bool(answers & set(words))
             promises.may_stop |= is_answered or "--new-ca" in words
             promises.may_stop |= bool(sharing.begun(StateFolder(self.site.state)))
             name = "recover data" if is_answered else name
         if name not in ("recover quorum", "recover data", "restore"):
             return
+        chosen = consent.values_of("--member", words)
+        promises.may_return |= bool(chosen)
         if "--accept-data-loss" in words or (name == "restore" and "latest" in words):
             promises.begin_recovery({})
+        elif chosen:
+            history = consent.history_of(self.world, chosen[0])
+            promises.begin_recovery({x: y for x, y in self.data_of_members() if y.store in history})
         elif not sharing.begun(StateFolder(self.site.state)):
             promises.begin_recovery({} if name == "restore" else dict(self.data_of_members()))
 
@@ -128,7 +165,7 @@ class User:
     def data_of_members(self):
         for member in self.members:
             machine = self.world.machines[member["host"]]
-            for path, data in machine.data.items():
+            for path, data in machine.data.items() if not machine.is_hidden else ():
                 if data and "." not in path and data.cluster_id == self.world.promises.cluster_id:
                     yield machine, data
 
@@ -162,8 +199,12 @@ class User:
             raise Failure(f"`{name}` has `{missing[0]}` in its JSON, but does not print it")
 
     def check_promises(self):
-        if self.world.promises.broken:
-            raise Failure(self.world.promises.broken[0])
+        promises = self.world.promises
+        for problem in promises.broken:
+            if problem in promises.harms:
+                raise Harm(problem)
+        if promises.broken:
+            raise Failure(promises.broken[0])
 
     def start_by_hand(self, result):
         asked = next(iter(result.events("awaitsstart")), None)

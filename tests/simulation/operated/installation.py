@@ -25,6 +25,7 @@ from etcdpilot.rendering import pods
 from etcdpilot.state.runs import RunRecord
 from etcdpilot.state.store import ELSEWHERE
 from tests.simulation import folder, in_pods
+from tests.simulation.consent import backups_of, only_on_lost_members
 from tests.simulation.operated.api import AdmittingKubernetes, OperatorKube
 from tests.simulation.operated.judge import Judge
 from tests.simulation.site import open_site
@@ -73,7 +74,8 @@ class RoundProcess(Command):
             self.seen.append(type(document))
             self.owner.judge.see_step(document)
             if happen := self.meanwhile.get((type(document), self.seen.count(type(document)))):
-                happen()
+                with self.owner.world.ledger.disaster():
+                    happen()
 
     def moment(self):
         self.owner.judge.see_world()
@@ -154,7 +156,12 @@ class Owner(User):
         self.world.pass_time(1.0)  # in which deleted pods get their successors
         self.judge.before_round()
         process = RoundProcess(self, killed_at, meanwhile or {})
+        ledger, backups = self.world.ledger, backups_of(self)
+        ledger.begin(only_on_lost_members(self.world, backups), backups)  # it may replace them
         result = process.run()
+        ledger.end(json.dumps(self.resource.get("status")), is_killed=process.is_dead)
+        if self.world.leader and not process.is_dead:
+            ledger.spend_consent()
         phase = "killed" if process.is_dead else self.status.get("phase")
         self.transcript.append(f"[round at {self.world.seconds:.0f} s: {phase} {self.conditions}]")
         self.counts["round", phase] += 1

@@ -10,6 +10,7 @@ from typing import NamedTuple
 from etcdpilot.model.plans.events import Started
 from etcdpilot.model.steps.restore_steps import SwitchToRestoredCluster
 from tests.simulation.health import faults
+from tests.simulation.world.ledger import EVERYTHING
 from tests.simulation.world.machine import FATAL_OPTION
 
 HOUR = 3600  # the schedule of the backups
@@ -92,6 +93,8 @@ class Judge:
         self.require(plan["digest"] not in self.spent, "A failed restore has stayed armed.")
         is_recovery = plan["request"].startswith("recover")
         promises.begin_recovery(dict(owner.data_of_members()) if is_recovery else {})
+        if not is_recovery:
+            self.world.ledger.consent = EVERYTHING
 
     def during_round(self):
         self.see_world()

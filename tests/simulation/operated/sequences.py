@@ -180,7 +180,8 @@ def live(site, sequence):
     except (Exception, Endless, NotSimulated) as error:
         owner.transcript.append(traceback.format_exc())
         ending, problem = FAILED, f"The simulation raises {type(error).__name__}."
-    return Run(ending, problem, "\n".join(owner.transcript), owner.counts)
+    is_harm = problem in owner.world.promises.harms
+    return Run(ending, problem, "\n".join(owner.transcript), owner.counts, is_harm)
 
 
 def simpler(sequence):

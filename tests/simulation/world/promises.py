@@ -4,14 +4,20 @@
 class Promises:
     def __init__(self):
         self.broken = []
+        self.harms = set()  # those of them that cost writes or split the cluster
         self.clusters = []  # the IDs of all that have had a leader, the newest last
         self.writes = 0
         self.acknowledged = 0  # a bit for each write that must not be lost
         self.salvageable = 0  # the writes that the survivors had when a recovery began
         self.old_data = {}  # by machine, also of lost ones, unless they return after the last look
         self.is_destroyed = False  # the next cluster may be empty
+        self.may_return = False  # the user has chosen the history of an older cluster
         self.may_stop = False  # the running command has announced an outage
         self.has_fatal_members = False  # they end so late that no watch can see it
+
+    def harm(self, problem):
+        self.broken.append(problem)
+        self.harms.add(problem)
 
     @property
     def cluster_id(self):
@@ -43,16 +49,23 @@ class Promises:
                 writes |= data.store.writes
         return writes & self.acknowledged
 
+    def return_to(self, leader):
+        """Make an older cluster the one that must keep its quorum and its writes."""
+        self.clusters.remove(leader.data.cluster_id)
+        self.clusters.append(leader.data.cluster_id)
+        self.acknowledged, self.may_return = leader.store.writes, False
+
     def check_leader(self, leader):
         data = leader.data
         if data.cluster_id not in self.clusters:
             self.clusters.append(data.cluster_id)
+            self.may_return = False
             if data.source == "survivor" and self.to_recover & ~data.store.writes:
-                self.broken.append("A recovery has lost acknowledged writes that a survivor had.")
+                self.harm("A recovery has lost acknowledged writes that a survivor had.")
             if data.source or self.is_destroyed:
                 self.acknowledged, self.is_destroyed = data.store.writes, False
         if data.cluster_id == self.cluster_id and self.acknowledged & ~data.store.writes:
-            self.broken.append("Acknowledged writes are lost.")
+            self.harm("Acknowledged writes are lost.")
 
     def check_change(self, what, before, after, *, stops):
         """`before` and `after`: the leaders. `stops`: the change stops a member, which one of two
@@ -61,7 +74,7 @@ class Promises:
             {each.data.cluster_id for each in them} for them in (before, after)
         )
         if len(after) > 1 and (ids_after - ids_before or len(after) > len(before)):
-            self.broken.append(f"Two clusters accept writes after: {what}.")
+            self.harm(f"Two clusters accept writes after: {what}.")
         for leader in before:
             is_lost = leader.data.cluster_id == self.cluster_id and self.cluster_id not in ids_after
             is_excused = self.may_stop or self.has_fatal_members

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 
 from tests.simulation.world import raft
 from tests.simulation.world.database import database_of, sealed
+from tests.simulation.world.ledger import Ledger
 from tests.simulation.world.machine import PANIC, RESTART_SECONDS, File, Machine, StartFailed
 from tests.simulation.world.promises import Promises
 from tests.simulation.world.time import EPOCH
@@ -40,10 +41,12 @@ class World:
         self.lease_ends = {}
         self.tokens = {}  # the user, and the processes that know it
         self.databases = {}  # by their SHA-256: the store, and where it came from
+        self.snapshots = {}  # stores, by the SHA-256 that a manifest has
         self.watched = {}  # stores, by the revision at which a watch has seen them
         self.is_paused = False  # the failover of Patroni
         self.kubernetes = None
         self.promises = Promises()
+        self.ledger = Ledger(self)
         self.controller = Controller()
 
     @property
@@ -93,20 +96,28 @@ class World:
         self.leaders = raft.elect(self.processes)
         for leader in self.leaders:
             self.promises.check_leader(leader)
+        self.ledger.see_change()
+        if self.promises.may_return and self.leaders and not self.leader:
+            self.promises.return_to(self.leaders[0])
         if self.kubernetes:
             self.kubernetes.report()
         if (leader := self.leader) and not leader.store.is_full:
             self.write(leader)
+        self.ledger.look()
 
     def write(self, leader, key=CLIENT_KEY):
         """Each write has its own value, so that two histories never look the same."""
-        writes = leader.store.writes | self.promises.acknowledge()
+        write = self.promises.acknowledge()
+        self.ledger.owed |= write
+        if leader is not self.leader:  # only the ledger knows several histories
+            self.promises.acknowledged &= ~write
         value = b"%d" % self.promises.writes
-        raft.replicate(leader, leader.store.put(key, value, writes=writes))
+        raft.replicate(leader, leader.store.put(key, value, writes=leader.store.writes | write))
 
     def database(self, store, source):
         content = database_of(store)
         self.databases[hashlib.sha256(content).digest()] = store, source
+        self.snapshots[hashlib.sha256(sealed(content)).hexdigest()] = store
         return content
 
     def run_timers(self):
