@@ -25,7 +25,7 @@ from lab.etcd_binaries import etcd_folder
 from lab.probes import until
 from tests.sequences.ledger import Copies, Ledger
 from tests.sequences.machines import machines_of, writes_in
-from tests.sequences.places import AUTH, BOOT, Place
+from tests.sequences.places import AUTH, BOOT, WRITER, Place
 from tests.sequences.running import APPLY, Run, Runner, Violation
 from tests.sequences.sequence import NEXT_RELEASES, Command, ExpectedState, Sequence, Words
 
@@ -165,7 +165,10 @@ class CopiesRunner(Runner):
         words = ("--endpoints", self.place.client_url(name), "--command-timeout", "1s", *words)
         if name in self.machines.hidden:
             return self.machines.shell(name, f"etcdctl {' '.join(words)} 2>/dev/null; true")
-        return self.place.etcdctl(self.agreed, "--dial-timeout", "1s", *words)
+        password = self.place.password_file(WRITER)  # also if only a draft has enabled auth
+        has_login = password.exists() and not self.agreed.variant.tls
+        login = f"{WRITER}:{password.read_text().strip()}" if has_login else ""
+        return self.place.etcdctl(self.agreed, "--dial-timeout", "1s", *words, login=login)
 
     def read(self, name: str) -> dict[str, int]:
         """Return the header of a linearizable read; empty without a quorum."""
