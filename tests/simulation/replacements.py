@@ -38,6 +38,7 @@ from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.observing import clock
 from etcdpilot.observing.installed import adoptable_members, consumers, own_machine, stored_data
 from etcdpilot.observing.probes import handshake, listeners
+from etcdpilot.observing.starts import data_files
 from etcdpilot.pki import certificate_parser
 from etcdpilot.releases import local_binaries, timeouts
 from etcdpilot.rendering import marker, process_options
@@ -48,6 +49,7 @@ from etcdpilot.workflows.context import cluster_file, prompts
 from etcdpilot.workflows.timers import systemd_timer
 from tests.simulation import company
 from tests.simulation.documents import record_documents
+from tests.simulation.world import raft_files
 from tests.simulation.world.connection import MemoryConnection
 from tests.simulation.world.host import MemoryHost, NotSimulated, start_evidence_of
 from tests.simulation.world.kubernetes.api import MemoryKube
@@ -114,6 +116,8 @@ def of_etcdpilot(stage):
 
     return {
         stored_data.stored_data: read_stored,
+        data_files.data_at: raft_files.data_at,
+        data_files.entries_at: raft_files.entries_at,
         ssh.SshHost: type("SshHost", (MemoryHost,), {"__init__": on_network(stage, MemoryHost)}),
         connections.Connection: lambda *given: MemoryConnection(stage.network, *given),
         api_factory.open_api: lambda *_: stage.kube,

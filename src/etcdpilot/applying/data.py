@@ -6,9 +6,13 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from etcdpilot.hosts.concurrency import gather_all
+from etcdpilot.hosts.data_files import COPY_SECONDS, KEEP_COPY
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.steps.steps import FreeHosts, MoveData, MoveDataAside, RenameData
+from etcdpilot.model.errors import HostFailed, Refused
+from etcdpilot.model.next_step import Topic
+from etcdpilot.model.state.installed import machine_at
+from etcdpilot.model.steps.steps import FreeHosts, KeepCopy, MoveData, MoveDataAside, RenameData
+from etcdpilot.model.units import size
 from etcdpilot.state.records import KEPT_DATA, KeptData
 from etcdpilot.state.restores import note_kept
 
@@ -35,6 +39,29 @@ async def move_aside(step: MoveDataAside, context: StepContext) -> None:
     kept = await renamed(step.member, step.path, time_suffix(context), context)
     if kept:
         note_kept(context.state, step.member, kept)
+
+
+async def keep_copy(step: KeepCopy, context: StepContext) -> None:
+    """Raise Refused if there is no room, unless the user has accepted that."""
+    script = (f"copying {step.data}", KEEP_COPY, step.data, step.wal)
+    if machine := machine_at(step.host, () if context.wanted.has_hosts else context.installed):
+        lacking = await machine.run(*script, seconds=COPY_SECONDS)
+    else:
+        async with context.driver(step.member).at_data(changes=True) as run:
+            lacking = await run(*script)
+    if not lacking.strip():
+        return
+    what = f"There is no room for a copy of the data of {step.member} in {step.data}."
+    if step.may_skip:
+        context.tell(f"{what} It starts without one.")
+        return
+    remedy = Remedy(
+        f"Free or add {size(int(lacking) << 10)} there, and run this again. To start it without a copy:",
+        Command("repair --accept-data-loss"),
+    )
+    why = "It may have writes that the other members lack, and the leader would overwrite them."
+    refusal = Refused(what, why=why, remedy=remedy, code="REF-043")
+    raise refusal.with_facts(topic=Topic.DATA_LOSS.value)
 
 
 async def move(step: MoveData, context: StepContext) -> None:

@@ -80,6 +80,7 @@ from etcdpilot.model.steps.steps import (
     EnableServices,
     FreeHosts,
     InstallBinaries,
+    KeepCopy,
     MoveData,
     MoveDataAside,
     RenameData,
@@ -185,6 +186,8 @@ class StepExecutor(StepContext):
                 return data.free(step, self)
             case MoveDataAside():
                 return data.move_aside(step, self)
+            case KeepCopy():
+                return data.keep_copy(step, self)
             case MoveData():
                 return data.move(step, self)
             case MoveLeader():

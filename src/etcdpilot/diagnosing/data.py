@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
@@ -24,7 +24,7 @@ from etcdpilot.diagnosing.thresholds import (
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberStatus
-from etcdpilot.model.etcd.comparison import Digest, differences
+from etcdpilot.model.etcd.comparison import Difference, Digest, differences
 from etcdpilot.model.etcd.space import is_worth_defragmenting
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, known_values
@@ -40,20 +40,38 @@ def digests_in(evidence: ClusterEvidence) -> dict[str, Digest]:
     return known_values((member.name, member.hash) for member in members_of(evidence))
 
 
+def differences_in(evidence: ClusterEvidence) -> Iterator[Difference]:
+    filled = {each.name for each in evidence.copies if each.log.was_filled}
+    return differences(digests_in(evidence), filled)
+
+
 def different_data(evidence: ClusterEvidence) -> Iterator[Finding]:
-    for difference in differences(digests_in(evidence)):
+    for difference in differences_in(evidence):
         outliers = difference.outliers
         yield Finding.critical(
             "DATA-002",
             listed(outliers) if outliers else CLUSTER,
             f"The members hold different keys or values. {difference.text[0].upper()}{difference.text[1:]}.",
             "What a client reads depends on the member that it asks. etcd itself does not notice this.",
-            replacing(evidence, outliers[0])
-            if outliers
-            else "Save a backup of each member first, and compare them: "
-            + Command("backup diff BEFORE AFTER")
-            + ". Then keep the right member, and replace the others.",
+            replacing(evidence, outliers[0]) if outliers else choosing_a_side(difference, evidence),
         )
+
+
+def comparing_sides(sides: Sequence[Sequence[str]]) -> Remedy:
+    """Say how to see the keys in which groups of members differ."""
+    names = [side[0] for side in sides]
+    saves = (Command("backup save {} --member {}", f"{name}.db", name) for name in names)
+    diffs = (Command("backup diff {} {}", f"{names[0]}.db", f"{name}.db") for name in names[1:])
+    return Remedy("To see which keys differ:", *saves, *diffs)
+
+
+def choosing_a_side(difference: Difference, evidence: ClusterEvidence) -> Remedy:
+    """Advise on members of which no independent majority agrees."""
+    compare = comparing_sides(difference.sides)
+    if not evidence.can_choose_data:
+        return Remedy(compare, "Then keep the right member, and replace the others.")
+    ways = (Command("repair --member {}", side[0]) for side in difference.sides)
+    return Remedy(compare, "Then keep the data of the right member:", *ways)
 
 
 def different_revisions(evidence: ClusterEvidence) -> Iterator[Finding]:

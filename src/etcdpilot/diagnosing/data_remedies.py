@@ -18,6 +18,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.edits import Rejoin, ServiceEdit, SetAside
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import USE_REPAIR
+from etcdpilot.model.reports.copies import may_set_aside
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import DAMAGES, StartFault
 from etcdpilot.model.sentences import listed
@@ -172,10 +173,10 @@ def others_have_its_writes(member: FailedMember, evidence: ClusterEvidence) -> b
 
 def what_the_others_have(member: FailedMember, evidence: ClusterEvidence) -> str:
     """If a majority lost its data and began again, this member may have the only copy."""
-    if member.is_empty:
+    if member.has_no_write:
         return "The other members have a quorum."
     if others_have_its_writes(member, evidence):
-        return "The other members have a quorum, and the newest write of its database."
+        return "The other members have a quorum, and its writes."
     return (
         "First check that the other members have your keys. If they have begun again with empty data, "
         f"{member.asked.database} may be the only copy: then stop here, and restore from that. If they have them:"
@@ -199,8 +200,9 @@ def joining(member: FailedMember, evidence: ClusterEvidence, change: Command | N
     is_learner = change is not None or bool(member.entry and member.entry.is_learner)
     options = {"initial-cluster-state": "existing", "initial-cluster": cluster}
     may_have_left = member.entry is None and not member.is_empty
-    loses_nothing = (
-        member.is_empty or member.data.is_unused or others_have_its_writes(member, evidence)
+    own_copies = (each for each in evidence.copies if each.place == member.asked)
+    loses_nothing = member.has_no_write or any(
+        may_set_aside(x, evidence.copies) for x in own_copies
     )
     is_guess = may_have_left or not loses_nothing
     target = target_of(member.asked)

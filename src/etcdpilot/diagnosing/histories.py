@@ -7,14 +7,16 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
+from etcdpilot.diagnosing.data import differences_in
 from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.libs.identifiers import as_hex, cluster_id
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import AccessEdit, FileEdit, Rejoin, member_edits
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
-from etcdpilot.model.reports.histories import DataCopy, History, histories_of, names_in, summary_of
+from etcdpilot.model.reports.histories import History, histories_of, names_in, summary_of
 
 # These findings take the members for one cluster.
 MISLED = frozenset({"CLU-030", "CLU-031", "CLU-032", "CLU-033", "DATA-002", "DATA-003", "DATA-018"})
@@ -65,7 +67,7 @@ def unwritten_strays(histories: Sequence[History]) -> Iterator[Rejoin]:
     for copy in (each[0] for each in others if len(each) == 1):
         place = copy.place
         is_awaited = place and any(each.is_at(place.peer_urls) for each in awaited)
-        if place and is_awaited and copy.revision == 1 and "enable-v2" not in place.options:
+        if place and is_awaited and copy.has_no_write:
             yield Rejoin(target_of(place))
 
 
@@ -141,9 +143,36 @@ def split_finding(histories: Sequence[History], evidence: ClusterEvidence) -> Fi
     )
 
 
+def ways_to_choose(histories: Sequence[History], evidence: ClusterEvidence) -> Remedy:
+    if not evidence.can_choose_data:
+        return Remedy(
+            "Choose the data to keep. This shows the steps for each choice:", Command("doctor")
+        )
+    return Remedy(*map(way_to_keep, histories))
+
+
+def way_to_keep(history: History) -> Remedy:
+    command = Command("repair --member {}", history[0].name)
+    return Remedy(f"To keep the data of {names_in(history)}:", command)
+
+
+def sides_of(evidence: ClusterEvidence) -> list[History]:
+    """Return the groups of members between whose data a person must choose, or nothing."""
+    histories = histories_of(evidence.copies)
+    if len(histories) > 1:
+        return histories
+    for difference in (each for each in differences_in(evidence) if not each.outliers):
+        sides = [tuple(x for x in evidence.copies if x.name in side) for side in difference.sides]
+        if all(sides):
+            return sides
+    return []
+
+
 def keeping(kept: History, histories: Sequence[History], evidence: ClusterEvidence) -> Remedy:
     others = [copy for each in histories if each is not kept for copy in each]
     title = f"To keep the data of {names_in(kept)}:"
+    if any(each.kind is CopyKind.RETURNED for each in (*kept, *others)):
+        return way_to_keep(kept)
     refusals = evidence.desired.plan.refusals if evidence.desired else ()
     can_replace = kept[0].leader and all(each.code != "CLU-002" for each in refusals)
     if evidence.managed and not (can_replace and len(kept) > len(others)):

@@ -82,6 +82,10 @@ class FailedMember:
         return isinstance(self.seen.data, Known) and not (self.data.has_wal or self.data.damage)
 
     @property
+    def has_no_write(self) -> bool:
+        return isinstance(self.seen.data, Known) and self.data.has_no_write
+
+    @property
     def is_spoiled(self) -> bool:
         return any(each.fault.spoils_data for each in self.faults)
 

@@ -190,7 +190,7 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
 def is_unfounded(evidence: ClusterEvidence) -> bool:
     """Tell whether all founders were seen, and none has data or has logged a run."""
     members = failed_members(evidence)
-    blank = (each for each in members if each.is_empty or each.data.is_unused)
+    blank = (each for each in members if each.is_empty or each.data.never_had_leader)
     unused = (x for x in blank if not (x.log.has_served or x.seen.unmounted))
     urls = {url for each in unused for url in each.asked.peer_urls}
     return all(each.first_peers and urls.issuperset(each.first_peers) for each in members)

@@ -14,6 +14,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.drivers.log_readers import HostLog, LogReader
+from etcdpilot.hosts.failed_start_scripts import RunScript
 from etcdpilot.hosts.stand_in import StandIn
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command
@@ -54,6 +55,10 @@ class Driver(ABC):
     @abstractmethod
     async def run_script(self, doing: str, script: str, *arguments: str) -> bytes:
         """The output of a shell script that changes nothing, where its log and its data are."""
+
+    @abstractmethod
+    def at_data(self, *, changes: bool = False) -> AbstractAsyncContextManager[RunScript]:
+        """Open a shell beside its data, for scripts that may take long."""
 
     def log(self) -> LogReader:
         asked = self.start_question()

@@ -5,10 +5,13 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from etcdpilot.drivers.on_host import HostDriver
 from etcdpilot.hosts import v2_store
+from etcdpilot.hosts.data_files import COPY_SECONDS
+from etcdpilot.hosts.failed_start_scripts import RunScript
 from etcdpilot.hosts.probe_listener import listening_here
 from etcdpilot.hosts.stand_in import StandIn, running_here
 from etcdpilot.hosts.this_machine import LocalMachine
@@ -59,6 +62,10 @@ class LocalDriver(HostDriver):
 
     async def run_script(self, doing: str, script: str, *arguments: str) -> bytes:
         return await LocalMachine().run(doing, script, *arguments)
+
+    @asynccontextmanager
+    async def at_data(self, *, changes: bool = False) -> AsyncIterator[RunScript]:
+        yield partial(LocalMachine().run, seconds=COPY_SECONDS)
 
     async def configured_run(self) -> LastRun | None:
         try:

@@ -33,6 +33,7 @@ from etcdpilot.hosts import v2_store
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.data_download import KEPT
 from etcdpilot.hosts.data_restore import LOG_BYTES, MARGIN
+from etcdpilot.hosts.failed_start_scripts import RunScript
 from etcdpilot.hosts.stand_in import StandIn
 from etcdpilot.kube.interface import CLAIM, POD, KubeObject
 from etcdpilot.model.advice import Remedy
@@ -176,15 +177,32 @@ class PodData(InNamespace, Driver):
 
     # Reading.
 
-    async def copy_data(self, into: Path) -> None:
+    @asynccontextmanager
+    async def _tools_pod(self, job: str, *, changes: bool = False) -> AsyncIterator[str]:
+        """Yield the name of a pod with a shell that has mounted the member's volume."""
         claim, pod = await self.claims.current(), await self.own_pod()
         if claim is None or claim.is_going:  # Kubernetes gives such a claim to no new pod
             name = self.member.name
             raise HostFailed(name, f"The volume of {name} was deleted, so it cannot be read.")
         node = pod["spec"].get("nodeName", "") if pod else ""
-        name, data = self.helpers.new_name("copy"), self.member.paths.data
-        parts = helper_pods.reading(self.wanted, claim.name, claim.directory, node)
+        name = self.helpers.new_name(job)
+        parts = helper_pods.reading(self.wanted, claim.name, claim.directory, node, writes=changes)
         async with self.helpers.running(name, parts, image_advice=NEEDS_TOOLS):
+            yield name
+
+    @asynccontextmanager
+    async def at_data(self, *, changes: bool = False) -> AsyncIterator[RunScript]:
+        async with self._tools_pod("keep" if changes else "read", changes=changes) as name:
+
+            async def run(doing: str, script: str, *arguments: str) -> bytes:
+                words = ("sh", "-c", script, "sh", *arguments)
+                return (await self.helpers.run(name, words, doing)).stdout
+
+            yield run
+
+    async def copy_data(self, into: Path) -> None:
+        data = self.member.paths.data
+        async with self._tools_pod("copy") as name:
             try:
                 listing = self.helpers.run(name, ("sh", "-c", LIST, "sh", data), COPYING)
                 files = (await asyncio.wait_for(listing, STALLED_SECONDS)).stdout.split()

@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
 
 from etcdpilot.drivers.on_host import HostDriver
 from etcdpilot.hosts import probe_listener, v2_store
+from etcdpilot.hosts.data_files import COPY_SECONDS
+from etcdpilot.hosts.failed_start_scripts import RunScript
 from etcdpilot.hosts.stand_in import IN_PLACE_OF_UNIT, StandIn, arguments
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command
@@ -54,6 +57,11 @@ class SystemdDriver(HostDriver):
     async def run_script(self, doing: str, script: str, *arguments: str) -> bytes:
         host = await self.hosts.ssh(self.name)
         return await host.shell.run(doing, script, *arguments, changes=False)
+
+    @asynccontextmanager
+    async def at_data(self, *, changes: bool = False) -> AsyncIterator[RunScript]:
+        host = await self.hosts.ssh(self.name)
+        yield partial(host.shell.run, patience=COPY_SECONDS, changes=changes)
 
     async def configured_run(self) -> LastRun | None:
         return None

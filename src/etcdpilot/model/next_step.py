@@ -7,6 +7,7 @@ from enum import Enum
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy, mention
+from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.findings import Finding
 
 RESTORES = ("recover quorum", "recover data", "restore")
@@ -56,6 +57,7 @@ class Repair:
     remedy: Remedy
     command: Command | None = None
     loses: str = ""
+    consent: Consent = NO_CONSENT  # what this answer allows the command to give up
 
 
 @dataclass(frozen=True, slots=True)

@@ -139,7 +139,7 @@ def where_the_member_fits(
 
 
 def reading(
-    wanted: ClusterSpec, claim: str, directory: str, node: str
+    wanted: ClusterSpec, claim: str, directory: str, node: str, *, writes: bool = False
 ) -> tuple[Document, Document]:
     """`node`: of the member's pod, if it has one. Most volumes are on one node at a time."""
     pods = pods_of(wanted)
@@ -149,7 +149,7 @@ def reading(
         "imagePullPolicy": pods.pull_policy,
         "command": ["sleep", str(LIFE_SECONDS)],
         "securityContext": CONTAINER_SECURITY,
-        "volumeMounts": [data_mount(directory) | {"readOnly": True}],
+        "volumeMounts": [data_mount(directory) | {"readOnly": not writes}],
     }
     spec = {"nodeName": node, "terminationGracePeriodSeconds": 1, "volumes": [data_volume(claim)]}
     return container, spec

@@ -8,7 +8,7 @@ from pathlib import Path
 from etcdpilot.applying.hung_members import ACTIVITY
 from etcdpilot.drivers.log_readers import READ_JOURNAL
 from etcdpilot.drivers.systemd import SIZE
-from etcdpilot.hosts import v2_store
+from etcdpilot.hosts import data_files, v2_store
 from etcdpilot.hosts.connection_errors import unreachable
 from etcdpilot.hosts.failed_start_scripts import EXAMINE
 from etcdpilot.hosts.interface import HostFacts
@@ -29,6 +29,7 @@ from etcdpilot.observing.installed.adoptable_members import ASK_RELEASE, FIRST_B
 from etcdpilot.observing.probes.from_hosts import KNOCK
 from tests.simulation.world import raft
 from tests.simulation.world.machine import PANIC, UNITS, Data, File, Service, StartFailed, Unit
+from tests.simulation.world.raft_files import keep_copy, listing
 from tests.simulation.world.salvage import DAMAGED
 from tests.simulation.world.stand_in import stand_in
 
@@ -87,6 +88,12 @@ class MemoryHost:
                 x and x.is_damaged for at, x in self.machine.data.items() if "." not in at
             )
             return f"log\0{PANIC}\0written\0\0".encode() if is_damaged else b""
+        if script == data_files.LIST:
+            return listing(self.machine.data.get(arguments[0]))
+        if script == data_files.KEEP_COPY:
+            async with self.changing("copying data") as machine:
+                keep_copy(machine.data, arguments[0])
+            return b""
         if script == READ_JOURNAL:
             return b'\0\0{"level":"info","ts":"2026-01-01T00:00:00Z","msg":"ready"}\n-- cursor: 1\n'
         if script == KNOCK:

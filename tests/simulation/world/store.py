@@ -43,6 +43,7 @@ class Store:
     term: int = 1
     index: int = 1  # of the last entry of the log. Every entry is committed and applied at once.
     terms: tuple[tuple[int, int], ...] = ((1, 1),)  # the first index of each term, and the term
+    digests: tuple[int, ...] = (0,)  # of each entry, from the first on
     line: tuple[int, int] = (3, 0)  # the cluster version
     keys: dict[bytes, Key] = field(default_factory=dict)
     history: tuple[tuple[bytes, bytes], ...] = ()  # as in the bucket `key`
@@ -60,6 +61,7 @@ class Store:
         """After one more entry of the log. Much quicker than `replace`."""
         new = object.__new__(Store)
         new.__dict__.update(self.__dict__, index=self.index + 1, **changes)
+        new.__dict__["digests"] = (*self.digests[: self.index], hash(new.writes))
         if new.term != self.term:
             new.__dict__["terms"] = (*self.terms, (new.index, new.term))
         return new

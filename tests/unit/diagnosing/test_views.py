@@ -394,9 +394,9 @@ def test_an_empty_data_directory_of_root_is_handed_over(lines) -> None:
 
 
 @pytest.mark.parametrize(
-    ("revision", "logged", "rejoins"), [(1, 3, True), (1, 9, False), (7, 3, False)]
+    ("revision", "logged", "rejoins"), [(1, 3, True), (1, 9, True), (7, 3, False)]
 )
-def test_data_that_never_had_a_leader_is_no_loss(revision, logged, rejoins) -> None:
+def test_data_without_a_write_is_no_loss(revision, logged, rejoins) -> None:
     start = seen(2, data={"cluster_id": "ff", "revision": revision, "logged": logged})
     assert bool(certain_edits(cluster_evidence(dead(2), starts=(start,)))) == rejoins
 

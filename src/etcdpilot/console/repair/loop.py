@@ -30,6 +30,7 @@ from etcdpilot.console.repair.report import RepairReport
 from etcdpilot.console.restores import after_text
 from etcdpilot.console.text import indented, wrapped
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.consent import Consent
 from etcdpilot.model.edits import BinaryEdit, member_edits, spec_edits
 from etcdpilot.model.errors import (
     Busy,
@@ -41,6 +42,7 @@ from etcdpilot.model.errors import (
     Refused,
     SpecError,
 )
+from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.next_step import RESTORES, ManualTask, NextStep, Question, Repair, Topic
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import RECOVERIES
@@ -48,6 +50,7 @@ from etcdpilot.state.directory import state_home
 from etcdpilot.state.restores import unfinished
 from etcdpilot.workflows.backup import restore
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
+from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.commands.table import open_change
 from etcdpilot.workflows.context.cluster_file import read_file
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster, diagnose_external_cluster
@@ -58,6 +61,7 @@ from etcdpilot.workflows.repair import external
 from etcdpilot.workflows.repair.adoption import adopt, discard_if_unused, earlier_adoption
 from etcdpilot.workflows.repair.containers import rebuild_of
 from etcdpilot.workflows.repair.external import REPAIR, next_external_step, question_about_guess
+from etcdpilot.workflows.repair.histories import ABOUT_HISTORIES
 from etcdpilot.workflows.repair.next_step import next_step
 from etcdpilot.workflows.repair.only_cure import OnlyCure
 from etcdpilot.workflows.repair.rebuild import Rebuild
@@ -69,7 +73,7 @@ LOADING_SECONDS = 45.0  # for those with a new database
 LOCK_SECONDS = 40.0  # the lock of a killed command lasts for 30
 PAUSE_SECONDS = 3.0
 DECLINED = ("REF-001", "REF-002")
-LATE_TOPICS = {"REF-043": Topic.DATA_LOSS, "CLU-001": Topic.HISTORY, "CLU-002": Topic.HISTORY}
+LATE_TOPICS = {"REF-043": Topic.DATA_LOSS} | dict.fromkeys(ABOUT_HISTORIES, Topic.HISTORY)
 ADOPTION = (
     "This repair needs an adoption. Under systemd, members that get new files run etcdpilot's unit "
     "and binaries from then on, with the same options. Replaced files are kept as "
@@ -101,6 +105,7 @@ class RepairLoop:
     settled_at: float = 0.0
     obstacle: Remedy | None = None  # an input that the last attempt lacked; no trial shows that
     unconfirmed: Refused | None = None  # the removal that the last attempt would have included
+    effort: Effort | None = None  # for its looks, once the gate has seen more than they did
 
     def run(self) -> None:
         """Return when nothing needs a repair. Otherwise raise what is left to do."""
@@ -157,13 +162,15 @@ class RepairLoop:
         if isinstance(self.cluster, endpoints.ExternalCluster):
             self.config = self.cluster.config()
             diagnosis = await diagnose_external_cluster(
-                self.config, self.cluster.name, probes_ports=True
+                self.config, self.cluster.name, effort=self.effort, probes_ports=True
             )
             return diagnosis, await next_external_step(
                 self.config, diagnosis, self.tried_for(diagnosis)
             )
         async with endpoints.opened(self.cluster, self.call.external) as context:
-            diagnosis = await diagnose_cluster(context)
+            diagnosis = await diagnose_cluster(
+                context, effort=self.effort, reads_volumes=self.effort is not None
+            )
             if not diagnosis.is_bad and (rest := unfinished(context.state)) and rest.started:
                 # A restore was interrupted in its last checks.
                 command = Command.recorded(rest.verb).option("--lost", *rest.lost)
@@ -257,6 +264,8 @@ class RepairLoop:
             time.sleep(PAUSE_SECONDS)
             self.tried_for(diagnosis).pop()
         except EtcdpilotError as error:
+            if self.asks_again(error, repair, diagnosis):
+                return
             if repair.command == REPAIR:
                 by_hand = None if Remedy(repair.cause.remedy).commands else repair.cause.remedy
                 access = None if self.typed.hosts else external.MORE_ACCESS
@@ -279,6 +288,26 @@ class RepairLoop:
             if error.advice.edits:
                 cause = replace(repair.cause, remedy=error.advice)
                 self.take(question_about_guess(cause), diagnosis)
+
+    def asks_again(self, error: EtcdpilotError, repair: Repair, diagnosis: Diagnosis) -> bool:
+        """Handle a question of the gate. Return False for any other error."""
+        is_restore = repair.command is not None and repair.command.verb in RESTORES
+        if is_restore or not isinstance(error, Refused) or error.code not in LATE_TOPICS:
+            return False
+        if LATE_TOPICS[error.code] is Topic.DATA_LOSS:
+            remedy = Remedy(*error.advice.lines()[:-1])
+            answer = Repair(repair.cause, remedy, Command(words=("repair", ACCEPT_LOSS)))
+            self.answer(
+                Question(repair.cause, Topic.DATA_LOSS, f"{error.what} {error.why}", (answer,))
+            )
+            self.answers.append((ACCEPT_LOSS,))
+        elif self.effort is not None and repair.consent.shown is None:
+            raise error
+        else:
+            say(wrapped("! ", error.what))
+            self.effort = Effort.COMPLETE
+        self.tried_for(diagnosis).pop()
+        return True
 
     def has_lost_host(self, earlier: Diagnosis) -> bool:
         before = earlier.inputs
@@ -310,7 +339,7 @@ class RepairLoop:
         elif repair.command and repair.command.verb not in RESTORES:
             async with open_change(repair.command, self.cluster) as change:
                 edited = after_edits(change, spec_edits(repair.remedy))
-                edited = replace(edited, limit=self.only_cure(repair, repair.command))
+                edited = self.as_repair(edited, repair, repair.command)
                 dialog.show_plan(await endpoints.preview_on(self.cluster, edited))
         else:
             say(wrapped("", repair.remedy))
@@ -330,7 +359,7 @@ class RepairLoop:
                 replace(x, folder=self.adoption.etcd_dir) if isinstance(x, BinaryEdit) else x
                 for x in member_edits(repair.remedy)
             ]
-            asyncio.run(correct_in_place(self.config, edits, dialog))
+            asyncio.run(correct_in_place(self.config, edits, dialog, self.consent_for(repair)))
         elif command.verb in RECOVERIES:
             self.recover(repair, command, dialog)
         else:
@@ -350,12 +379,20 @@ class RepairLoop:
             else:
                 change = await stack.enter_async_context(open_change(command, managed))
             change = after_edits(change, spec_edits(repair.remedy))
-            change = replace(change, limit=self.only_cure(repair, command))
+            change = self.as_repair(change, repair, command)
             await endpoints.execute_on(self.cluster, change, dialog)
         if dialog.unhealthy and dialog.unhealthy.advice.edits:
             raise dialog.unhealthy
         if managed and command.verb == "restore":
             say(after_text(managed.wanted, restore.completed_restore(managed.state)))
+
+    def as_repair(self, change: Change, repair: Repair, command: Command) -> Change:
+        """Give a user's command the limits of a repair, and the consent of this run."""
+        limit, consent = self.only_cure(repair, command), self.consent_for(repair)
+        return replace(change, limit=limit, consent=consent, effort=Effort.COMPLETE)
+
+    def consent_for(self, repair: Repair) -> Consent:
+        return replace(repair.consent, skips_copies=(ACCEPT_LOSS,) in self.answers)
 
     def only_cure(self, repair: Repair, command: Command) -> OnlyCure:
         if self.backup and command.words[:2] == ("restore", "latest"):

@@ -10,21 +10,26 @@ from etcdpilot.console.advice import say
 from etcdpilot.console.repair.questions import ACCEPT_LOSS, Option
 from etcdpilot.console.repair.rebuild import AGAIN, RebuildDialog
 from etcdpilot.console.text import clean
+from etcdpilot.diagnosing.data import different_data
 from etcdpilot.diagnosing.pod_faults import advisers_of
 from etcdpilot.drivers.chart_pods import ready_names
 from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.cluster_connection import ClientConfig
+from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
 from etcdpilot.kube.errors import KubeFailed
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused
+from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.reports.copies import may_set_aside
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.histories import History, summary_of
+from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.pod_manager import REJOINING
-from etcdpilot.observing.keys.separate_histories import data_served_by
+from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.workflows.context.external import open_members
 from etcdpilot.workflows.repair.containers import SEPARATE
-from etcdpilot.workflows.repair.pods import ChartRepair, is_contained, patiently
+from etcdpilot.workflows.repair.pods import ChartRepair, patiently
 
 
 @dataclass
@@ -65,12 +70,25 @@ class ChartDialog:
         if working and self.diagnosis.quorum.holds:
             async with open_members(self.config) as (_, connection):
                 if endpoint := connection.endpoints.get(working[0].name):  # else a rival answered
+                    if unusable and await self.rebuilds_for_difference(connection):
+                        return await self.rebuild()
                     names = [each.pod.member for each in working]
                     await self.with_quorum(connection.client().at(endpoint), names, unusable)
         elif unusable:
             usable = [each for each in advisers if each.pod.member not in unusable]
             if len(usable) <= max(len(advisers), self.diagnosis.quorum.voters) // 2:
                 await self.rebuild()
+
+    async def rebuilds_for_difference(self, connection: ClusterConnection) -> bool:
+        """Compare the working members before one is copied. Raise Refused if they differ, unless
+        the user has chosen one."""
+        evidence = await look_at_members(connection, effort=Effort.COMPLETE)
+        finding = next(different_data(evidence), None)
+        if finding is None or any("--member" in each for each in self.dialog.answers):
+            return finding is not None
+        ways = (AGAIN.option("--member", name) for name in self.dialog.answering)
+        remedy = Remedy("Choose whose data is kept. The other is set aside:", *dict.fromkeys(ways))
+        raise Refused(finding.what, why=finding.why, remedy=remedy, code=finding.rule)
 
     async def rebuild(self) -> None:
         chart = self.repair.chart
@@ -91,19 +109,20 @@ class ChartDialog:
     ) -> None:
         """A quorum is no proof that the others have the data, so compare it first."""
         repair, report = self.repair, self.dialog.report
-        verdicts = {name: await is_contained(client, data) for name, data in unusable.items()}
+        serving, *copies = await repair.judged_copies(client, working[0], unusable)
         chosen = {name for name in repair.members if ("--member", name) in self.dialog.answers}
-        if any(not verdicts[name] for name in chosen & verdicts.keys()):
+        if any(x.name in chosen and x.fate is not Relation.CONTAINS for x in copies):
             return await self.rebuild()
-        apart = {name: data for name, data in unusable.items() if verdicts[name] is False}
+        apart = [each for each in copies if each.fate is Relation.DIFFERS]
         if apart and chosen.isdisjoint(working):
-            raise choice_between({**apart, working[0]: await data_served_by(client)})
+            raise choice_between([(each,) for each in (*apart, serving)])
         for name in working if repair.found.group.repair_note else ():
             await patiently(partial(repair.promote, client, name))
         if not unusable:
             return None
         needs: dict[Option, str] = {}
-        if doubtful := tuple(name for name in verdicts if verdicts[name] is None):
+        unproven = (x for x in copies if x not in apart and not may_set_aside(x, [serving]))
+        if doubtful := tuple(each.name for each in unproven):
             needs[ACCEPT_LOSS,] = f"{listed(doubtful)} may have writes that the others lack."
         self.dialog.ask(
             f"{listed(tuple(unusable))} will join anew, with the data of {listed(tuple(working))}. "
@@ -118,14 +137,9 @@ class ChartDialog:
             report.kept += [(name, aside)] if data.has_wal or data.damage else []
 
 
-def choice_between(histories: dict[str, DataReport]) -> Refused:
-    sizes = (
-        f"{name}: keys {data.keys}, revision {data.revision}."
-        if data.revision
-        else f"{name}: damaged."
-        for name, data in histories.items()
-    )
-    ways = (AGAIN.option("--member", name) for name in histories)
+def choice_between(histories: list[History]) -> Refused:
+    ways = (AGAIN.option("--member", each[0].name) for each in histories)
     remedy = Remedy("Choose whose data is kept. The other is set aside:", *ways)
     what = "The members have separate histories."
-    return Refused(what, why=" ".join(sizes), remedy=remedy, code="CLU-002")
+    why = "\n".join(map(summary_of, histories))
+    return Refused(what, why=why, remedy=remedy, code="CLU-002")

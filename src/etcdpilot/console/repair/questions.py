@@ -31,7 +31,8 @@ def options_for(question: Question, answer: Repair | ManualTask) -> list[Option]
         names = command.arguments[:1] if command.verb == "member replace" else command.arguments
         options = [("--lost", str(word)) for word in names if not is_option(word)]
     if question.topic is Topic.HISTORY:
-        options += [("--member", name) for name in command.values_of("--member")]
+        names = (answer.consent.keeps,) if answer.consent.keeps else command.values_of("--member")
+        options += [("--member", name) for name in names]
     if "--new-ca" in command.words:
         options.append(("--new-ca",))
     if "--keep-history" in command.words:
@@ -53,7 +54,7 @@ def answer_to(question: Question, given: Collection[Option], again: Command | No
         options = options_for(question, answer)
         missing = [word for each in options if each not in given for word in each]
         if isinstance(answer, Repair) and options and not missing:
-            return answer
+            return replace(answer, consent=replace(answer.consent, shown=None))
         if again and missing:
             consent = "If so:" if answer.remedy.edits else ""
             ways.append(Remedy(label_of(answer), consent, again.plus("{}", missing)))
@@ -72,7 +73,8 @@ def answer_to(question: Question, given: Collection[Option], again: Command | No
 def label_of(answer: Repair | ManualTask) -> Remedy:
     """Leave out the line with its command, because `repair` runs that."""
     command = answer.command if isinstance(answer, Repair) else None
-    return Remedy(*(line for line in answer.remedy.lines() if command not in line))
+    own = (command, *(each for each in answer.remedy.commands if each.verb == "repair" and command))
+    return Remedy(*(x for x in answer.remedy.lines() if not any(each in x for each in own)))
 
 
 def ask_on_terminal(question: Question) -> Repair:

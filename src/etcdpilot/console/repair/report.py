@@ -18,7 +18,7 @@ from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.correction_steps import CorrectMembers, RecordCorrections
-from etcdpilot.model.steps.steps import InstallBinaries, MoveDataAside, Step, WriteFiles
+from etcdpilot.model.steps.steps import InstallBinaries, KeepCopy, MoveDataAside, Step, WriteFiles
 
 
 @dataclass
@@ -37,6 +37,8 @@ class RepairReport:
         match step:
             case MoveDataAside():
                 self.kept.append((step.member, step.wording.aside_place.format(path=step.path)))
+            case KeepCopy():
+                self.kept.append((step.member, step.place))
             case InstallBinaries() if self.cluster_file:
                 self.kept += [(name, "/usr/local/bin/*.before-etcdpilot") for name in step.members]
             case WriteFiles() if self.cluster_file:

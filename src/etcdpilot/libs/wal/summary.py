@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Container
 from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from google_crc32c import value as crc32c
 
 from etcdpilot.libs.wal.frames import (
     ENTRY,
@@ -14,8 +17,20 @@ from etcdpilot.libs.wal.frames import (
     numbers_and_texts,
 )
 
-OF_MEMBERS = b"\x08\x01"  # how an entry begins that changes the members
+OF_MEMBERS = 1  # the type of an entry that changes the members
 LAST_ENTRIES = 64
+MOST_ENTRIES = 4096  # then those that nobody asks for are dropped
+
+
+class EntryMark(NamedTuple):
+    """Identifies an entry. Each request has its own ID, so equal digests mean the same request."""
+
+    term: int
+    digest: int | None = None  # None if only a snapshot record names the entry
+
+    def contradicts(self, other: EntryMark) -> bool:
+        digests = {self.digest, other.digest} - {None}
+        return self.term != other.term or len(digests) > 1
 
 
 @dataclass(slots=True)
@@ -34,29 +49,64 @@ class WalSummary:
     end: int = 0
     snapshots: list[tuple[int, int]] = field(default_factory=list)  # term, index
     changes: list[tuple[int, bytes]] = field(default_factory=list)  # index, raft's ConfChange
-    requests: dict[int, bytes] = field(default_factory=dict)  # the wanted and the last entries
+    requests: dict[int, bytes] = field(default_factory=dict)  # the data of the wanted entries
+    marks: dict[int, EntryMark] = field(default_factory=dict)  # of the wanted and the last entries
+    was_filled: bool = False  # the leader has replaced its database by a snapshot
+
+    def drop_after(self, index: int) -> None:
+        """Forget entries that raft has overwritten. They stay in the file."""
+        self.requests = {at: each for at, each in self.requests.items() if at <= index}
+        self.marks = {at: each for at, each in self.marks.items() if at <= index}
+
+    def thin_out(self, wanted: Container[int]) -> None:
+        oldest = self.committed - LAST_ENTRIES
+        self.marks = {at: each for at, each in self.marks.items() if at > oldest or at in wanted}
 
 
-def read_log(content: bytes, wanted: Container[int] = ()) -> WalSummary:
+def read_log(
+    content: bytes, wanted: Container[int] = (), marked: Container[int] = ()
+) -> WalSummary:
+    """Keep the data of the `wanted` entries, and the marks of the last and the `marked` ones."""
     log = WalSummary()
     for end, kind, data in intact_records(content):
         log.end = end
         if kind == ENTRY:
-            index = number(data, 3)
-            if not log.unbroken_from <= index <= log.last_entry + 1 or not log.last_entry:
-                log.unbroken_from = index
-            log.last_entry = index
-            log.position = (number(data, 2), log.last_entry)
-            if data.startswith(OF_MEMBERS):
-                change = numbers_and_texts(data).get(4)
-                log.changes += [(index, change)] if isinstance(change, bytes) else []
-            else:
-                log.requests[index] = data
-            if index - LAST_ENTRIES not in wanted:
-                log.requests.pop(index - LAST_ENTRIES, None)
+            add_entry(log, data, wanted)
         elif kind == SNAPSHOT:
-            log.snapshots.append((number(data, 2), number(data, 1)))
-            log.position = max(log.position, log.snapshots[-1])
+            add_snapshot(log, number(data, 2), number(data, 1))
         elif kind == STATE:
             log.term, log.committed = number(data, 1), number(data, 3)
+            if len(log.marks) > MOST_ENTRIES:
+                log.thin_out(marked)
+    log.thin_out(marked)
     return log
+
+
+def add_entry(log: WalSummary, entry: bytes, wanted: Container[int]) -> None:
+    fields = numbers_and_texts(entry)
+    term, index, data = fields.get(2, 0), fields.get(3, 0), fields.get(4, b"")
+    if not (isinstance(term, int) and isinstance(index, int) and isinstance(data, bytes)):
+        return
+    if index <= log.last_entry:
+        log.drop_after(index - 1)
+    if not log.unbroken_from <= index <= log.last_entry + 1 or not log.last_entry:
+        log.unbroken_from = index
+    log.last_entry = index
+    log.position = (term, index)
+    log.marks[index] = EntryMark(term, crc32c(data))
+    if fields.get(1) == OF_MEMBERS:
+        log.changes += [(index, data)] if data else []
+    elif index in wanted:
+        log.requests[index] = data
+
+
+def add_snapshot(log: WalSummary, term: int, index: int) -> None:
+    """One that the leader has sent replaces all entries that were not committed. That of a restore
+    has the term 1."""
+    log.snapshots.append((term, index))
+    log.position = max(log.position, (term, index))
+    mark, own = EntryMark(term), log.marks.get(index)
+    if index > log.committed and (own is None or own.contradicts(mark)):
+        log.drop_after(log.committed)
+        log.marks[index] = mark
+        log.was_filled |= term > 1

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
@@ -65,6 +65,12 @@ class DataDiffers:
     of_present_keys: bool
 
     @property
+    def sides(self) -> tuple[tuple[str, ...], ...]:
+        """Group the members that have the same data."""
+        values = dict.fromkeys(value for _, value in self.hashes)
+        return tuple(tuple(name for name, own in self.hashes if own == x) for x in values)
+
+    @property
     def text(self) -> str:
         hashes = ", ".join(f"{name} {value:08x}" for name, value in self.hashes)
         what = "of the present keys " if self.of_present_keys else ""
@@ -86,6 +92,11 @@ class WritesAreMissing:
     revision: int
     reached: tuple[tuple[str, int], ...]  # of the members that lack them
     outliers: tuple[str, ...]
+    complete: tuple[str, ...] = ()  # the members that have them
+
+    @property
+    def sides(self) -> tuple[tuple[str, ...], ...]:
+        return self.complete, tuple(name for name, _ in self.reached)
 
     @property
     def text(self) -> str:
@@ -110,22 +121,33 @@ def comparable(digests: Mapping[str, Digest]) -> list[dict[str, Hash]]:
     return [group for group in groups.values() if len(group) > 1]
 
 
-def differences(digests: Mapping[str, Digest]) -> Iterator[DataDiffers | WritesAreMissing]:
+Difference = DataDiffers | WritesAreMissing
+
+
+def differences(
+    digests: Mapping[str, Digest], filled: Collection[str] = ()
+) -> Iterator[Difference]:
+    """The `filled` members have their database from another one, so they only repeat its vote."""
+
+    def votes(names: Collection[str]) -> int:
+        return max(1, sum(name not in filled for name in names))
+
     ends = {name: each for name, each in digests.items() if isinstance(each, LastRevision)}
     if behind := {
         name: each.reached for name, each in ends.items() if each.reached < each.revision
     }:
-        outliers = tuple(behind) if len(behind) * 2 < len(ends) else ()
+        complete = tuple(name for name in ends if name not in behind)
+        outliers = tuple(behind) if len(behind) < votes(complete) else ()
         newest = max(each.revision for each in ends.values())
-        yield WritesAreMissing(newest, tuple(behind.items()), outliers)
+        yield WritesAreMissing(newest, tuple(behind.items()), outliers, complete)
     for group in comparable(digests):
-        ((common, times),) = Counter(each.hash for each in group.values()).most_common(1)
+        ((common, _),) = Counter(each.hash for each in group.values()).most_common(1)
         outliers = tuple(name for name, each in group.items() if each.hash != common)
         if outliers:
             first = group[outliers[0]]
             yield DataDiffers(
                 first.revision,
                 tuple((name, each.hash) for name, each in group.items()),
-                outliers if times > len(outliers) else (),
+                outliers if votes(group.keys() - outliers) > len(outliers) else (),
                 isinstance(first, HashOfPresentKeys),
             )

@@ -16,7 +16,7 @@ from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.plans.plans import Plan, PlannedStep
 from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, Text
 from etcdpilot.model.spec.upkeep_policy import AutomaticChange
-from etcdpilot.model.steps.steps import Step, WriteFiles
+from etcdpilot.model.steps.steps import KeepCopy, Step, WriteFiles
 
 VERSION = 1
 FORMAT = "etcdpilot plan"
@@ -118,7 +118,7 @@ def public(file: FileSpec) -> FileSpec:
 
 def first_difference(saved: Plan, now: Plan) -> str:
     """The first difference between a saved and a new plan, as a text; empty if they are equal."""
-    now = without_secrets(now)
+    saved, now = without_copies(saved), without_copies(without_secrets(now))
     if saved.cluster != now.cluster:
         return f"the name of the cluster has changed from {saved.cluster} to {now.cluster}"
     if saved.start != now.start:
@@ -135,6 +135,11 @@ def first_difference(saved: Plan, now: Plan) -> str:
     if refusals_without_codes(saved) != refusals_without_codes(now):
         return "the reasons why it cannot be carried out have changed"
     return ""
+
+
+def without_copies(plan: Plan) -> Plan:
+    """Whether data is copied before a start can only be decided when the plan is carried out."""
+    return replace(plan, steps=tuple(x for x in plan.steps if not isinstance(x.step, KeepCopy)))
 
 
 def refusals_without_codes(plan: Plan) -> list[tuple[object, ...]]:

@@ -29,9 +29,9 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.reports.backups import Backups
     from etcdpilot.model.reports.client_paths import GatewayAnswer, Obstacle
     from etcdpilot.model.reports.contents import Contents
+    from etcdpilot.model.reports.copies import DataCopy
     from etcdpilot.model.reports.handshakes import Handshake
     from etcdpilot.model.reports.health import Proof
-    from etcdpilot.model.reports.histories import DataCopy
     from etcdpilot.model.reports.peers import OpenConnections, PeerListener
     from etcdpilot.model.reports.pods import PodsEvidence
     from etcdpilot.model.reports.starts import StartEvidence
@@ -314,6 +314,12 @@ class ClusterEvidence:
     @property
     def manager(self) -> Manager:
         return self.manager_of("")
+
+    @property
+    def can_choose_data(self) -> bool:
+        """Tell whether `repair --member` can make the data of one member that of all."""
+        has_units = bool(self.installed) and not any(each.engine for each in self.installed)
+        return self.managed or (has_units and self.manager.allows_repair)
 
     def manager_of(self, member: str) -> Manager:
         if self.shown_manager and not self.installed:

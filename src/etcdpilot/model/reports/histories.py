@@ -5,45 +5,18 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Command
-from etcdpilot.model.etcd.answers import MemberEntry
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.model.units import plural
-
-
-@dataclass(frozen=True, slots=True)
-class DataCopy:
-    """The data of one member, by its answers or by its files. None and "" mean not known."""
-
-    name: str
-    cluster_id: str
-    member_id: str
-    members: tuple[MemberEntry, ...] = ()
-    revision: int | None = None
-    keys: int | None = None
-    url: str = ""  # empty if its files were read
-    leader: int = 0  # only if it has a quorum
-    started: float | None = None  # of its process
-    place: StartQuestion | None = None
-    stop: Command | None = None
-    missing_in: frozenset[str] = frozenset()  # the members that lack writes of it
-    found_in: frozenset[str] = frozenset()  # the members that have its newest write
-
-    @property
-    def has_keys(self) -> bool:
-        return (self.revision or 0) > 1 if self.keys is None else self.keys > 0
-
 
 History = tuple[DataCopy, ...]
 
 
 def is_apart(copy: DataCopy, other: DataCopy) -> bool:
     """Tell whether there is evidence that `other` does not continue the history of `copy`."""
-    if other.name in copy.missing_in:
-        return True
-    if copy.cluster_id and other.cluster_id and copy.cluster_id != other.cluster_id:
+    if other.name in copy.missing_in or not copy.may_share_lineage(other):
         return True
     if not (copy.leader and other.leader and copy.members and other.members):
         return False
@@ -75,6 +48,23 @@ def histories_of(copies: Sequence[DataCopy]) -> list[History]:
     return [tuple(each) for each in groups]
 
 
+def with_writes(copies: Sequence[DataCopy]) -> tuple[DataCopy, ...]:
+    """Leave out the silent members that are not known to have a write which anybody could miss."""
+    known = (each for each in copies if each.url or each.revision or each.log.committed)
+    return tuple(x for x in known if x.url or not (x.has_no_write or x.is_settled))
+
+
+def contested(copies: Sequence[DataCopy]) -> tuple[DataCopy, ...]:
+    """Return the copies to choose from. Without a quorum, stopped members count only if an election
+    could overwrite one. Otherwise they merely have to start."""
+    if any(each.leader for each in copies):
+        return with_writes(copies)
+    if any(each.fate is Relation.DIFFERS for each in copies):
+        written = with_writes(copies)
+        return tuple(x for x in copies if x in written or (x.log.last and not x.is_settled))
+    return tuple(each for each in copies if each.url)
+
+
 def with_only_copies_apart(history: History, leaving: Sequence[DataCopy]) -> list[History]:
     """Split off the leaving members that have writes which all staying members lack."""
     staying = tuple(each for each in history if each not in leaving)
@@ -90,7 +80,8 @@ def names_in(history: History) -> str:
 def summary_of(history: History) -> str:
     newest = history[0]
     keys = "keys not counted" if newest.keys is None else plural(newest.keys, "key")
+    origin = f" ({BEFORE})" if newest.kind is CopyKind.RETURNED else ""
     return (
-        f"{names_in(history)}: {keys}, last revision {newest.revision or 'unknown'}, "
+        f"{names_in(history)}{origin}: {keys}, last revision {newest.revision or 'unknown'}, "
         f"cluster ID {newest.cluster_id or 'unknown'}"
     )

@@ -11,6 +11,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog
 from etcdpilot.model.state.installed import LogSource
 
 
@@ -200,17 +201,34 @@ class DataReport:
     unchecked: str = ""  # what was too large to read
     stored: tuple[MemberEntry, ...] = ()  # the member list, also if the database is damaged
     has_auth: bool = False  # authentication is enabled
-    committed: int = 0  # the last entry that its WAL marks as committed
+    log: RaftLog = NO_LOG
     revision: int | None = None  # None unless its database is sound
     keys: int | None = None
     writes: tuple[KeyValue, ...] = ()  # its newest ones, with digests as values
     unapplied_keys: tuple[bytes, ...] = ()  # of the next committed puts, which only its WAL has
-    last_put: tuple[bytes, bytes, int] | None = None  # of its WAL: key, digest of the value, lease
+    unapplied: int | None = 0  # writes in its WAL that its database lacks; None if they are many
+    has_v2_keys: bool = False  # only looked for in data without v3 keys
 
     @property
-    def is_unused(self) -> bool:
-        """Tell whether it never had a leader. Until then, a WAL has one entry for each founder."""
+    def never_had_leader(self) -> bool:
+        """Until the first election, a WAL has one entry for each founder."""
         return self.revision == 1 and 0 < self.logged <= self.voters
+
+    @property
+    def has_no_write(self) -> bool:
+        """Tell whether it is known that no client has written to it, as after a failed start."""
+        if self.damage or self.has_auth or self.has_v2_keys:
+            return False
+        if self.revision is None:
+            return self.logged <= self.voters and not self.unchecked
+        return self.highest_revision == 1
+
+    @property
+    def highest_revision(self) -> int | None:
+        """Return the revision that it has at most once its WAL is applied."""
+        if self.revision is None or self.unapplied is None or self.damage:
+            return None
+        return self.revision + self.unapplied
 
 
 @dataclass(frozen=True, slots=True)

@@ -160,3 +160,9 @@ def manager_of(installed: Iterable[InstalledMember], member: str = "") -> Manage
     if not found:
         return PLAIN
     return found[0].manager if found[0].name == member else found[0].manager.elsewhere
+
+
+def machine_at(host: str, installed: Iterable[InstalledMember]) -> MachineAccess | None:
+    """Return the machine of the members on this host. An empty name means this machine."""
+    machines = (each.machine for each in installed)
+    return next((x for x in machines if (x.name if x.is_remote else "") == host), None)

@@ -46,6 +46,8 @@ from etcdpilot.model.steps.step_facts import (
 from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
 from etcdpilot.model.steps.user_steps import UserStep
 
+KEPT_COPY = "member.kept-"  # in a data directory: its files from before a start
+
 
 @dataclass(frozen=True, slots=True)
 class InstallBinaries(OfMembers, KeepsMembership):
@@ -285,6 +287,28 @@ class MoveDataAside(OfMember, KeepsMembership, HasReason):
 
 
 @dataclass(frozen=True, slots=True)
+class KeepCopy(OfMember, KeepsMembership, HasReason):
+    """Copies the files of a member that is down, because its start may overwrite them."""
+
+    member: str
+    host: str  # empty for this machine
+    data: str
+    wal: str
+    because: str
+    may_skip: bool = False  # if there is no room
+
+    traits = Trait.HARMLESS | Trait.HOUSEKEEPING | Trait.PART_OF_ROTATION
+
+    @property
+    def place(self) -> str:
+        return f"{self.data}/{KEPT_COPY}*"
+
+    @property
+    def action(self) -> str:
+        return f"keep a copy of the data of {self.member} in {self.place}"
+
+
+@dataclass(frozen=True, slots=True)
 class MoveData(OfMember, HasReason):
     """Stops the member and moves its data to another path on its host. A later step starts it."""
 
@@ -337,6 +361,7 @@ Step = (
     | RenameData
     | FreeHosts
     | MoveDataAside
+    | KeepCopy
     | MoveData
     | MemberStep
     | SaveSnapshot

@@ -15,7 +15,8 @@ from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.samples import SAMPLES, UNAPPLIED_ENTRIES, digested, have_diverged
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import RangeResult
-from etcdpilot.model.reports.histories import DataCopy
+from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog, Relation
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.observing.members.member_status import DECIDING_SECONDS, read_a_key
 
@@ -24,30 +25,37 @@ PAGE_KEYS = 10_000
 FIRST_KEY = TO_THE_END = b"\0"
 
 
-async def compared(copy: DataCopy, data: DataReport, serving: Mapping[str, CoreClient]) -> DataCopy:
-    """Add which of the `serving` members have its writes. They are asked after `data` was read, so
+async def with_samples(
+    copy: DataCopy, data: DataReport | None, serving: Mapping[str, CoreClient]
+) -> DataCopy:
+    """Look for its newest keys in the `serving` members. They are asked after `data` was read, so
     in one history none of them can be behind it."""
+    if data is None or not data.revision or copy.kind is not CopyKind.MEMBER:
+        return copy
     others = [name for name in serving if name != copy.name]
-    answers = await asyncio.gather(*(has_writes(serving[name], data) for name in others))
-    verdicts = dict(zip(others, answers, strict=True))
-    if copy.name in serving and data.revision:
-        for name in others:
-            if verdicts[name] is not False and await has_forked(
-                serving[copy.name], serving[name], data.revision
-            ):
-                verdicts[name] = False
-    return replace(
-        copy,
-        keys=len(data.unapplied_keys) if data.keys == 0 else data.keys,
-        revision=data.revision or copy.revision,
-        missing_in=frozenset(name for name in others if verdicts[name] is False),
-        found_in=frozenset(name for name in others if verdicts[name]),
-    )
+    answers = await asyncio.gather(*(search_writes(serving[name], data) for name in others))
+    samples = dict(zip(others, answers, strict=True))
+    for name in others if copy.name in serving else ():
+        if samples[name] is not Relation.DIFFERS and await has_forked(
+            serving[copy.name], serving[name], data.revision
+        ):
+            samples[name] = Relation.DIFFERS
+    return replace(copy, samples=samples)
+
+
+async def log_served_by(member: CoreClient) -> RaftLog:
+    """Ask how far its log goes. The read makes it catch up with the leader first."""
+    try:
+        await read_a_key(member, DECIDING_SECONDS)
+        status = await member.maintenance.status(timeout=DECIDING_SECONDS)
+    except ClusterFailed:
+        return NO_LOG
+    return RaftLog(status.raft_term, status.raft_index)
 
 
 async def data_served_by(member: CoreClient) -> DataReport:
     """Ask for a sample of its keys, which needs no quorum."""
-    report = DataReport()
+    report = DataReport(unchecked="its keys")
     with suppress(ClusterFailed):
         status = await member.maintenance.status(timeout=DECIDING_SECONDS)
         report = DataReport(revision=status.revision)
@@ -66,36 +74,27 @@ async def data_served_by(member: CoreClient) -> DataReport:
     return report
 
 
-async def has_writes(member: CoreClient, data: DataReport) -> bool | None:
-    """Return None if nothing shows whether it has them."""
+async def search_writes(member: CoreClient, data: DataReport) -> Relation:
+    """Look for the newest writes of a sound database in a member that has a quorum."""
+    assert data.revision is not None
     try:
         await read_a_key(member, DECIDING_SECONDS)
         status = await member.maintenance.status(timeout=DECIDING_SECONDS)
-        if data.revision is None:
-            return data.committed <= status.raft_index and await has_last_put(member, data)
         if data.revision > status.revision:
-            return False
+            return Relation.DIFFERS
         next_revisions = range(data.revision + 1, status.revision + 1)[:UNAPPLIED_ENTRIES]
         if await never_had(member, data.unapplied_keys, next_revisions):
-            return False
+            return Relation.DIFFERS
         pairs = await counterparts(member, data.writes)
     except ClusterFailed:
-        return None
+        return Relation.UNKNOWN
     if have_diverged(pairs):
-        return False
-    return True if pairs and pairs[0][1] == data.writes[0] else None
-
-
-async def has_last_put(member: CoreClient, data: DataReport) -> bool | None:
-    """Return None unless it has that write now: a WAL has no revisions by which to ask.
-
-    A value that clients write again and again, such as the name of their leader, proves nothing
-    without its lease: they would write it into any cluster.
-    """
-    present = data.last_put and await member.kv.get(data.last_put[0], timeout=DECIDING_SECONDS)
-    if not present or (present.version > 1 and not present.lease):
-        return None
-    return (present.key, digested(present).value, present.lease) == data.last_put or None
+        return Relation.DIFFERS
+    # Clients write some values again and again, such as the name of their leader, and would write
+    # them into any history. So only the same write at the same revision is a proof.
+    is_found = bool(pairs) and pairs[0][1] == data.writes[0]
+    is_newest = bool(data.writes) and data.writes[0].mod_revision == data.revision
+    return Relation.CONTAINS if is_found and is_newest else Relation.UNKNOWN
 
 
 async def never_had(member: CoreClient, keys: Sequence[bytes], revisions: range) -> bool:
@@ -165,7 +164,8 @@ async def counterparts(
     for write in writes:
         present = await member.kv.get(write.key, timeout=DECIDING_SECONDS)
         if present is not None and digested(present).value == write.value:
-            pairs.append((write, write))  # a member that skipped writes has other revisions
+            if present.version == 1 or present.mod_revision == write.mod_revision:
+                pairs.append((write, write))  # a member that skipped writes has other revisions
             continue
         try:
             theirs = await member.kv.get(

@@ -7,12 +7,12 @@ written to this one.
 from __future__ import annotations
 
 import posixpath
+import re
 import stat
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Container, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
-from hashlib import sha256
+from io import BytesIO
 from itertools import pairwise
 
 from google_crc32c import value as crc32c
@@ -21,7 +21,6 @@ from etcdpilot.hosts.data import INDEXED, indexes
 from etcdpilot.hosts.failed_start_scripts import BLOCK
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.messages import Parsed
 from etcdpilot.libs.replay.machine import UnknownRequest, parts_of, request_in
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt, NoMetaPage
 from etcdpilot.libs.snapshot.mvcc import KEYS, live_count, read_revisions
@@ -32,8 +31,9 @@ from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.wal.entries import RaftEntry
 from etcdpilot.libs.wal.frames import is_torn, last_entry_after, number, numbers_and_texts
 from etcdpilot.libs.wal.head import HEAD, owner
-from etcdpilot.libs.wal.summary import LAST_ENTRIES, WalSummary, read_log
+from etcdpilot.libs.wal.summary import EntryMark, WalSummary, read_log
 from etcdpilot.model.etcd.answers import MemberEntry
+from etcdpilot.model.reports.raft_logs import RaftLog
 from etcdpilot.model.reports.starts import Damage, DataReport, ListedFile, StartFault, StartQuestion
 from etcdpilot.model.units import size
 from etcdpilot.observing.starts.stored_members import logged_members
@@ -46,6 +46,8 @@ SMALL_DATABASE = 16 << 20  # the same for a member that shows no sign of damage
 LARGEST_FILE = 128 << 20  # etcd begins a new WAL file after 64 MB
 MOST_WAL_FILES = 6  # etcd keeps five
 ADD_VOTER, REMOVE = 0, 1  # types of raft's ConfChange
+WRITES = ("put", "delete_range", "txn", "lease_revoke")  # each makes at most one revision
+V2_KEY = re.compile(rb'\x1a.{1,2}/1/|"Path":"/1/', re.DOTALL)  # in a request, or in a .snap file
 
 
 class BoltPieces(BoltFile):
@@ -85,6 +87,18 @@ class WalReading:
     files: list[WalSummary] = field(default_factory=list)  # the newest ones, in their order
     last: int = 0
     is_read: bool = True  # from its first file on
+    has_v2_keys: bool = False  # only looked for in data without v3 keys
+
+    def raft_log(self, applied: int = 0) -> RaftLog:
+        """A database has only committed entries, also where the WAL lacks their commit mark."""
+        marks: dict[int, EntryMark] = {}
+        for log in self.files:
+            marks = {at: x for at, x in marks.items() if at < (log.unbroken_from or at + 1)}
+            marks |= log.marks
+        term = max((log.position for log in self.files), default=(0, 0))[0]
+        committed = max((applied, *(log.committed for log in self.files)))
+        was_filled = any(log.was_filled for log in self.files)
+        return RaftLog(term, max(self.last, applied), committed, marks, was_filled)
 
     @property
     def unbroken_from(self) -> int:
@@ -132,7 +146,8 @@ def data_report(
     is_behind = bool(database.damage) or database.applied < start.index
     may_rebuild = is_behind and bool(logs) and (not database.damage or index_of(logs[0]) == 0)
     unapplied = range(database.applied + 1, database.applied + 1 + UNAPPLIED_ENTRIES)
-    wal = read_wal(logs, read, MOST_WAL_FILES if may_rebuild else 1, unapplied)
+    most = MOST_WAL_FILES if may_rebuild else 1
+    wal = read_wal(logs, read, most, unapplied, seeks_v2_keys=database.revision == 1)
     damage = [*wal_damage(asked, logs, wal, database)]
     if logs and not damage and needs_snap_files:
         damage += snapshot_damage(logs, wal, start)
@@ -145,8 +160,10 @@ def data_report(
         damage[:0] = database_damage(asked, database, wal, start)
     if is_changing:
         damage = [] if wal.damage or database.damage or is_behind else damage
-    puts = [each for log in wal.files for each in committed_puts(log)]
-    last = next((put for index, put in reversed(puts) if index > wal.last - LAST_ENTRIES), None)
+    log = wal.raft_log(0 if database.damage else database.applied)
+    writes = [each for file in wal.files for each in writes_in(file)]
+    committed = (keys for index, keys in writes if index <= log.committed)
+    has_v2_keys = wal.has_v2_keys or bool(V2_KEY.search(start.v2_store or b""))
     return DataReport(
         has_wal=bool(logs),
         damage=tuple(damage),
@@ -158,12 +175,13 @@ def data_report(
         voters=max(sum(not x.is_learner for x in database.members), voters_in(wal, start, logs)),
         applied=0 if database.damage else database.applied,
         logged=wal.last,
-        committed=max((log.committed for log in wal.files), default=0),
+        log=log,
         revision=database.revision,
         keys=database.keys,
         writes=database.writes,
-        unapplied_keys=tuple({put.key for index, put in puts if index in unapplied}),
-        last_put=(last.key, sha256(last.value).digest(), last.lease) if last else None,
+        unapplied_keys=tuple({key for keys in committed for key in keys}),
+        unapplied=len(writes) if wal.last < unapplied.stop else None,
+        has_v2_keys=has_v2_keys,
         version=".".join(version.split(".")[:2]),
         in_the_way=in_the_way(asked, logs, snaps, wal, database, needs_snap_files)
         if is_wal_sound
@@ -218,7 +236,14 @@ def read_database(file: ListedFile | None, read: ReadPiece, limit: int) -> Datab
     return found
 
 
-def read_wal(files: list[ListedFile], read: ReadPiece, most: int, wanted: range) -> WalReading:
+def read_wal(
+    files: list[ListedFile],
+    read: ReadPiece,
+    most: int,
+    wanted: Container[int] = (),
+    *,
+    seeks_v2_keys: bool = False,
+) -> WalReading:
     """The newest `most` files, or one more if the last has no entry yet."""
     found = WalReading()
     for file in reversed(files):
@@ -229,6 +254,7 @@ def read_wal(files: list[ListedFile], read: ReadPiece, most: int, wanted: range)
         log = read_log(content, wanted)
         later = last_entry_after(content, log.end)
         found.files.insert(0, log)
+        found.has_v2_keys |= seeks_v2_keys and bool(V2_KEY.search(content))
         found.last = found.last or max(log.position[1], later[1])
         ids = owner(content[:HEAD]) if log.end else ("", "")
         found.ids = ids if all(ids) else found.ids
@@ -238,28 +264,33 @@ def read_wal(files: list[ListedFile], read: ReadPiece, most: int, wanted: range)
             )
         elif not is_torn(content, log.end, file.size):
             found.damage = f"is damaged: the record at byte {log.end} of {name_of(file)} is invalid"
+        del content  # before the next file is read
     return found
 
 
-def committed_puts(log: WalSummary) -> Iterator[tuple[int, Parsed]]:
-    """Yield the puts of its requests with their index, from both branches of transactions."""
-    for index, entry in sorted(log.requests.items()):
-        if index <= log.committed:
-            with suppress(UnknownRequest):
-                kind, request, _ = request_in(RaftEntry(index, 0, False, part(entry, 4)))
-                yield from ((index, x) for _, verb, x in parts_of(kind, request) if verb == "put")
+def writes_in(log: WalSummary) -> Iterator[tuple[int, tuple[bytes, ...]]]:
+    """Yield the index of each write, and the keys that it puts in any branch of a transaction."""
+    for index, data in sorted(log.requests.items()):
+        try:
+            kind, request, _ = request_in(RaftEntry(index, 0, False, data))
+            if kind in WRITES:
+                parts = parts_of(kind, request)
+                yield index, tuple(each.key for _, verb, each in parts if verb == "put")
+        except UnknownRequest:
+            yield index, ()
 
 
 def written_part(file: ListedFile, read: ReadPiece) -> bytes:
     """etcd fills the rest of a WAL file with zeros."""
-    pieces: list[bytes] = []
+    content = BytesIO()  # unlike a list of pieces, it needs the memory only once
     at, length = 0, 4 * BLOCK
     while at < min(file.size, LARGEST_FILE):
-        pieces.append(read(file.path, at, length))
-        if not pieces[-1].strip(b"\0"):
+        piece = read(file.path, at, length)
+        content.write(piece)
+        if not piece.strip(b"\0"):
             break
         at, length = at + length, min(4 * length, PIECE)
-    return b"".join(pieces)
+    return content.getvalue()
 
 
 def raft_snapshot(files: list[ListedFile], read: ReadPiece) -> RaftSnapshot:

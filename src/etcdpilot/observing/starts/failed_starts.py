@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import re
-import time
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from functools import partial
 
 from etcdpilot.hosts import failed_start_scripts
-from etcdpilot.hosts.failed_start_scripts import BLOCK, EXAMINE, READ_BLOCKS, RunScript
+from etcdpilot.hosts.failed_start_scripts import EXAMINE, RunScript
 from etcdpilot.hosts.script_output import answers
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
@@ -21,15 +20,13 @@ from etcdpilot.model.reports.starts import (
     StartEvidence,
     StartQuestion,
 )
-from etcdpilot.model.sentences import clean
 from etcdpilot.observing.starts.data_damage import data_report
+from etcdpilot.observing.starts.data_files import DOING, in_pieces, why_not
 from etcdpilot.observing.starts.log_endings import log_report, plain_lines
 from etcdpilot.observing.starts.units import journal_report, unit_report
 
 LOG_SECONDS = 15.0
-DATA_SECONDS = 30.0
 IN_USE = Unknown("the member works")
-DOING = "reading the log and the data of etcd"
 
 
 async def examine(
@@ -124,46 +121,13 @@ def log_in(said: dict[str, list[str]], asked: StartQuestion) -> Known[LogReport]
 
 
 async def read_data(run: RunScript, found: StartEvidence) -> Known[DataReport] | Unknown:
-    loop, deadline = asyncio.get_running_loop(), time.monotonic() + DATA_SECONDS
     log = found.log.value if isinstance(found.log, Known) else LogReport()
-
-    async def fetch(path: str, offset: int, length: int) -> bytes:
-        try:
-            async with asyncio.timeout(deadline - time.monotonic()):
-                blocks = str(offset // BLOCK), str(length // BLOCK)
-                return await run(DOING, READ_BLOCKS, path, *blocks)
-        except HostFailed as error:
-            raise OSError(f"{path} could not be read") from error
-
-    def read(path: str, offset: int, length: int) -> bytes:
-        if time.monotonic() > deadline:
-            raise TimeoutError
-        waiting = asyncio.run_coroutine_threadsafe(fetch(path, offset, length), loop)
-        return waiting.result(DATA_SECONDS)
-
-    def report() -> DataReport:
-        return data_report(
-            found.asked,
-            found.files,
-            read,
-            is_changing=found.runs is not False and log.crash is None,
-            has_crashed=log.crash is not None,
-            needs_snap_files=bool(re.match(r"3\.[0-6]\.", log.version)),
-        )
-
-    # The scripts that it waits for run in the threads of the loop, so it needs one of its own.
-    thread = ThreadPoolExecutor(1)
-    try:
-        return Known(await loop.run_in_executor(thread, report))
-    except (OSError, ValueError) as error:
-        return why_not(error)
-    finally:
-        deadline = 0.0  # after a cancellation, the next read fails
-        thread.shutdown(wait=False)
-
-
-def why_not(error: Exception) -> Unknown:
-    if isinstance(error, TimeoutError):
-        return Unknown("reading took too long")
-    why = error.summary if isinstance(error, HostFailed) else str(error)
-    return Unknown(clean(" ".join(why.split())).removesuffix("."))
+    report = partial(
+        data_report,
+        found.asked,
+        found.files,
+        is_changing=found.runs is not False and log.crash is None,
+        has_crashed=log.crash is not None,
+        needs_snap_files=bool(re.match(r"3\.[0-6]\.", log.version)),
+    )
+    return await in_pieces(run, report)

@@ -6,7 +6,7 @@ steps and on the state of the cluster belongs in `CHECKS`, so that no planner ca
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Literal
 
@@ -148,6 +148,21 @@ def plan_of(
     warnings = tuple(corrected(workable(each, first)) for each in (*warnings, *general))
     planned = tuple(planned_steps(with_running_members(inputs, steps), start))
     return Plan(name, start, planned, with_workable_advice(found), warnings)
+
+
+def preceded_by(plan: Plan, steps: Sequence[Step]) -> Plan:
+    """Put steps before a checked plan. They keep its members running, so its checks still hold."""
+    assert all(Trait.HARMLESS in x.traits and x.during(plan.start) == plan.start for x in steps)
+    return replace(plan, steps=(*planned_steps(steps, plan.start), *plan.steps))
+
+
+def cut_after(plan: Plan, count: int) -> Plan:
+    """Leave the rest to a second plan, but for the steps that undo an earlier one. A checked plan
+    is safe after each of its steps."""
+    steps = [each.step for each in plan.steps]
+    undoing = (each for each in steps[count:] if Trait.AFTER_FAILURE in each.traits)
+    kept = planned_steps((*steps[:count], *undoing), plan.start)
+    return replace(plan, steps=tuple(kept), continues=True)
 
 
 def with_running_members(inputs: PlanningInput, steps: Steps) -> Iterator[Step]:

@@ -8,16 +8,19 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from etcdpilot.backups.plain_snapshot import BackupInput
+from etcdpilot.diagnosing.histories import sides_of
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.plans.plans import Plan, PlanningInput
-from etcdpilot.model.reports.histories import histories_of
+from etcdpilot.model.reports.histories import History, contested
 from etcdpilot.model.reports.survivors import RECOVERIES, Survivor
 from etcdpilot.model.state.old_logs import OldLogs
 from etcdpilot.model.state.restore_record import Restore, RestoreSource
 from etcdpilot.observing.members.users import ask_whether_enabled
 from etcdpilot.observing.restore_source import Terms, judged_source
+from etcdpilot.planning.checks.copies import Stakes
 from etcdpilot.planning.checks.scattered import separate_cluster_refusals
 from etcdpilot.planning.commands.recover_quorum import majority_refusal, raft_group
 from etcdpilot.state.directory import StateFolder
@@ -34,6 +37,7 @@ from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.backup.revisions import present_floor
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from etcdpilot.workflows.change.execute import execute
+from etcdpilot.workflows.change.gate import evidence_for_plan
 from etcdpilot.workflows.change.interface import (
     Agreement,
     Change,
@@ -43,7 +47,6 @@ from etcdpilot.workflows.change.interface import (
     Planner,
     no_limit,
 )
-from etcdpilot.workflows.change.separate_histories import evidence_for_plan
 from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
@@ -153,7 +156,8 @@ class QuorumRecovery:
         logs = earlier.old_logs if earlier else None
         self.needs_copies = begun(context.state) is not None
         inputs = await restore_plans.look_at_cluster(context)
-        separate = logs.history if logs else await separate_members(context, inputs, self.member)
+        sides = [] if logs else await sides_among(context, inputs, self.member)
+        separate = logs.history if logs else separate_members(context, inputs, sides)
         self.gathering = restore_plans.look_for_survivors(
             context, inputs, self.options, logs, separate
         )
@@ -175,7 +179,7 @@ class QuorumRecovery:
             self.show(self.gathering, None)
             raise
         if separate:
-            history = logs.history if logs else raft_group(inputs, chosen.name)
+            history = logs.history if logs else history_of(chosen.name, inputs, sides)
             chosen = self.gathering.keep_only(history)
             named = chosen.name
         self.show(self.gathering, chosen)
@@ -214,22 +218,36 @@ class QuorumRecovery:
             self.gathering.discard()
 
 
-async def separate_members(
+async def sides_among(
     context: ClusterContext, inputs: PlanningInput, named: str | None
+) -> list[History]:
+    """Compare the members. Whoever names one may have seen a difference in a large database."""
+    if not (named or inputs.entries):
+        return []
+    reachable = frozenset(context.wanted.names & inputs.observed.reachable.keys())
+    effort = Effort.COMPLETE if named else Effort.NONE
+    evidence = await evidence_for_plan(context, Stakes(set_aside=reachable), effort)
+    return sides_of(replace(evidence, copies=contested(evidence.copies)))
+
+
+def separate_members(
+    context: ClusterContext, inputs: PlanningInput, sides: list[History]
 ) -> tuple[str, ...]:
     """Name all members if they have separate histories, and none otherwise."""
-    names = tuple(each.name for each in context.wanted.members)
     has_quorum = inputs.observed.membership.quorum.holds
     before = unfinished(context.state)
     logs = before.source.old_logs if before else None
     were_stopped = logs is not None and logs.history and not has_quorum
-    if were_stopped or any(separate_cluster_refusals(inputs)):
-        return names
-    if not (named or inputs.entries):
-        return ()
-    reachable = [name for name in names if name in inputs.observed.reachable]
-    evidence = await evidence_for_plan(context, reachable)
-    return names if len(histories_of(evidence.copies)) > 1 else ()
+    is_split = sides or were_stopped or any(separate_cluster_refusals(inputs))
+    return tuple(each.name for each in context.wanted.members) if is_split else ()
+
+
+def history_of(name: str, inputs: PlanningInput, sides: list[History]) -> tuple[str, ...]:
+    """Name the members that have the data of this one. Following one leader does not prove that."""
+    for side in sides:
+        if name in (names := tuple(each.name for each in side)):
+            return names
+    return raft_group(inputs, name)
 
 
 def continued(options: RestoreOptions, state: StateFolder) -> RestoreOptions:

@@ -10,7 +10,9 @@ from typing import TYPE_CHECKING, Protocol
 from etcdpilot.clusterfile.loaded import FilePlace
 from etcdpilot.files.user_files import folder_of
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.errors import ClusterFailed, LeftUnhealthy
+from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.plans.events import Event
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.state.directory import StateFolder
@@ -98,6 +100,8 @@ class Change:
     # what the steps have not achieved, although the cluster is healthy after them
     shortfall: Shortfall | None = None
     limit: Limit = no_limit  # cuts down or refuses each plan, also those of later stages
+    consent: Consent = NO_CONSENT
+    effort: Effort = Effort.BRIEF  # for comparing the members before one of them is copied
 
 
 class Dialog(Protocol):

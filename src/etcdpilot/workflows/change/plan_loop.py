@@ -85,15 +85,21 @@ async def follow_plans(
     return first, plan
 
 
-async def plan_if_allowed(context: ClusterContext, change: Change) -> Plan:
-    """Make the plan of a change. Raises Refused if an open operation forbids its command."""
-    from etcdpilot.workflows.change.separate_histories import with_histories_checked
+async def plan_if_allowed(
+    context: ClusterContext, change: Change, *, is_trial: bool = False
+) -> Plan:
+    """Make the plan of a change. Raises Refused if an open operation forbids its command.
 
+    A trial is never carried out, and follows a diagnosis that has compared the copies already.
+    """
     await require_allowed(context, change.command)
     cautions = await require_lost(context, change.lost) if change.command in RESTORES else ()
     plan = await change.limit(context, await change.plan(context))
     plan = replace(plan, warnings=(*plan.warnings, *cautions))
-    plan = await with_histories_checked(plan, context)
+    if plan.steps and not is_trial:
+        from etcdpilot.workflows.change.gate import through_gate
+
+        plan = await through_gate(plan, context, change.consent, change.effort)
     if context.wanted.has_hosts:
         return plan
     return without_hosts(plan, manager_of(context.installed))

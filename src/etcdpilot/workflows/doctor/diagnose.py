@@ -50,12 +50,12 @@ from etcdpilot.rendering.process_options import command_line_options
 from etcdpilot.state.records import IMPORTING
 from etcdpilot.state.stopped_members import recorded_stops
 from etcdpilot.workflows.change.failed_starts import with_installed_starts, with_managed_starts
+from etcdpilot.workflows.change.inventory import is_in_doubt, with_copies
 from etcdpilot.workflows.change.returned_members import (
     HOST_SECONDS,
     answering_on_left_hosts,
     look_at_old_hosts,
 )
-from etcdpilot.workflows.change.separate_histories import is_in_doubt, with_copies
 from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.context.machines import left_machines
 
@@ -251,8 +251,12 @@ async def diagnose_cluster(
     *,
     effort: Effort | None = None,
     deep: bool = False,
+    reads_volumes: bool = False,
 ) -> Diagnosis:
-    """Of the cluster of a cluster file, including its hosts and the state directory."""
+    """Of the cluster of a cluster file, including its hosts and the state directory.
+
+    `reads_volumes`: it may create pods to read the data of members in Kubernetes.
+    """
     from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.observing.certificates.member_hosts import look_at_hosts
     from etcdpilot.observing.recorded_state import remember
@@ -326,7 +330,9 @@ async def diagnose_cluster(
     evidence = await with_names_and_elections(evidence, known, context.connection, context)
     evidence = await with_managed_starts(evidence, context, earlier)
     if is_in_doubt(evidence):
-        evidence = await with_copies(evidence, context.connection, context)
+        evidence = await with_copies(
+            evidence, context.connection, context, reads_volumes=reads_volumes
+        )
     if deep:
         evidence = await look_deeper(evidence, context.connection)
     return replace(diagnosis_of(evidence), inputs=inputs)

@@ -11,7 +11,9 @@ from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.hosts.foreign_member import ForeignMember
+from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.edits import MemberEdit, Rejoin
+from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.etcd.etcd_values import why_not_meant
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
@@ -46,7 +48,7 @@ async def preview_correction(config: ClientConfig, edits: Sequence[MemberEdit]) 
 
 
 async def correct_in_place(
-    config: ClientConfig, edits: Sequence[MemberEdit], dialog: Dialog
+    config: ClientConfig, edits: Sequence[MemberEdit], dialog: Dialog, consent: Consent = NO_CONSENT
 ) -> None:
     """Correct one group of members.
 
@@ -67,7 +69,8 @@ async def correct_in_place(
             context = await held.enter_async_context(hosts_locked(opened, state))
         else:
             context = with_lock(opened, state)
-        await run_external_stage(Stage(context, change_for(edits), dialog, record))
+        change = replace(change_for(edits), consent=consent, effort=Effort.COMPLETE)
+        await run_external_stage(Stage(context, change, dialog, record))
 
 
 def change_for(edits: Sequence[MemberEdit]) -> Change:

@@ -33,7 +33,6 @@ from etcdpilot.model.next_step import (
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import DesiredState
-from etcdpilot.model.reports.histories import histories_of, names_in
 from etcdpilot.planning.commands.apply import voters_given_up
 from etcdpilot.planning.commands.space import Worth, is_worth_it
 from etcdpilot.state.runs import runs
@@ -44,6 +43,7 @@ from etcdpilot.workflows.change.planning_input import listed_member_ids
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.repair.candidates import Situation, keeps_cluster, stops_majority
+from etcdpilot.workflows.repair.histories import question_about_histories
 from etcdpilot.workflows.repair.lost_hosts import probed
 from etcdpilot.workflows.repair.trials import Trials, input_for_trials
 
@@ -67,7 +67,7 @@ async def next_step(
         return ManualTask(cause, Remedy(cause.remedy))
     if obstacle := obstacle_in_state(context, desired):
         return ManualTask(cause, obstacle)
-    if not desired.restoring and (question := question_about_histories(diagnosis)):
+    if not desired.restoring and (question := question_about_histories(diagnosis, tried)):
         return question
     operations = tuple(binding_operations(context.state, inputs.observed.membership))
     if not desired.exists and not operations:
@@ -165,21 +165,6 @@ def question_about_all_hosts(situation: Situation, task: ManualTask) -> Question
         return question
     wording = situation.inputs.wanted.manager.for_silent_only_member(*situation.gone)
     return replace(question, wording=wording)
-
-
-def question_about_histories(diagnosis: Diagnosis) -> Question | None:
-    histories = histories_of(diagnosis.evidence.copies)
-    if len(histories) < 2:
-        return None
-    cause = min(diagnosis.findings, key=lambda each: each.rule not in ("CLU-001", "CLU-002"))
-    answers = []
-    for history in histories:
-        command = Command("recover quorum --member {}", history[0].name)
-        remedy = Remedy(f"To keep the data of {names_in(history)}:", command)
-        answers.append(Repair(cause, remedy, command, "Keys that only the others have are lost."))
-    return Question(
-        cause, Topic.HISTORY, "Which data is the right one?", tuple(answers), cause.remedy
-    )
 
 
 @dataclass

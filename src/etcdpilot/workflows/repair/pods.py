@@ -25,11 +25,14 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.answers import MemberAdded, MemberEntry
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.copies import DataCopy, judged
+from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.model.spec.pod_manager import helm_values
-from etcdpilot.observing.keys.separate_histories import has_writes
+from etcdpilot.observing.keys.separate_histories import data_served_by, log_served_by, with_samples
 from etcdpilot.observing.pods.old_charts import has_upgrade_hook
 from etcdpilot.observing.pods.pod_volumes import helper_spec, mount_point
+from etcdpilot.observing.starts.data_files import entries_at
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.context.over_pods import FoundPods
@@ -65,9 +68,32 @@ class ChartRepair:
             member = self.members[suspect.pod.member]
             seen = (await examine(member.run_script, member.place)).data
             data = seen.value if isinstance(seen, Known) else DataReport(unchecked=seen.why)
-            if suspect.blames_data or data.damage or is_empty(data):
+            if suspect.blames_data or data.damage or data.has_no_write:
                 unusable[suspect.pod.member] = data
         return unusable
+
+    async def judged_copies(
+        self, client: CoreClient, working: str, unusable: dict[str, DataReport]
+    ) -> tuple[DataCopy, ...]:
+        """Return the copy of a working member, and then these, compared with it.
+
+        Its WAL is read only if that can decide, because it takes another pod.
+        """
+        status = await client.maintenance.status()
+        ids = as_hex(status.cluster_id), as_hex(status.member_id)
+        serving = DataCopy(working, *ids, leader=status.leader, runs=True)
+        serving = serving.with_files(await data_served_by(client))
+        serving = replace(serving, log=await log_served_by(client))
+        copies = [
+            await with_samples(DataCopy(name, "").with_files(data), data, {working: client})
+            for name, data in unusable.items()
+        ]
+        doubtful = (x for x in judged((serving, *copies)) if x.fate is Relation.UNKNOWN)
+        if indexes := {at for each in doubtful for at in each.log.anchors}:
+            member = self.members[working]
+            log = await entries_at(member.run_script, member.place, serving.member_id, indexes)
+            serving = replace(serving, log=replace(serving.log, marks=log.marks))
+        return judged((serving, *copies))
 
     def require_safe_stop(self) -> None:
         """Refuse if the chart would discard data, or not come back, after all pods have stopped."""
@@ -149,19 +175,6 @@ class ChartRepair:
         entry = await self.entry_of(client, name)
         if entry and entry.is_learner:
             await client.cluster.promote(entry.id)
-
-
-def is_empty(data: DataReport) -> bool:
-    if data.revision:
-        return data.revision == 1 and not data.unapplied_keys
-    return data.logged <= data.voters and not (data.damage or data.unchecked)  # founders only
-
-
-async def is_contained(client: CoreClient, data: DataReport) -> bool | None:
-    """Tell whether the quorum has the writes of this data. Return None if nothing shows that."""
-    verdict = is_empty(data) or await has_writes(client, data)
-    cluster_id = as_hex((await client.cluster.list()).header.cluster_id)
-    return False if verdict is None and data.cluster_id not in ("", cluster_id) else verdict
 
 
 async def patiently(change: Callable[[], Awaitable[T]]) -> T:

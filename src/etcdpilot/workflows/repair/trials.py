@@ -75,7 +75,7 @@ class Trials:
                 context = await stack.enter_async_context(edited)
             self.require_lock(context.wanted, change.lost, {moving, *moved})
             context.waived = change.waived
-            plan = await plan_if_allowed(context, change)
+            plan = await plan_if_allowed(context, change, is_trial=True)
             require_signers(plan, context.wanted, state, has_new_host=bool(moving))
             if (await OnlyCure(Remedy(command))(context, plan)).refusals:
                 self.beyond_cure.add(command.verb)

@@ -3,6 +3,7 @@
 import asyncio
 from contextlib import closing, contextmanager
 
+from etcdpilot.hosts import data_files
 from etcdpilot.kube.errors import KubeConflict, KubeRejected, KubeUnreachable
 from etcdpilot.kube.interface import ExecOutcome
 from tests.simulation.world.host import NotSimulated, restored_data
@@ -16,6 +17,7 @@ from tests.simulation.world.kubernetes.objects import (
     merged,
     selects,
 )
+from tests.simulation.world.raft_files import keep_copy, listing
 from tests.simulation.world.salvage import DAMAGED
 from tests.simulation.world.time import VirtualLoop
 
@@ -153,6 +155,11 @@ class MemoryKube:
                     volume.node.data[volume.key] = restored_data(
                         self.world, sandbox.received, flags
                     )
+            case ("sh", "-c", data_files.LIST, *_):
+                return ExecOutcome(0, listing(sandbox.volume.data), b"")
+            case ("sh", "-c", data_files.KEEP_COPY, *_):
+                with self.changing("copy data in", "Pod", pod):
+                    keep_copy(sandbox.volume.node.data, sandbox.volume.key)
             case ("sh", "-c", script, _, _) if "member/wal" in script:
                 if (data := sandbox.volume.data) is None:
                     return ExecOutcome(0, b"", b"")

@@ -1,0 +1,53 @@
+"""The scripts that list and copy the files of a member. They also run with BusyBox."""
+
+from __future__ import annotations
+
+import stat
+
+from etcdpilot.hosts.script_output import answers
+from etcdpilot.model.reports.starts import ListedFile
+from etcdpilot.model.steps.steps import KEPT_COPY
+
+COPY_SECONDS = 1800.0
+
+# $1 the data directory, $2 that of the WAL. Fails if it may not look, because that is no proof
+# that there is no data.
+LIST = r"""
+for folder in "${1%/*}" "$1" "$1/member" "$1/member/snap" "$2"; do
+    [ ! -d "$folder" ] || [ -x "$folder" ] || { echo "$folder: Permission denied" >&2; exit 1; }
+done
+for file in "$1"/member/snap/* "$2"/*.wal; do
+    [ ! -f "$file" ] || printf 'size\0%s\0path\0%s\0' "$(stat -L -c %s -- "$file")" "$file"
+done
+"""
+
+# The same arguments. Prints the KiB that are lacking, or nothing. The leader may send its database
+# afterwards, which needs room too. The copy is named after its WAL, so a start that fails again and
+# again leaves only one.
+KEEP_COPY = rf"""
+set -eu
+umask 077
+snap=$1/member/snap wal=$2 new=$1/member.copying
+kept=$1/{KEPT_COPY}$(cat -- "$wal"/*.wal 2>/dev/null | cksum | cut -d ' ' -f 1)
+[ -d "$snap" ] && [ ! -e "$kept" ] || exit 0
+rm -rf -- "$new"
+used() {{ du -skL -- "$1" 2>/dev/null | cut -f 1; }}
+free=$(($(stat -f -c '%a * %S' -- "$1") / 1024))
+lacking=$((2 * $(used "$snap") + $(used "$wal") + 65536 - free))
+[ "$lacking" -le 0 ] || {{ echo "$lacking"; exit 0; }}
+mkdir -- "$new"
+[ ! -L "$new" ] && cd -- "$new" && [ -O . ] || {{ echo "$new is not ours" >&2; exit 1; }}
+mkdir snap wal
+for file in "$snap/db" "$snap"/*.snap; do [ ! -f "$file" ] || cp -P -p -- "$file" snap; done
+for file in "$wal"/*.wal; do [ ! -f "$file" ] || cp -P -p -- "$file" wal; done
+sync -f . 2>/dev/null || sync
+mv -- "$new" "$kept"
+sync -f . 2>/dev/null || sync
+"""
+
+
+def listed_files(output: bytes) -> tuple[ListedFile, ...]:
+    """Raise ValueError if this is not the output of LIST."""
+    said = answers(output)
+    pairs = zip(said["path"], said["size"], strict=True)
+    return tuple(ListedFile(path, int(size), 0, "", stat.S_IFREG, 0.0) for path, size in pairs)

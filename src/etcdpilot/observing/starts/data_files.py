@@ -1,0 +1,123 @@
+"""Reads the database and the raft log of a member through a shell beside them, piece by piece."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable, Collection, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from functools import partial
+from typing import TypeVar
+
+from etcdpilot.hosts.data_files import LIST, listed_files
+from etcdpilot.hosts.failed_start_scripts import BLOCK, READ_BLOCKS, RunScript
+from etcdpilot.libs.wal.head import HEAD, owner
+from etcdpilot.libs.wal.summary import read_log
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog
+from etcdpilot.model.reports.starts import DataReport, ListedFile, StartQuestion
+from etcdpilot.model.sentences import clean
+from etcdpilot.observing.starts.data_damage import (
+    ReadPiece,
+    data_report,
+    index_of,
+    named,
+    written_part,
+)
+
+T = TypeVar("T")
+DATA_SECONDS = 30.0
+DOING = "reading the log and the data of etcd"
+
+
+async def data_at(
+    run: RunScript, place: StartQuestion, *, runs: bool
+) -> Known[DataReport] | Unknown:
+    """Raise HostFailed if its files cannot even be listed."""
+    files = await files_at(run, place)
+    report = partial(
+        data_report, place, files, is_changing=runs, has_crashed=False, needs_snap_files=False
+    )
+    return await in_pieces(run, report)
+
+
+async def entries_at(
+    run: RunScript, place: StartQuestion, member_id: str, indexes: Collection[int] | None
+) -> RaftLog:
+    """Return the marks of these entries, as far as the WAL of this member still has them.
+
+    With None, read all its files, to see whether the member was filled from a snapshot.
+    """
+    try:
+        files = await files_at(run, place)
+    except HostFailed:
+        return NO_LOG
+    logs = named({each.path: each for each in files}, place.wal, ".wal")
+    result = await in_pieces(run, partial(read_entries, logs, member_id, indexes))
+    return result.value if isinstance(result, Known) else NO_LOG
+
+
+def read_entries(
+    files: Sequence[ListedFile], member_id: str, indexes: Collection[int] | None, read: ReadPiece
+) -> RaftLog:
+    """A later file may overwrite the entries that an earlier one does not mark as committed."""
+    found = NO_LOG
+    for file, following in zip(files, (*files[1:], None), strict=False):
+        starts_in_time = [at for at in indexes or () if at >= index_of(file)]
+        wanted = {at for at in starts_in_time if following is None or at < index_of(following)}
+        if indexes is not None and not wanted:
+            continue
+        if owner(read(file.path, 0, BLOCK)[:HEAD])[0] != member_id:
+            return NO_LOG
+        log = read_log(written_part(file, read), marked=wanted)
+        certain = (at for at in wanted if following is None or at <= log.committed)
+        marks = {at: log.marks[at] for at in certain if at in log.marks}
+        was_filled = found.was_filled or log.was_filled
+        found = replace(found, marks={**found.marks, **marks}, was_filled=was_filled)
+    return found
+
+
+async def files_at(run: RunScript, place: StartQuestion) -> tuple[ListedFile, ...]:
+    output = await run(DOING, LIST, place.data, place.wal)
+    try:
+        return listed_files(output)
+    except ValueError:
+        raise HostFailed(place.name, f"The files in {place.data} could not be listed.") from None
+
+
+async def in_pieces(run: RunScript, reader: Callable[[ReadPiece], T]) -> Known[T] | Unknown:
+    """Run a blocking reader, whose reads become scripts."""
+    loop, deadline = asyncio.get_running_loop(), time.monotonic() + DATA_SECONDS
+
+    async def fetch(path: str, offset: int, length: int) -> bytes:
+        try:
+            async with asyncio.timeout(deadline - time.monotonic()):
+                blocks = str(offset // BLOCK), str(length // BLOCK)
+                return await run(DOING, READ_BLOCKS, path, *blocks)
+        except HostFailed as error:
+            raise OSError(f"{path} could not be read") from error
+
+    def read(path: str, offset: int, length: int) -> bytes:
+        if time.monotonic() > deadline:
+            raise TimeoutError
+        waiting = asyncio.run_coroutine_threadsafe(fetch(path, offset, length), loop)
+        return waiting.result(DATA_SECONDS)
+
+    # The scripts that it waits for run in the threads of the loop, so it needs one of its own.
+    thread = ThreadPoolExecutor(1)
+    try:
+        return Known(await loop.run_in_executor(thread, reader, read))
+    except (OSError, ValueError) as error:
+        return why_not(error)
+    finally:
+        deadline = 0.0  # after a cancellation, the next read fails
+        thread.shutdown(wait=False)
+
+
+def why_not(error: Exception) -> Unknown:
+    if isinstance(error, TimeoutError):
+        return Unknown("reading took too long")
+    why = error.summary if isinstance(error, HostFailed) else str(error)
+    return Unknown(clean(" ".join(why.split())).removesuffix("."))

@@ -1,0 +1,200 @@
+"""Decides what a plan may do to the copies of the data. `workflows/change/gate.py` observes them.
+
+Three kinds of steps can cost an acknowledged write. The leader overwrites a member that starts. A
+member that joins copies the leader, right or wrong. And data that is set aside is no longer served.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.consent import Consent
+from etcdpilot.model.member_refs import plain_name
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.histories import (
+    History,
+    contested,
+    histories_of,
+    with_only_copies_apart,
+    with_writes,
+)
+from etcdpilot.model.reports.raft_logs import Relation
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.steps.correction_steps import EmptyMembers
+from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember, StartLearner
+from etcdpilot.model.steps.restore_steps import ProveRestored
+from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.steps import (
+    DisableService,
+    KeepCopy,
+    MoveDataAside,
+    StartMembers,
+    Step,
+)
+from etcdpilot.planning.checks.general_checks import cut_after, preceded_by
+
+WORKING = (MemberState.VOTING, MemberState.LEARNING)
+NOT_COMPARED = "it could not be compared with the other members, whose leader may overwrite it"
+
+
+@dataclass(frozen=True, slots=True)
+class Stakes:
+    """Names the members whose data a plan touches."""
+
+    starting: frozenset[str] = frozenset()  # that were down, with the data that they have now
+    set_aside: frozenset[str] = frozenset()
+    removed: frozenset[str] = frozenset()  # voters; their data may stay where it is
+    filled: frozenset[str] = frozenset()
+    removed_first: frozenset[str] = frozenset()  # before any member is filled
+
+    @property
+    def is_any(self) -> bool:
+        return bool(self.starting or self.set_aside or self.removed or self.filled)
+
+    def gives_up(self, copy: DataCopy) -> bool:
+        return is_among(copy, self.set_aside | self.removed)
+
+
+def is_among(copy: DataCopy, names: Collection[str]) -> bool:
+    """A plan may call a member by the name of its successor, or by that in its own files."""
+    own = {copy.name, copy.place.name if copy.place else copy.name}
+    return not set(map(plain_name, own)).isdisjoint(map(plain_name, names))
+
+
+def stakes_of(plan: Plan, done: Sequence[Step]) -> Stakes:
+    """A restore has chosen its source from the inventory, and a member that this command has
+    stopped or started in the steps that are `done` cannot have other writes."""
+    steps = [each.step for each in plan.steps]
+    if any(isinstance(each, ProveRestored) for each in steps):
+        return Stakes()
+    handled = {name for step in done if stops_or_starts(step) for name in step.hosts}
+    starting, set_aside, removed, filled, removed_first = (set[str]() for _ in range(5))
+    for step in steps:
+        match step:
+            case MoveDataAside() | EmptyMembers():
+                set_aside.update(step.hosts)
+            case RemoveMember() if step.member in plan.start.voters:
+                removed.add(step.member)
+                removed_first.update(() if filled else (step.member,))
+            case AddLearner() | StartLearner():
+                filled.add(step.member)
+        down = (x for x in started_by(step) if plan.start.state_of(x) not in WORKING)
+        starting.update(set(down) - handled - set_aside - filled)
+    return Stakes(*map(frozenset, (starting, set_aside, removed, filled, removed_first)))
+
+
+def stops_or_starts(step: Step) -> bool:
+    return bool(step.traits & (Trait.STARTS | Trait.MAY_COST_QUORUM))
+
+
+def started_by(step: Step) -> set[str]:
+    """Leave out the members that run, and that the step only waits for."""
+    if isinstance(step, StartMembers):
+        return set(step.members) - (set(step.running) - set(step.silent))
+    return set(step.hosts) if Trait.STARTS in step.traits else set()
+
+
+def endangered(stakes: Stakes, copies: Sequence[DataCopy]) -> list[DataCopy]:
+    """Return the copies whose committed writes would be overwritten after the starts.
+
+    A quorum refuses a member of another cluster, and so leaves its data alone. Without a quorum,
+    the starts make one, which then endangers also the members that the plan does not start.
+    """
+    serving = [each for each in copies if each.leader]
+    differing = [x for x in copies if x.fate is Relation.DIFFERS and x.kind is CopyKind.MEMBER]
+    if not serving:
+        return differing if stakes.starting else []
+    started = (each for each in differing if is_among(each, stakes.starting))
+    return [each for each in started if any(map(each.may_share_lineage, serving))]
+
+
+def open_choice(stakes: Stakes, copies: Sequence[DataCopy]) -> list[History]:
+    """Return the histories between which the plan would choose, or nothing if it chooses none."""
+    if endangered(stakes, copies):
+        return histories_of(contested(copies))
+    written = with_writes(copies)
+    leaving = [each for each in written if stakes.gives_up(each) and not each.has_no_write]
+    histories = histories_of(written)
+    if len(histories) == 1:
+        histories = with_only_copies_apart(histories[0], leaving)
+    is_returned = any(each.kind is CopyKind.RETURNED for each in leaving)
+    return histories if leaving and (len(histories) > 1 or is_returned) else []
+
+
+def given_up_with(
+    consent: Consent, histories: Sequence[History], stakes: Stakes
+) -> list[DataCopy] | None:
+    """Return the copies that the plan gives up, if it keeps the history that the user has chosen.
+
+    No consent allows a start of data that differs: raft would then choose, and not the user.
+    """
+    kept = next((x for x in histories if any(each.name == consent.keeps for each in x)), None)
+    others = [each for history in histories if history is not kept for each in history]
+    if kept is None or all(map(stakes.gives_up, kept)):
+        return None
+    if any(is_among(each, stakes.starting) for each in others):
+        return None
+    return [each for each in others if stakes.gives_up(each)]
+
+
+def until_old_cluster_stops(plan: Plan, copies: Sequence[DataCopy], *, serves: bool) -> Plan | None:
+    """Cut a plan off where it has stopped returned members that may have a quorum.
+
+    They may acknowledge a write at any moment, so only a comparison after their stop counts.
+    `serves`: one of them has a leader.
+    """
+    returned = {each.name: each for each in copies if each.kind is CopyKind.RETURNED}
+    stops = [
+        number
+        for number, each in enumerate(plan.steps, 1)
+        if isinstance(each.step, DisableService) and each.step.member in returned
+    ]
+    voters = max((len(each.voter_ids) for each in returned.values()), default=0)
+    if not stops or not (serves or 2 * len(stops) > voters):
+        return None
+    note = "When the old members have stopped, their data is compared again. Then a second plan follows."
+    return replace(cut_after(plan, stops[-1]), warnings=(*plan.warnings, note))
+
+
+def with_copies_kept(
+    plan: Plan, stakes: Stakes, copies: Sequence[DataCopy], consent: Consent
+) -> Plan:
+    """Copy the data that could not be compared before it starts, and name what cannot be copied.
+
+    Members that all run without a leader have met already, so their restart changes nothing.
+    """
+    is_served = any(each.leader for each in copies)
+    doubtful = (each for each in copies if each.fate is Relation.UNKNOWN)
+    starting = [x for x in doubtful if is_among(x, stakes.starting) and (is_served or not x.runs)]
+    keeping = (
+        KeepCopy(
+            x.place.name,
+            x.place.host,
+            x.place.data,
+            x.place.wal,
+            NOT_COMPARED,
+            consent.skips_copies,
+        )
+        for x in starting
+        if x.place is not None
+    )
+    unseen = (
+        f"The data of {each.name} cannot be read from here. It starts without a comparison or a copy."
+        for each in starting
+        if each.place is None
+    )
+    return replace(preceded_by(plan, tuple(keeping)), warnings=(*plan.warnings, *unseen))
+
+
+def uncompared(names: Collection[str], copies: Sequence[DataCopy]) -> Iterator[str]:
+    """Warn of data that is given up without a proof, while a quorum of its lineage serves."""
+    proven = (each for each in copies if each.fate is not Relation.UNKNOWN)
+    settled = {name for each in proven for name in names if is_among(each, (name,))}
+    for name in sorted(set(map(plain_name, set(names) - settled))):
+        yield (
+            f"Any data of {name} could not be compared with that of the other members. Keep it until you have "
+            "checked that they have your keys."
+        )

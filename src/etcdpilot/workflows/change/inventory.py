@@ -1,0 +1,268 @@
+"""Lists the copies of the data that members have, and collects the evidence to compare them.
+
+Stopped members are read first, and those with a quorum are asked last. So within one history, no
+copy is ahead of one that is compared with it later.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Collection, Iterable, Mapping, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, NamedTuple
+
+from etcdpilot.diagnosing.cluster_state import standing
+from etcdpilot.diagnosing.data import different_data, different_revisions
+from etcdpilot.diagnosing.histories import answering_copies
+from etcdpilot.diagnosing.start_faults import failed_member, member_for
+from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.reports.copies import CopyKind, DataCopy, judged
+from etcdpilot.model.reports.histories import contested, histories_of
+from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog
+from etcdpilot.model.reports.starts import DataReport, StartEvidence, StartQuestion
+from etcdpilot.model.state.installed import machine_at
+from etcdpilot.workflows.change.failed_starts import question_about
+
+if TYPE_CHECKING:
+    from etcdpilot.drivers.interface import Driver
+    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.etcd.cluster_connection import ClusterConnection
+    from etcdpilot.hosts.failed_start_scripts import RunScript
+    from etcdpilot.model.reports.evidence import ClusterEvidence
+    from etcdpilot.model.spec.cluster import ClusterSpec
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+OPENING_SECONDS = 60.0  # for a pod that mounts the volume
+NOT_READ = Unknown("it was not read")
+
+
+def is_in_doubt(evidence: ClusterEvidence) -> bool:
+    """Tell whether `doctor` has a reason to read keys and logs."""
+    differ = any(different_data(evidence)) or any(different_revisions(evidence))
+    has_files = any(not failed_member(each, evidence).works for each in evidence.starts)
+    is_split = len(histories_of(answering_copies(evidence))) > 1
+    return differ or has_files or is_split or bool(evidence.returned)
+
+
+async def with_copies(
+    evidence: ClusterEvidence,
+    connection: ClusterConnection,
+    context: ClusterContext | None = None,
+    *,
+    reads_volumes: bool = False,
+) -> ClusterEvidence:
+    """Add the copies that matter to a diagnosis."""
+    inventory = Inventory(evidence, connection, context, reads_volumes)
+    silent = (each for each in evidence.starts if not failed_member(each, evidence).works)
+    returned = inventory.places_of(each.name for each in evidence.returned)
+    copies = await inventory.take([*silent, *map(unread, returned)])
+    return replace(evidence, copies=contested(copies))
+
+
+def unread(place: StartQuestion) -> StartEvidence:
+    return StartEvidence(place, NOT_READ, NOT_READ)
+
+
+class ReadCopy(NamedTuple):
+    copy: DataCopy
+    data: DataReport | None = None
+    is_related: bool = True  # a host may have members of several clusters
+
+
+@dataclass
+class Inventory:
+    """`reads_volumes`: temporary pods may be created for members that have no shell."""
+
+    evidence: ClusterEvidence
+    connection: ClusterConnection
+    context: ClusterContext | None
+    reads_volumes: bool = False
+    one_reader: asyncio.Lock = field(default_factory=asyncio.Lock)  # each holds a WAL file
+
+    async def take(self, silent: Sequence[StartEvidence]) -> tuple[DataCopy, ...]:
+        """Return the judged copies of the members that answer, and of the `silent` ones."""
+        from etcdpilot.observing.keys.separate_histories import data_served_by, with_samples
+
+        silent = [replace(each, runs=self.runs(each)) for each in silent]
+        read = await asyncio.gather(*(self.read(each) for each in silent if not each.runs))
+        read += await asyncio.gather(*(self.read(each) for each in silent if each.runs))
+
+        ways = {str(each): each for each in self.connection.endpoints.values()}
+        answering = [await self.located(each) for each in answering_copies(self.evidence)]
+        client = self.connection.client()
+        clients = {x.name: client.at(ways.get(x.url) or Endpoint.parse(x.url)) for x in answering}
+        serving = {each.name: clients[each.name] for each in answering if each.leader}
+        served = await asyncio.gather(*map(data_served_by, clients.values()))
+
+        found = [self.as_served(*each, read) for each in zip(answering, served, strict=True)]
+        places = [each.place for each in answering if each.place]
+        further = (each for each in read if each.copy.place not in places)
+        found += (each for each in further if each.is_related or not serving)
+        copies = await asyncio.gather(*(with_samples(x.copy, x.data, serving) for x in found))
+        return judged(await self.with_logs(copies, serving))
+
+    def runs(self, seen: StartEvidence) -> bool:
+        member = member_for(seen.asked, self.evidence)
+        is_heard = member is not None and standing(member, self.evidence).runs_in_vain
+        return seen.runs is not False or is_heard
+
+    async def read(self, seen: StartEvidence) -> ReadCopy:
+        """A copy whose files cannot be found has no place."""
+        from etcdpilot.observing.starts.data_files import data_at
+
+        data, runs = seen.data, bool(seen.runs)
+        unseen = ReadCopy(DataCopy(failed_member(seen, self.evidence).name, "", runs=runs))
+        try:
+            if isinstance(data, Unknown) and not seen.files:
+                async with self.shell(seen.asked) as run, self.one_reader:
+                    data = await data_at(run, seen.asked, runs=runs)
+        except HostFailed:
+            return unseen
+        if isinstance(data, Unknown):
+            return ReadCopy(await self.at_place(unseen.copy, seen.asked))
+        if seen.asked.is_data_guessed and not data.value.has_wal:
+            return unseen
+        member = failed_member(replace(seen, data=data), self.evidence)
+        copy = await self.at_place(replace(unseen.copy, name=member.name), seen.asked)
+        copy = self.if_returned(copy.with_files(data.value), data.value)
+        is_own = any(x.cluster_id == copy.cluster_id for x in answering_copies(self.evidence))
+        return ReadCopy(copy, data.value, self.evidence.managed or member.is_supported or is_own)
+
+    def if_returned(self, copy: DataCopy, data: DataReport) -> DataCopy:
+        if self.context is None or copy.cluster_id not in self.connection.former_ids:
+            return copy
+        from etcdpilot.state.restores import restore_that_ended
+
+        restore = restore_that_ended(self.context.state, copy.cluster_id)
+        voters = [each.name for each in data.stored if not each.is_learner]
+        is_settled = restore is not None and restore.has_settled(voters, data.highest_revision)
+        return replace(copy, kind=CopyKind.RETURNED, is_settled=is_settled)
+
+    def as_served(self, copy: DataCopy, data: DataReport, read: Sequence[ReadCopy]) -> ReadCopy:
+        """Add the answers of a member. Without a leader, its WAL may have more than it shows."""
+        serves_v2 = copy.place is not None and "enable-v2" in copy.place.options
+        serves_v2 |= self.context is not None and self.context.wanted.serves_v2
+        copy = replace(copy.with_files(replace(data, has_v2_keys=serves_v2)), runs=True)
+        for own in (each.copy for each in read if each.copy.member_id == copy.member_id):
+            if own.place == copy.place:
+                copy = replace(copy, log=own.log, has_no_write=own.has_no_write)
+        return ReadCopy(copy, data)
+
+    async def with_logs(
+        self, copies: Sequence[DataCopy], serving: Mapping[str, CoreClient]
+    ) -> list[DataCopy]:
+        """Look up the last committed entries of each silent copy in the logs of those that could
+        overwrite it. Members that follow one leader have one log, so one of them is read."""
+        from etcdpilot.observing.keys.separate_histories import log_served_by
+
+        silent = [each for each in copies if not (each.leader or each.has_no_write)]
+        if not serving:
+            return await asyncio.gather(*(self.with_entries(each, silent) for each in copies))
+        logs: dict[tuple[str, int], RaftLog] = {}
+        for copy in (each for each in copies if each.leader and silent):
+            known = logs.get((copy.cluster_id, copy.leader))
+            if known is None or not known.marks:
+                asked = replace(copy, log=await log_served_by(serving[copy.name]))
+                logs[copy.cluster_id, copy.leader] = (await self.with_entries(asked, silent)).log
+        copies = [replace(x, log=logs.get((x.cluster_id, x.leader), x.log)) for x in copies]
+        if not any(different_data(self.evidence)):
+            return copies
+        return await asyncio.gather(*map(self.with_origin, copies))
+
+    async def with_entries(self, copy: DataCopy, others: Iterable[DataCopy]) -> DataCopy:
+        reached = (x.log for x in others if x.may_share_lineage(copy) and x is not copy)
+        behind = (each for each in reached if each.committed <= copy.log.last)
+        indexes = {at for x in behind if x.committed not in copy.log.marks for at in x.anchors}
+        if not indexes:
+            return copy
+        marks = {**(await self.entries(copy, indexes)).marks, **copy.log.marks}
+        return replace(copy, log=replace(copy.log, marks=marks))
+
+    async def with_origin(self, copy: DataCopy) -> DataCopy:
+        """Add whether a member with a quorum has its database from another one."""
+        was_filled = bool(copy.leader) and (await self.entries(copy, None)).was_filled
+        return replace(copy, log=replace(copy.log, was_filled=was_filled))
+
+    async def entries(self, copy: DataCopy, indexes: Collection[int] | None) -> RaftLog:
+        from etcdpilot.observing.starts.data_files import entries_at
+
+        with suppress(HostFailed):
+            if copy.place is not None:
+                async with self.shell(copy.place) as run, self.one_reader:
+                    return await entries_at(run, copy.place, copy.member_id, indexes)
+        return NO_LOG
+
+    # Where the files are.
+
+    @asynccontextmanager
+    async def shell(self, place: StartQuestion) -> AsyncIterator[RunScript]:
+        """Raise HostFailed if no script can run there."""
+        wanted = self.spec_with(place.name)
+        if wanted is None:
+            machine = machine_at(place.host, self.evidence.installed)
+            if machine is None:
+                raise HostFailed(place.name, f"The host of {place.name} was not read.")
+            yield machine.run
+            return
+        if not (wanted.abilities.has_shell or self.reads_volumes):
+            raise HostFailed(place.name, f"The volume of {place.name} was not read.")
+        async with AsyncExitStack() as stack:
+            try:
+                async with asyncio.timeout(OPENING_SECONDS):
+                    run = await stack.enter_async_context(self.driver(place.name).at_data())
+            except TimeoutError:
+                raise HostFailed(place.name, "No pod could mount its volume.") from None
+            yield run
+
+    def spec_with(self, name: str) -> ClusterSpec | None:
+        """Hosts that were left behind are known only to those who have looked at them."""
+        if self.context is None or not self.evidence.managed:
+            return None
+        specs = (self.context.wanted, self.context.hosts.wanted)
+        return next((x for x in specs if name in x.names or name in x.former_names), None)
+
+    def driver(self, name: str) -> Driver:
+        from etcdpilot.drivers.registry import driver_of
+
+        wanted = self.spec_with(name)
+        assert wanted is not None
+        assert self.context is not None
+        return driver_of(wanted, name, self.context.hosts)
+
+    def places_of(self, names: Iterable[str]) -> list[StartQuestion]:
+        """Return where the data of these members of the cluster file is."""
+        return [self.driver(name).start_question() for name in names if self.spec_with(name)]
+
+    async def located(self, copy: DataCopy) -> DataCopy:
+        """Add where the data of a running member is, if that is known."""
+        from etcdpilot.observing.installed.routes import distinct_url
+
+        if self.context is not None and self.evidence.managed:
+            places = self.places_of([machine_name(copy, self.context.wanted)])
+        else:
+            installed = () if self.evidence.pods else self.evidence.installed
+            meant = (x for x in installed if copy.name in (x.name, distinct_url(x, installed)))
+            places = [question_about(each) for each in meant if not each.is_data_guessed]
+        return await self.at_place(copy, places[0]) if places else copy
+
+    async def at_place(self, copy: DataCopy, place: StartQuestion) -> DataCopy:
+        """Add the place of the data, and the command that stops its member."""
+        if self.spec_with(place.name) is None:
+            return replace(copy, place=place, stop=self.evidence.manager_of(place.name).stop)
+        with suppress(HostFailed):
+            copy = replace(copy, stop=await self.driver(place.name).way_to_stop())
+        return replace(copy, place=place)
+
+
+def machine_name(copy: DataCopy, wanted: ClusterSpec) -> str:
+    """Return the name under which the machine of a running member is known, or "".
+
+    A member that is replaced in place has the machine of its successor.
+    """
+    if copy.name in wanted.names or copy.name in wanted.former_names:
+        return copy.name
+    successors = (each.name for each in wanted.members if copy.url in each.advertise_client_urls)
+    return next(successors, "")

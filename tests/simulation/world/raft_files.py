@@ -1,0 +1,78 @@
+"""Takes the place of the readers of a member's database and WAL."""
+
+from dataclasses import replace
+
+from etcdpilot.hosts.data_files import LIST
+from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.libs.snapshot.samples import SAMPLES, digested
+from etcdpilot.libs.wal.summary import EntryMark
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.etcd.answers import MemberEntry
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.raft_logs import ANCHORS, NO_LOG, RaftLog
+from etcdpilot.model.reports.starts import Damage, DataReport, StartFault
+from etcdpilot.model.steps.steps import KEPT_COPY
+
+LISTED = {}  # what the script LIST has just found, by the number that it printed
+
+
+def listing(data):
+    LISTED[id(data)] = data
+    return b"%d" % id(data)
+
+
+def keep_copy(places, path):
+    if data := places.get(path):
+        places.setdefault(f"{path}/{KEPT_COPY}{data.store.index}", replace(data))
+
+
+async def data_in(run, place):
+    return LISTED.pop(int(await run("reading", LIST, place.data, place.wal)), None)
+
+
+def log_of(data, indexes):
+    """A member that was filled has only the snapshot record of the entry before its first."""
+    store = data.store
+    indexes = [at for at in indexes if max(1, data.first_index - 1) <= at <= store.index]
+    digests = {at: store.digests[at - 1] for at in indexes if at >= data.first_index}
+    marks = {at: EntryMark(store.term_at(at), digests.get(at)) for at in indexes}
+    return RaftLog(store.term, store.index, store.index, marks)
+
+
+async def data_at(run, place, *, runs):
+    data = await data_in(run, place)
+    if data is None:
+        return Known(DataReport())
+    store = data.store
+    newest = sorted(store.keys.values(), key=lambda each: -each.mod_revision)[:SAMPLES]
+    database = {
+        "revision": store.revision,
+        "keys": len(store.keys),
+        "writes": tuple(digested(KeyValue(**each._asdict())) for each in newest),
+        "has_auth": store.has_auth,
+    }
+    if data.is_damaged:
+        database = {"damage": (Damage(StartFault.DATABASE, "its database is damaged"),)}
+    members = store.members.values()
+    report = DataReport(
+        has_wal=True,
+        member_id=f"{data.member_id:x}",
+        cluster_id=f"{data.cluster_id:x}",
+        stored=tuple(
+            MemberEntry(x.id, x.name, x.peer_urls, x.client_urls, x.is_learner) for x in members
+        ),
+        logged=store.index,
+        log=log_of(data, range(store.index - ANCHORS, store.index + 1)),
+        **database,
+    )
+    return Known(report)
+
+
+async def entries_at(run, place, member_id, indexes):
+    try:
+        data = await data_in(run, place)
+    except HostFailed:
+        return NO_LOG
+    if data is None or f"{data.member_id:x}" != member_id:
+        return NO_LOG
+    return log_of(data, indexes or ())

@@ -1,0 +1,211 @@
+"""Which copies of the data a plan may start, fill or give up."""
+
+from dataclasses import replace
+
+import pytest
+
+from etcdpilot.libs.wal.summary import EntryMark
+from etcdpilot.model.consent import NO_CONSENT, Consent
+from etcdpilot.model.etcd.answers import MemberEntry
+from etcdpilot.model.etcd.comparison import HashOfPresentKeys, differences
+from etcdpilot.model.plans.plans import Plan, PlannedStep
+from etcdpilot.model.reports.copies import CopyKind, DataCopy, judged, may_set_aside
+from etcdpilot.model.reports.raft_logs import RaftLog, Relation
+from etcdpilot.model.reports.starts import Damage, DataReport, StartFault, StartQuestion
+from etcdpilot.model.state.installed import LogSource
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.state.restore_record import Restore, RestoreSource
+from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember, StartLearner
+from etcdpilot.model.steps.steps import (
+    DisableService,
+    KeepCopy,
+    MoveDataAside,
+    RestartMember,
+    StartMembers,
+    StopMembers,
+)
+from etcdpilot.planning.checks import copies as checks
+from etcdpilot.planning.checks.copies import Stakes
+
+CONTAINS, DIFFERS, UNKNOWN = Relation
+MEMBERS = tuple(MemberEntry(int(name, 16), name, (), (), False) for name in "abc")
+
+
+def member(name, requests, *, first=1, term=2, **more):
+    """`requests` has a letter for each entry of its log, which it still has from `first` on."""
+    marks = {at: EntryMark(2, ord(x)) for at, x in enumerate(requests, 1) if at >= first}
+    log = RaftLog(term, len(requests), len(requests), marks)
+    place = StartQuestion(name, {}, f"/{name}", LogSource())
+    return DataCopy(name, "c1", name, MEMBERS, len(requests), place=place, log=log, **more)
+
+
+def serving(name, requests, **more):
+    return member(name, requests, leader=0xA, url=f"http://{name}", runs=True, **more)
+
+
+def returned(name, **more):
+    return replace(member(name, "xyz", kind=CopyKind.RETURNED, **more), cluster_id="old")
+
+
+def fates(*copies):
+    return [each.fate for each in judged(copies)]
+
+
+def plan_with(*steps, down="c"):
+    states = {x: MemberState.DOWN if x in down else MemberState.VOTING for x in "abc"}
+    start = Membership.of(**states)
+    return Plan("prod", start, tuple(PlannedStep(each, start, start) for each in steps))
+
+
+def names(histories):
+    return ["".join(sorted(each.name for each in history)) for history in histories]
+
+
+@pytest.mark.parametrize(
+    ("stopped", "fate"),
+    [
+        (member("c", "pq"), CONTAINS),
+        (member("c", "pX"), DIFFERS),
+        (member("c", "pqrst"), DIFFERS),
+        (member("c", "p"), UNKNOWN),
+        (member("c", "p", samples={"a": CONTAINS}), CONTAINS),
+        (member("c", "pq", samples={"a": DIFFERS}), DIFFERS),
+        (member("c", "pX", samples={"a": CONTAINS}), DIFFERS),
+        (member("c", "XY", has_no_write=True), CONTAINS),
+        (replace(member("c", "pq"), cluster_id="c2"), DIFFERS),
+    ],
+)
+def test_a_quorum_has_the_writes_of_a_stopped_member_only_with_evidence(stopped, fate):
+    assert fates(serving("a", "pqrs", first=2), stopped)[1] is fate
+
+
+def test_members_that_are_only_behind_may_start():
+    assert fates(member("a", "p"), member("b", "pqr"), member("c", "pqr")) == [CONTAINS] * 3
+
+
+def test_two_older_disks_would_outvote_the_only_copy():
+    assert fates(member("a", "p"), member("b", "pq"), member("c", "pqr"))[2] is DIFFERS
+
+
+def test_one_member_with_a_later_term_would_overwrite_it():
+    assert fates(member("a", "pX", term=3), member("b", "pqr"), member("c", "pqr"))[2] is DIFFERS
+
+
+def test_an_unread_voter_could_complete_a_quorum_that_lacks_its_writes():
+    behind, ahead = member("a", "p"), member("b", "pqr")
+    assert fates(behind, ahead) == [CONTAINS, UNKNOWN]
+    assert fates(behind, ahead, DataCopy("c", "", has_no_write=True))[1] is CONTAINS
+
+
+def test_running_members_that_were_read_one_after_the_other_do_not_differ():
+    busy = [
+        member(name, "pqrs"[:end], runs=True) for name, end in zip("abc", (2, 3, 4), strict=True)
+    ]
+    assert DIFFERS not in fates(*busy)
+
+
+def test_only_data_of_the_serving_lineage_is_set_aside_without_a_comparison():
+    copies = judged([serving("a", "pqrs", first=2), member("b", "p"), DataCopy("c", "")])
+    assert [may_set_aside(each, copies) for each in copies[1:]] == [True, False]
+
+
+def test_a_plan_has_stakes_in_the_members_that_were_down():
+    stop, start = StopMembers(("a", "b"), ""), StartMembers(("a", "b", "c"))
+    assert checks.stakes_of(plan_with(stop, start), ()).starting == {"c"}
+    assert checks.stakes_of(plan_with(start, down="abc"), [stop]).starting == {"c"}
+    assert not checks.stakes_of(plan_with(RestartMember("a", "")), ()).is_any
+    assert not checks.stakes_of(plan_with(StartMembers(("c",), running=("c",))), ()).is_any
+    assert checks.stakes_of(plan_with(StartMembers(("c",), ("c",), ("c",))), ()).starting == {"c"}
+
+
+def test_a_replacement_starts_no_old_data():
+    leave = (RemoveMember("c", "c", ""), MoveDataAside("c", "/c", ""))
+    stakes = checks.stakes_of(plan_with(*leave, AddLearner("c", ()), StartLearner("c")), ())
+    assert stakes == Stakes(frozenset(), *[frozenset("c")] * 4)
+
+
+def test_data_that_could_not_be_compared_is_copied_before_its_start():
+    copies = judged([serving("a", "pqrs", first=2), member("c", "p")])
+    plan = plan_with(StartMembers(("c",)))
+    kept = checks.with_copies_kept(plan, checks.stakes_of(plan, ()), copies, NO_CONSENT)
+    assert [type(each.step) for each in kept.steps] == [KeepCopy, StartMembers]
+
+
+def test_consent_allows_a_replacement_of_data_that_differs_but_no_start():
+    copies = judged([serving("a", "pqrs"), serving("b", "pqrs"), member("c", "pX")])
+    start, leave = Stakes(starting=frozenset("c")), Stakes(set_aside=frozenset("c"))
+    histories = checks.open_choice(start, copies)
+    assert names(histories) == names(checks.open_choice(leave, copies)) == ["ab", "c"]
+    assert checks.given_up_with(Consent("a"), histories, start) is None
+    assert checks.given_up_with(Consent("c"), histories, leave) is None
+    assert checks.given_up_with(NO_CONSENT, histories, leave) is None
+    assert names([checks.given_up_with(Consent("b"), histories, leave)]) == ["c"]
+
+
+def test_an_answer_does_not_cover_later_writes():
+    consent = Consent("a", (("c", 7),))
+    assert consent.covers({"c": 7})
+    assert not consent.covers({"c": 8})
+    assert not consent.covers({"b": 7})
+
+
+def test_returned_members_are_given_up_only_if_their_restore_has_settled_their_writes():
+    leave = Stakes(set_aside=frozenset("bc"))
+    later = judged([serving("a", "p"), returned("b"), returned("c", is_settled=True)])
+    assert names(checks.open_choice(leave, later)) == ["a", "b"]
+    settled = judged([serving("a", "p"), returned("b", is_settled=True)])
+    assert not checks.open_choice(leave, settled)
+
+
+def test_a_returned_majority_is_compared_again_after_its_stop():
+    stops = (DisableService("b", ""), DisableService("c", ""))
+    copies, aside = [returned("b"), returned("c")], MoveDataAside("b", "/b", "")
+    cut = checks.until_old_cluster_stops(plan_with(*stops, aside), copies, serves=False)
+    assert (tuple(each.step for each in cut.steps), cut.continues) == (stops, True)
+    assert checks.until_old_cluster_stops(plan_with(stops[0], aside), copies, serves=False) is None
+
+
+@pytest.mark.parametrize(
+    ("verb", "stopped", "revision", "is_settled"),
+    [
+        ("recover quorum", "a", 10, True),
+        ("recover quorum", "a", 9, True),
+        ("recover quorum", "a", 11, False),
+        ("recover quorum", "a", None, False),
+        ("restore", "a", 9, False),
+        ("restore", "ab", 99, True),
+    ],
+)
+def test_a_restore_settles_what_it_has_kept_or_seen(verb, stopped, revision, is_settled):
+    source = RestoreSource("", "", 0, "", 10, None)
+    restore = Restore(verb, source, "", "", (), 0, kept=tuple((x, "") for x in stopped))
+    assert restore.has_settled(list("abc"), revision) is is_settled
+
+
+def test_a_member_that_was_filled_from_another_is_no_vote():
+    hashes = {x: HashOfPresentKeys(value, 5) for x, value in zip("abc", (1, 1, 2), strict=True)}
+    assert next(differences(hashes)).outliers == ("c",)
+    assert next(differences(hashes, filled={"b"})).outliers == ()
+
+
+FOUNDED = DataReport(has_wal=True, logged=3, voters=3)
+
+
+@pytest.mark.parametrize(
+    ("data", "has_no_write"),
+    [
+        (DataReport(has_wal=True), True),  # a failed start has left an empty WAL
+        (FOUNDED, True),
+        (replace(FOUNDED, revision=1, logged=9), True),
+        (replace(FOUNDED, logged=4), False),
+        (replace(FOUNDED, revision=9), False),
+        (replace(FOUNDED, unchecked="the database"), False),
+        (replace(FOUNDED, revision=1, unapplied=1), False),
+        (replace(FOUNDED, revision=1, unapplied=None), False),
+        (replace(FOUNDED, revision=1, has_v2_keys=True), False),
+        (replace(FOUNDED, revision=1, has_auth=True), False),
+        (replace(FOUNDED, damage=(Damage(StartFault.WAL, ""),)), False),
+    ],
+)
+def test_data_has_no_write_only_if_no_client_can_have_written(data, has_no_write):
+    assert data.has_no_write is has_no_write
