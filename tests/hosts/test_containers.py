@@ -2,6 +2,7 @@
 
 import json
 import shlex
+import signal
 import subprocess
 
 import pytest
@@ -65,6 +66,22 @@ def fill_until_unhealed(site, key, repair):
         if (done := site.pilot(repair, code=None)).returncode:
             break
     return done.stderr
+
+
+@only_long
+def test_a_container_that_is_stopped_again_and_again_is_reported(site):
+    site.compose(CLOSED, "etcd")
+    for count in range(1, 4):
+        site.host.kill("etcd", signal.SIGTERM)
+        restarts = "docker inspect -f '{{.RestartCount}}' etcd"
+        until(lambda: site.run(restarts).stdout.strip() == str(count), 60)  # noqa: B023
+        site.wait_for_keys("etcd")
+    first = site.first_finding()
+    assert first["rule"] == "CLU-037" and "stops it with a signal" in first["what"]
+
+    site.run("docker restart etcd")
+    site.wait_for_keys("etcd")
+    assert site.first_finding()["rule"] != "CLU-037"
 
 
 def test_a_damaged_database_without_a_published_port_is_repaired_over_ssh(site):

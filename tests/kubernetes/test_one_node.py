@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import signal
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
@@ -315,6 +316,27 @@ def test_down_up_and_restart_leave_kubernetes_working(cluster: Kubeadm, tmp_path
     site.run("up", timeout=2 * PATIENCE)
     assert "kube-root-ca.crt" in config_maps(node)
     site.run("restart", "--yes", timeout=2 * PATIENCE)
+    wait_until_well(cluster, node)
+
+
+@only_long  # the kubelet's back-off takes minutes
+def test_a_kubelet_that_stops_etcd_again_and_again_is_reported(cluster: Kubeadm) -> None:
+    node = cluster.first
+
+    def is_reported() -> bool:
+        cluster.wait_for_api(node)
+        if "CLU-037" in (each["rule"] for each in problems_on(node)):
+            return True
+        node.kill("etcd", signal.SIGTERM)
+        return False
+
+    until(is_reported, 2 * PATIENCE)
+    first = problems_on(node)[0]
+    assert "stops it with a signal" in first["what"] and "cgroup" in first["remedy"]
+    assert node.run("etcdpilot repair --yes", check=False, timeout=PATIENCE).returncode == 1
+    follow(node, first)
+
+    node.run("touch /etc/kubernetes/manifests/etcd.yaml")
     wait_until_well(cluster, node)
 
 

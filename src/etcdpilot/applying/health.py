@@ -14,9 +14,10 @@ from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.etcd.comparison import Effort, HashOfPresentKeys, differences
 from etcdpilot.model.knowledge import Known, Unknown, known_values
 from etcdpilot.model.reports.health import Health, Proof, ProofOf
+from etcdpilot.model.state.member_state import DoesNotRead
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.members.digests import AnsweringMember, digests_of
-from etcdpilot.observing.members.member_status import DECIDING_SECONDS, ask
+from etcdpilot.observing.members.member_status import DECIDING_SECONDS, ELECTION_LOOKS, ask
 
 PREFIX = "/etcdpilot/health/"
 LEASE_SECONDS = 30
@@ -37,16 +38,23 @@ async def prove(
     `former`: members that need not answer if they have left the cluster. `compare`: False if the
     caller has compared the data already.
     """
-    observed = await ask(connection, DECIDING_SECONDS)
+    for _ in range(ELECTION_LOOKS + 1):
+        connection.without_quorum = False  # which would shorten the wait for an election
+        observed = await ask(connection, DECIDING_SECONDS)
+        waiting = sum(isinstance(each, DoesNotRead) for _, each in observed.statuses)
+        if observed.answers or waiting <= len(observed.statuses) // 2:
+            break
     members = (
         {entry.name for entry in observed.members.value}
         if isinstance(observed.members, Known)
         else former
     )
+    learners = {name for name, each in observed.answers.items() if each.is_learner}
     reads = [
         read_proof(name, observed)
         for name in connection.endpoints
         if name not in former - members or isinstance(observed.status(name), Known)
+        if name not in learners  # they answer no linearizable read
     ]
     one = one_cluster(observed)
     if not any(proof.holds for proof in reads):

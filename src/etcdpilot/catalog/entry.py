@@ -65,7 +65,7 @@ class CatalogEntry:
     grpc_code: str = ""
     methods: str = ""  # of gRPC, for which etcd's metrics count it with that code
     quotes_line: bool = False  # the meaning needs the line beside it
-    at_info: bool = False  # etcd logs it at the level `info`
+    at_info: bool = False  # it is harmless, and counts also at the level `info`
 
     def can_follow(self, cause: CatalogEntry) -> bool:
         names = {cause.id, cause.cure, cause.kind.name.lower()}

@@ -15,7 +15,9 @@ VARIANTS = 10  # of one entry, or of unknown lines at one level; the last one ta
 SOURCES = 100
 INFO = re.compile(r'[^{]*\{"level":"(?:info|debug)",[^{]*?"msg":"([^"]*)')
 STACK = re.compile(r"\s|goroutine |created by |Traceback |[\w./%@-]+\.\(\*|[\w./%@-]+(?:\(.*\))?$")
-ALARMING = re.compile(r"\b(?:error|failed|fatal|panic|cannot|could not|invalid|unable)\b", re.I)
+ALARMING = re.compile(
+    r"\b(?:error|failed|fatal|panic|cannot|could not|invalid|unable|rejected)\b", re.I
+)
 NUMBER = re.compile(r"\b[a-f]*\d\w*")
 OF_UNIT = re.compile(
     r"(?>\S*?(?:etcd|k3s|rke2|k0s))\S*\.service|Failed (?:at|with|to load) |Main process |[sS]tart "
@@ -35,6 +37,7 @@ class MessageTally:
     line: int
     until: str
     first: str
+    level: str  # of its first line
     last: str = ""
     count: int = 0
     sources: set[str] = field(default_factory=set)
@@ -49,6 +52,11 @@ class MessageTally:
         """A refused handshake stops only its caller, who can be anybody."""
         is_handshake = self.entry.cure == "handshakes" and self.entry.kind is MessageKind.FAILURE
         return MessageKind.WARNING if is_handshake else self.entry.kind
+
+    @property
+    def is_aside(self) -> bool:
+        """Tell whether it is an unknown line that its program does not even call a warning."""
+        return self.kind is MessageKind.UNKNOWN and self.level == "info"
 
     @property
     def is_over(self) -> bool:
@@ -75,7 +83,7 @@ class LogSummary:
         """`is_message`: somebody asks about this very line, so it counts at any level."""
         self.lines = 0
         self.has_levels = False
-        self._is_message = is_message
+        self.is_message = is_message
         self._is_continued = False
         self._variants: dict[str, dict[str, MessageTally]] = {}
         self._tallies: list[MessageTally] = []
@@ -85,7 +93,7 @@ class LogSummary:
 
     def ordered(self) -> list[MessageTally]:
         """Return what lasts before what is over, and causes before their consequences."""
-        waiting = sorted(self._tallies, key=lambda x: (x.is_over, x.kind.value))
+        waiting = sorted(self._tallies, key=lambda x: (x.is_aside, x.is_over, x.kind.value))
         result = []
         while waiting:
             result.append(next(x for x in waiting if not any(map(x.can_follow, waiting))))
@@ -93,9 +101,9 @@ class LogSummary:
         return result
 
     def _read(self, line: str) -> None:
-        if (info := INFO.match(line)) and not self._is_message and " P {" not in line:
+        if (info := INFO.match(line)) and not self.is_message and " P {" not in line:
             self.has_levels = True
-            if not match_at_info(info[1]):  # most lines end here, unparsed
+            if not (match_at_info(info[1]) or '"error":' in line):  # most lines end here, unparsed
                 return
         envelope = unwrap(line.replace("\N{NO-BREAK SPACE}", " ").strip())
         is_rest, self._is_continued = self._is_continued, envelope.is_partial
@@ -103,7 +111,7 @@ class LogSummary:
         self.has_levels |= bool(record.level)
         is_indented = line[:1].isspace() and not envelope.time
         is_stack = not record.level and (is_indented or STACK.match(record.words))
-        if not self._is_message and (is_rest or is_stack):
+        if not self.is_message and (is_rest or is_stack):
             return
         if match := self._match(record):
             is_about_peer = "peer-active" in (match.entry.id, match.entry.until)
@@ -111,16 +119,16 @@ class LogSummary:
             self._count(match, record, (envelope.source[:100], peer[1] if peer else ""))
 
     def _match(self, record: LogRecord) -> Match | None:
-        if record.level == "info" and not self._is_message:
+        if record.level == "info" and not self.is_message:
             return match_at_info(record.words)
         if of_unit := recognise_unit_line(record.words):
             return of_unit
         match = recognise(record.words)
-        if match is None and self._is_message:
+        if match is None and self.is_message:
             match = recognise_part(record.words)
         if match and not hides_the_cause(match, record):
             return match
-        if match or record.level or self._is_message or ALARMING.search(record.words):
+        if match or record.level or self.is_message or ALARMING.search(record.words):
             return Match(entries()["unknown"], (), is_fallback=True)
         return None
 
@@ -136,7 +144,9 @@ class LogSummary:
         if variant not in variants:
             ends_with_start = record.level == "fatal" or entry.cure == "no-answer"
             until = entry.until or ("serves" if ends_with_start else "")
-            variants[variant] = MessageTally(match, record.words, self.lines, until, time)
+            variants[variant] = MessageTally(
+                match, record.words, self.lines, until, time, record.level
+            )
             self._tallies.append(variants[variant])
         variants[variant].add(time, origin)
         for tally in self._tallies if entry.at_info else ():
@@ -157,8 +167,13 @@ def recognise_unit_line(line: str) -> Match | None:
 
 
 def match_at_info(words: str) -> Match | None:
+    """Judge a line by its words: etcd 3.4 and k3s also log faults at the level `info`."""
     match = recognise(words)
-    return match if match and match.entry.at_info else None
+    if match and match.entry.kind is MessageKind.HARMLESS:
+        return match if match.entry.at_info else None
+    if ALARMING.search(words):
+        return match or Match(entries()["unknown"], (), is_fallback=True)
+    return None if match is None or match.is_fallback else match  # a step that went well
 
 
 def hides_the_cause(match: Match, record: LogRecord) -> bool:

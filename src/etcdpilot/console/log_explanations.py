@@ -24,6 +24,7 @@ def show_summary(summary: LogSummary, *, as_json: bool) -> bool:
     tallies = summary.ordered()
     is_log = bool(tallies) or summary.has_levels
     unknown = sum(x.count for x in tallies if x.kind is MessageKind.UNKNOWN)
+    unknown -= sum(x.count for x in tallies if x.is_aside and not summary.is_message)
     unknown = unknown if is_log else summary.lines
     if summary.lines > 1:
         tallies = [x for x in tallies if x.kind is not MessageKind.HARMLESS]
@@ -34,7 +35,7 @@ def show_summary(summary: LogSummary, *, as_json: bool) -> bool:
     elif tallies:
         click.echo("\n\n".join("\n   ".join(tally_lines(x, tallies, summary)) for x in tallies))
     else:
-        verdict = "No fault" if is_log else "Unknown: no message of etcd or its clients"
+        verdict = "No known fault" if is_log else "Unknown: no message of etcd or its clients"
         click.echo(f"{verdict} was found. Lines read: {summary.lines}")
     return is_log and not unknown
 

@@ -26,6 +26,8 @@ def quorum_text(quorum: Quorum) -> str:
     if not quorum.is_listed:
         return f"it has {'a' if quorum.holds else 'no'} quorum; a proxy hides the member list"
     answering = quorum.counted
+    if quorum.may_hold_elsewhere:
+        return f"{answering}, {quorum.needed} are needed: no quorum is seen from here"
     if quorum.answering + quorum.leaderless >= quorum.needed and not quorum.holds:
         return f"{answering}: no quorum"
     if quorum.unseen and quorum.holds:

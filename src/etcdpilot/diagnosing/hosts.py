@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import shared_places, statuses_of
+from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.diagnosing.thresholds import DISK_RESERVE, MANY_RESTARTS, STABLE
 from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.etcd_options import FORMER_NAMES, env_name, nearest, option
@@ -77,8 +78,10 @@ def shared_kernel(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def restarts(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """systemd also counts the failed starts before one that works, and those are over."""
+    recovered = {x.name for x in failed_members(evidence) if x.works and x.log.has_recovered}
     for host in evidence.hosts:
-        if not isinstance(host.observed, Known):
+        if not isinstance(host.observed, Known) or host.name in recovered:
             continue
         service, process = host.observed.value.service, host.observed.value.process
         started = process.started if process is not None else 0

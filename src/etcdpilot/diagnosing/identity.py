@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
+    counted_members,
     is_forming,
     is_one_cluster,
     quorum_of,
@@ -37,11 +38,7 @@ def nobody_answers(evidence: ClusterEvidence) -> Iterator[Finding]:
         yield all_down(evidence)
         return
     reasons = "; ".join(f"{member.url} {reason(member, evidence)}" for member in evidence.members)
-    remedies = [
-        NOT_FOR_US[member.handshake.outcome]
-        for member in evidence.members
-        if member.handshake is not None and member.handshake.outcome in NOT_FOR_US
-    ]
+    remedies = client_remedies(evidence)
     yield Finding.critical(
         "CLU-022",
         CLUSTER,
@@ -51,6 +48,11 @@ def nobody_answers(evidence: ClusterEvidence) -> Iterator[Finding]:
         else "",
         next(iter(remedies), "Check the endpoints, and whether etcd runs on its hosts."),
     )
+
+
+def client_remedies(evidence: ClusterEvidence) -> list[str]:
+    met = (each.handshake.outcome for each in evidence.members if each.handshake)
+    return [NOT_FOR_US[each] for each in met if each in NOT_FOR_US]
 
 
 def all_down(evidence: ClusterEvidence) -> Finding:
@@ -93,7 +95,7 @@ def no_quorum(evidence: ClusterEvidence) -> Iterator[Finding]:
     yield Finding.critical(
         "CLU-003",
         CLUSTER,
-        f"The cluster has no quorum{counted}.",
+        f"{'This machine sees' if quorum.may_hold_elsewhere else 'The cluster has'} no quorum{counted}.",
         f"{described(failed)}. {effect}" if failed else effect,
         regaining(voters, quorum, evidence),
     )
@@ -183,6 +185,28 @@ def without_hosts(answering: tuple[str, ...]) -> Remedy:
         "If most machines are gone for good, copy the data directory of the member with the newest data, and "
         "restart only that member once with the option `--force-new-cluster`. Writes that it lacks are lost."
     )
+
+
+def without_proof(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Give an error if neither a quorum nor an outage is known. So the absence of errors is a
+    proof, for every command that judges a cluster by its findings."""
+    is_proven = any(x.signs.proves_quorum for x in counted_members(evidence) or evidence.members)
+    if not (is_proven or any(nobody_answers(evidence)) or any(no_quorum(evidence))):
+        reasons = (f"{each.name} {why_no_read(each, evidence)}" for each in evidence.members)
+        elsewhere = "Run this again with the client URL of a voter, where that can be reached."
+        yield Finding.error(
+            "CLU-039",
+            CLUSTER,
+            f"The cluster was not examined: {'; '.join(reasons)}.",
+            "No voter has answered a linearizable read, so it is not known whether a quorum serves.",
+            next(iter(client_remedies(evidence)), elsewhere),
+        )
+
+
+def why_no_read(member: MemberEvidence, evidence: ClusterEvidence) -> str:
+    if isinstance(member.status, Known) and member.status.value.is_learner:
+        return "is a learner, which answers also without a quorum"
+    return reason(member, evidence)
 
 
 RULES = (nobody_answers, no_quorum)

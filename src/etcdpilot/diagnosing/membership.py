@@ -185,6 +185,8 @@ def on_its_host(member: MemberEvidence, evidence: ClusterEvidence) -> Advice:
         )
     if signs.peer_port is Port.HANGS:
         start = restart_advice(member.name, evidence)
+    elif signs.peer_port is Port.RESPONDS:
+        start = Remedy("It runs, because its peer port answers. Look at its log.")
     if not quorum_of(evidence).holds:
         return start
     others = (x for x in members_of(evidence) if x.is_voter and x.name != member.name)

@@ -9,8 +9,9 @@ from dataclasses import replace
 from datetime import timedelta
 
 from etcdpilot.diagnosing.cluster_state import quorum_of, standing, statuses_of
+from etcdpilot.diagnosing.start_faults import has_run_less
 from etcdpilot.diagnosing.starts import OF_CLUSTER, OF_MEMBER, following
-from etcdpilot.diagnosing.thresholds import MANY_RESTARTS
+from etcdpilot.diagnosing.thresholds import LAST_HOUR, MANY_RESTARTS
 from etcdpilot.model.advice import Advice, Command, Placeholder, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
@@ -18,6 +19,7 @@ from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.model.reports.pods import PodCondition, PodReport, PodsEvidence
 from etcdpilot.model.reports.starts import Crash, LogReport, StartFault
+from etcdpilot.model.spec.managers import OF_KUBELET
 from etcdpilot.model.spec.pod_manager import OLDER_CLAIM, InPods, helm_values
 from etcdpilot.model.units import size
 
@@ -164,9 +166,16 @@ class PodAdviser:
         has_margin = quorum_of(self.evidence).tolerance > 0
         severity = Severity.ERROR if has_margin else Severity.CRITICAL
         why = why or f"Kubernetes says: {self.pod.message}."
+        is_fine = self.works and not (code == "POD-004" and self.loop)
         return Finding(
-            code, Severity.WARNING if self.works else severity, self.name, what, why, remedy
+            code, Severity.WARNING if is_fine else severity, self.name, what, why, remedy
         )
+
+    @property
+    def loop(self) -> Crash | None:
+        """Return how its containers end, if it works only between restarts."""
+        is_recent = self.works and has_run_less(LAST_HOUR, self.member, self.evidence)
+        return self.log.cut_short if is_recent and self.pod.restarts >= MANY_RESTARTS else None
 
     @property
     def blames_data(self) -> bool:
@@ -303,7 +312,7 @@ class PodAdviser:
 
     @property
     def crash(self) -> Crash | None:
-        return self.log.crash or (self.log.repeated if self.works else None)
+        return self.log.crash or (self.log.repeated if self.works else None) or self.loop
 
     @property
     def repair(self) -> Advice:
@@ -313,6 +322,8 @@ class PodAdviser:
             log = log.plus("--previous")
         if self.blames_data and not self.works:
             return self.manager.replacement(pod.member)
+        if self.loop and not self.loop.line:
+            return Remedy(OF_KUBELET, "Its events:", self.kubectl.plus("describe pod {}", pod.name))
         place = self.evidence.manager.options_place
         return Remedy("Keep its volume, and correct what its log names:", log, place)
 

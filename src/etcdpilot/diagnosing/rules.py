@@ -60,6 +60,7 @@ RULES: tuple[Rule, ...] = (
     *speed.RULES,
     *versions.RULES,
     *access.RULES,
+    identity.without_proof,
 )
 # These judge only what members have answered, not who is missing.
 OF_ANSWERS: tuple[Rule, ...] = (data.corrupt, data.no_space, data.nearly_full, *speed.RULES)

@@ -11,7 +11,8 @@ import stat
 from collections.abc import Iterator
 from dataclasses import replace
 
-from etcdpilot.diagnosing.cluster_state import quorum_of, standing
+from etcdpilot.diagnosing.cluster_state import metrics_of, quorum_of, standing
+from etcdpilot.diagnosing.thresholds import LAST_HOUR, MANY_RESTARTS
 from etcdpilot.diagnosing.unit_faults import (
     changed_since,
     files_at_fault,
@@ -51,6 +52,7 @@ class FailedMember:
     is_supported: bool
     works: bool
     faults: tuple[Crash, ...] = ()
+    loop: Crash | None = None  # how its runs end, if it is restarted again and again
 
     @property
     def asked(self) -> StartQuestion:
@@ -66,7 +68,7 @@ class FailedMember:
 
     @property
     def failure(self) -> Crash | None:
-        return self.log.repeated if self.works else last_failure(self.seen, self.log)
+        return (self.log.repeated if self.works else last_failure(self.seen, self.log)) or self.loop
 
     @property
     def changed_file(self) -> str:
@@ -145,7 +147,16 @@ def failed_member(seen: StartEvidence, evidence: ClusterEvidence) -> FailedMembe
     others = (url for each in entries_of(evidence) for url in each.peer_urls)
     is_ours = entry is not None or bool((known - set(seen.asked.peer_urls)).intersection(others))
     is_ours |= found.is_empty and is_outsider(found, evidence)  # a founder names only itself
-    return replace(found, is_supported=is_ours and quorum_of(evidence).holds)
+    # The kubelet starts a stopped member again. Another one may have been stopped on purpose.
+    comes_back = bool(evidence.manager.stopped_by) and not seen.asked.obstacle
+    is_recent = has_run_less(LAST_HOUR, member, evidence) if works else comes_back
+    loop = found.log.cut_short if is_recent and seen.restarts >= MANY_RESTARTS else None
+    return replace(found, is_supported=is_ours and quorum_of(evidence).holds, loop=loop)
+
+
+def has_run_less(seconds: float, member: MemberEvidence | None, evidence: ClusterEvidence) -> bool:
+    metrics = metrics_of(evidence).get(member.name) if member else None
+    return metrics is not None and evidence.now.timestamp() - metrics.started < seconds
 
 
 def is_outsider(member: FailedMember, evidence: ClusterEvidence) -> bool:
@@ -159,14 +170,14 @@ def entries_of(evidence: ClusterEvidence) -> tuple[MemberEntry, ...]:
 
 def faults_of(member: FailedMember, evidence: ClusterEvidence) -> Iterator[Crash]:
     """At most one of its surroundings, and then one of its data."""
+    if place := member.seen.unmounted:  # whatever lies there now is not its data
+        yield Crash("", StartFault.DISK_FAILS, f"the disk of its data is not mounted at {place}")
+        return
     if member.works:
         if member.failure and not member.changed_file:
             yield with_culprits(member.failure, member.seen)
-        elif crash := apart(member, evidence):
+        elif crash := fault_while_running(member) or apart(member, evidence):
             yield crash
-        return
-    if place := member.seen.unmounted:  # whatever lies there now is not its data
-        yield Crash("", StartFault.DISK_FAILS, f"the disk of its data is not mounted at {place}")
         return
     logged = logged_fault(member)
     of_data = data_fault(member, evidence)
@@ -255,6 +266,18 @@ def unlogged_fault(member: FailedMember) -> Crash | None:
     if member.is_empty and member.is_supported and not member.entry:
         return Crash("", StartFault.NOT_ADDED, not_added(member))
     return None
+
+
+def fault_while_running(member: FailedMember) -> Crash | None:
+    """Owners count only under systemd, which shows the files of a dynamic user as nobody's."""
+    seen = member.seen
+    if seen.is_detached:
+        return Crash("", StartFault.DISK_FAILS, "its database was deleted, or is hidden by a mount")
+    if seen.is_read_only and seen.files:
+        return explained_fault(Crash("", StartFault.DISK_FAILS), member)
+    has_owners = seen.unit.properties and all(each.owner != "nobody" for each in seen.files)
+    sentence = wrong_owner(member) if has_owners else ""
+    return Crash("", StartFault.PERMISSION, sentence) if sentence else None
 
 
 def is_full(seen: StartEvidence) -> bool:

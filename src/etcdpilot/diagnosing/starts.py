@@ -17,6 +17,7 @@ from etcdpilot.diagnosing.data_remedies import (
     on_host,
     reloading,
     start,
+    stopping,
 )
 from etcdpilot.diagnosing.option_edits import change_options, installed_as, target_of
 from etcdpilot.diagnosing.options import is_on
@@ -67,6 +68,8 @@ CODE_OF = {
 # These would advise to start a member that cannot start.
 OF_MEMBER = (DOWN, "CLU-006", "CLU-007", "CLU-026", "HOST-003")
 OF_CLUSTER = ("CLU-003", NO_ANSWER)
+OF_HOST = "Find what ends it, such as a watchdog. This finding ends when it has run for an hour."
+SAVE = "First save the keys that it has now: " + Command("backup save before-repair.db")
 
 
 def with_failed_starts(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
@@ -126,7 +129,9 @@ def finding(
         else "does not start"
     )
     if member.works:
-        state = "ends again and again" if member.log.repeated else "works alone"
+        state = "works alone" if crash.fault is StartFault.OTHER_CLUSTER else "runs with a fault"
+    if member.failure and (member.loop or member.works) and not member.seen.unmounted:
+        state = "ends again and again"
     sentence = crash.sentence or "it ends with a line that etcdpilot does not know"
     if crash.fault.spoils_data:
         remedy: Advice = data_remedy(member, failed, evidence)
@@ -136,9 +141,12 @@ def finding(
     why = f"{source} says: {crash.line}" if crash.line else "Its host shows this."
     if member.seen.unit.restarts:
         why = f"Restarts by systemd: {member.seen.unit.restarts}. {why}"
+    elif member.loop:
+        why = f"Restarts: {member.seen.restarts}. {why}"
+    is_lost = crash.fault is StartFault.LOST_DATA or (member.works and member.seen.unmounted)
     return Finding(
         CODE_OF[crash.fault],
-        Severity.CRITICAL if crash.fault is StartFault.LOST_DATA else severity_of(member, evidence),
+        Severity.CRITICAL if is_lost else severity_of(member, evidence),
         member.name,
         f"The member {state}: {sentence}.",
         why,
@@ -229,13 +237,21 @@ def start_commands(
 
 def remedy_for(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice:
     """For a fault that is not in its data."""
-    if member.seen.unmounted and not member.works:
+    if member.seen.unmounted:
+        stop = (
+            Command("member stop {}", member.name)
+            if evidence.managed
+            else stopping(member, evidence)
+        )
         return Remedy(
+            Remedy(SAVE, "Stop all members with this finding:", stop) if member.works else None,
             f"{on_host(member)}, mount it. If the disk is gone for good, remove its line in "
             "/etc/fstab or its mount unit instead.",
             Command.shell("mount {}", member.seen.unmounted),
             "Then run: " + Command("doctor"),
         )
+    if crash == member.loop and not crash.line:
+        return Remedy(evidence.manager.stopped_by or OF_HOST, "Its log:", member.asked.log.command)
     tokens = {each.options.get("initial-cluster-token") for each in evidence.installed}
     if crash.fault is StartFault.OTHER_CLUSTER and len(tokens) == 1 and is_unfounded(evidence):
         edit = SetAside(
@@ -303,6 +319,8 @@ def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
             )
         case StartFault.DISK_FULL:
             return "There is room again. If the disk has a quota, check that."
+        case StartFault.DISK_FAILS if member.seen.is_detached:
+            return Remedy("Do not restart it.", SAVE, "Then replace it, or restore that backup.")
         case StartFault.DISK_FAILS:
             return Remedy(
                 f"{there}, read the kernel's log. Copy {asked.data} to another disk before you repair the file system.",

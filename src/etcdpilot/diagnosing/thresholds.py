@@ -52,6 +52,7 @@ OLDEST_BACKUP = timedelta(days=7)  # if the cluster file does not say how often
 UNFINISHED_UPGRADE = timedelta(hours=24)
 MANY_RESTARTS = 3
 JUST_STARTED = 120  # seconds, in which the log of a member that works is read for earlier crashes
+LAST_HOUR = 3600  # seconds, in which restarts that no command has caused are a fault
 STABLE = timedelta(days=1)  # a member that has run for so long does not end again and again
 DISK_RESERVE = 256 * MIB  # the log is written in files of 64 MB that are allocated beforehand
 FILES_SHARE = 0.8  # of the files that a process may open

@@ -1,5 +1,5 @@
-"""The scripts that read the log and the data directory of a member that does not start. They change
-nothing, and run on this machine or over SSH."""
+"""The scripts that read the log and the data directory of a member that does not start, or shows
+signs of a fault. They change nothing, and run on this machine or over SSH."""
 
 from __future__ import annotations
 
@@ -21,16 +21,58 @@ TLS_FILES = tuple(
     f"{port}{name}-file" for port in ("", "peer-") for name in ("cert", "key", "trusted-ca")
 )
 
-# Prints pairs of a word and a value, each ended by a NUL. A stack can have thousands of lines.
+# Prints pairs of a word and a value, each ended by a NUL, and nothing for a sound member.
 # $1 data, $2 WAL, $3 user, $4 unit, $5 log file, $6 pattern of pod logs, $7 engine, $8 container;
 # then OPTION=FILE.
-EXAMINE = (
+GLANCE = (
     OWN_ENGINE
     + r"""
 say() { printf '%s\0' "$@"; }
 data=$1 wal=$2 user=$3 unit=$4 file=$5 pods=$6 engine=$7 container=$8
 shift 8
 export LC_ALL=C
+place=$data
+until [ -e "$place" ] || [ "$place" = / ]; do place=$(dirname -- "$place"); done
+for path in "$data" "$wal"; do
+    path=$(readlink -m -- "$path")
+    while [ -n "$unit$pods$engine" ] && [ -n "$path" ] && ! mountpoint -q -- "$path"; do
+        if findmnt --fstab -M "$path" || grep -Fx "Where=$path" /etc/systemd/system/*.mount; then
+            findmnt -M "$path" || say unmounted "$path" >&3
+        fi 3>&1 >/dev/null
+        path=${path%/*}
+    done
+done 2>/dev/null
+{
+    findmnt -n -o OPTIONS -T "$place" | tail -n 1 | grep -qE '^ro(,|$)' && say mounted ro
+    database=$(readlink -m -- "$data/member/snap/db")
+    for pid in $(pidof etcd); do
+        open=$(find "/proc/$pid/fd" -lname "$database" -o -lname "$database (deleted)")
+        for each in $open; do [ "$each" -ef "/proc/$pid/root$database" ] && open=''; done
+        [ -z "$open" ] || say detached yes
+    done
+    [ -z "$unit" ] || [ "${user:-root}" = root ] || find "$data/member" ! -user "$user" -printf 'stranger\0yes\0' -quit
+    if [ -n "$pods" ]; then
+        # A log is named after the number of all restarts. They go on if the run that has ended
+        # began well after the boot, and after the last command that has touched the manifest.
+        ended=$( (IFS='' && ls -1dtr -- $pods/*.log) | tail -n 2 | head -n 1)
+        since=$(sed -n 's/^btime //p' /proc/stat
+            stat -c %Z /etc/kubernetes/manifests/etcd.yaml /var/lib/rancher/*/agent/pod-manifests/etcd.yaml)
+        began=$(date +%s -d "$(head -n 1 -- "$ended" | cut -d ' ' -f 1)")
+        [ "$((began - 30))" -gt "$(printf '%s\n' $since | sort -n | tail -n 1)" ] &&
+            count=$(ls -1 -- "${ended%/*}" | sed -n 's/\.log$//p' | sort -n | tail -n 1)
+    elif [ -n "$engine" ]; then
+        count=$("$engine" inspect -f '{{.RestartCount}}' "$container")
+    elif [ -n "$unit" ]; then
+        count=$(systemctl show -p NRestarts -- "$unit" | cut -d = -f 2)
+    fi
+    [ "${count:-0}" -gt 1 ] && say restarts "$count" || true
+} 2>/dev/null
+"""
+)
+# The same, and the log and the files. A stack can have thousands of lines.
+EXAMINE = (
+    GLANCE
+    + r"""
 listing='%s %u %f %.6Z %U %n'
 if [ -n "$engine" ]; then say uid "$user"; else uid=$(id -u -- "${user:-root}" 2>/dev/null) && say uid "$uid"; fi
 
@@ -102,8 +144,6 @@ if [ -n "$unit" ]; then
     done
 fi
 
-place=$data
-until [ -e "$place" ] || [ "$place" = / ]; do place=$(dirname -- "$place"); done
 for folder in "$place" "$data/member" "$data/member/snap" "$wal"; do
     [ ! -d "$folder" ] || { [ -r "$folder" ] && [ -x "$folder" ]; } || say hidden "$folder"
 done
@@ -119,16 +159,6 @@ if inode=$(stat -L -c %i -- "$data/member/snap/db" 2>/dev/null); then
         done
     done
 fi
-for path in "$data" "$wal"; do
-    path=$(readlink -m -- "$path")
-    while [ -n "$unit$pods" ] && [ -n "$path" ] && ! mountpoint -q -- "$path"; do
-        if findmnt --fstab -M "$path" || grep -Fx "Where=$path" /etc/systemd/system/*.mount; then
-            findmnt -M "$path" || say unmounted "$path" >&3
-        fi 3>&1 >/dev/null
-        path=${path%/*}
-    done
-done 2>/dev/null
-say mounted "$(findmnt -n -o OPTIONS -T "$place" 2>/dev/null | tail -n 1)"
 [ -z "$engine" ] && sockets=$(ss -Hltnp 2>/dev/null) && say sockets "$sockets"
 exit 0
 """

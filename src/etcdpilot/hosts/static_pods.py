@@ -86,11 +86,12 @@ unpark etcd && sync -- "$manifests" && systemctl start kubelet
 """
 )
 
-# The manifest stays, so the kubelet starts it again whatever happens to etcdpilot.
+# The manifest stays, so the kubelet starts it again whatever happens to etcdpilot. Its new ctime
+# tells `doctor` that a command has caused this restart.
 RESTART_ETCD = (
     FUNCTIONS
     + r"""
-unpark etcd && systemctl start kubelet && end 300 $(pod_process)
+unpark etcd && systemctl start kubelet && end 300 $(pod_process) && touch -a -c -- "$manifests/etcd.yaml"
 """
 )
 

@@ -10,7 +10,7 @@ from etcdpilot.drivers.log_readers import READ_JOURNAL
 from etcdpilot.drivers.systemd import SIZE
 from etcdpilot.hosts import data_files, v2_store
 from etcdpilot.hosts.connection_errors import unreachable
-from etcdpilot.hosts.failed_start_scripts import EXAMINE
+from etcdpilot.hosts.failed_start_scripts import EXAMINE, GLANCE
 from etcdpilot.hosts.interface import HostFacts
 from etcdpilot.hosts.lock import STALE_SECONDS, lock_state
 from etcdpilot.hosts.remote_machine import SEND
@@ -107,6 +107,7 @@ class MemoryHost:
             SIZE: b"0",
             OF_OTHERS: b"",
             TRY_SERVICE: b"",
+            GLANCE: b"",
             ACTIVITY: b"0",
             FIRST_BYTES: b"\x7fE",
             v2_store.CHECK_AS_ROOT: b"none",

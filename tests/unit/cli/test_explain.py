@@ -134,6 +134,45 @@ def test_a_sound_log_has_no_fault_and_another_text_is_unknown():
     assert explain("some other", "kind of text") == explain() == (1, [])
 
 
+@pytest.mark.parametrize(
+    ("line", "meaning"),
+    [
+        (
+            '2026-03-01 10:00:00.000000 I | embed: rejected connection from "10.0.0.9:4" '
+            '(error "x509: certificate signed by unknown authority", ServerName "")',
+            "another CA",
+        ),
+        (
+            f'time="{TIME}" level=info msg="Failed to test data store connection: this server is '
+            'a not a member of the etcd cluster. Found [a=https://10.0.0.1:2380]"',
+            "present address",
+        ),
+        (zap("info", "some step", error=BIND), "port"),
+        (zap("info", "db file is flocked by another process, or taking too long"), "lock"),
+    ],
+    ids=["etcd 3.4", "k3s", "only in the error", "without an alarming word"],
+)
+def test_a_known_fault_counts_at_the_level_info(line, meaning):
+    code, (found,) = explain(line, line)
+    assert code == 0 and meaning in found["meaning"]
+
+
+def test_an_unknown_info_line_comes_last_and_changes_no_exit_code():
+    code, found = explain(zap("info", "failed to paint the moon"), zap("warn", "slow fdatasync"))
+    assert (code, [each["kind"] for each in found]) == (0, ["warning", "unknown"])
+
+
+def test_the_usual_info_lines_are_no_fault_and_the_verdict_claims_no_more():
+    lines = (
+        "Opening bbolt db (/var/lib/etcd/member/snap/db) successfully",
+        "set cluster version from store",
+        "Detected member only in v3store but missing in v2store",
+        "a2d1 [logterm: 1, index: 3, vote: 0] rejected MsgVote from 86f8 [logterm: 1, index: 3] at term 2",
+    )
+    result = CliRunner().invoke(main, ["explain", "-"], "\n".join(zap("info", x) for x in lines))
+    assert (result.exit_code, result.output) == (0, "No known fault was found. Lines read: 4\n")
+
+
 def test_a_line_cannot_control_the_terminal_or_show_a_password():
     line = zap("error", "odd \x1b]0;x\x07\nWhat to do: https://a:secret@b")
     text = CliRunner().invoke(main, ["explain", "-"], f"{line}\n{line}", color=False).output

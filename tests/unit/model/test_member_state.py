@@ -1,9 +1,11 @@
 """The state of a member follows from what was seen of it, and the quorum from the states."""
 
 from dataclasses import replace
+from itertools import combinations_with_replacement
 
 import pytest
 
+from etcdpilot.console.status import quorum_text
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.model.etcd.answers import Header, MemberEntry, MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown
@@ -60,6 +62,16 @@ CASES = {
         CLOSED,
         Standing.REFUSES_LOGIN,
     ),
+    "it denies its status, and answers no read": (
+        Signs(refuses_login=True),
+        CLOSED,
+        Standing.UNSEEN,
+    ),
+    "a partition has just begun": (
+        replace(DROPPED, is_connected=True),
+        LEADERLESS,
+        Standing.UNSEEN,
+    ),
     "our certificate is wrong": (
         Signs(refuses_tls=True, client_port=Port.RESPONDS),
         DROPPED,
@@ -85,6 +97,23 @@ def test_a_linearizable_read_proves_the_quorum_whatever_can_be_reached():
     quorum = Quorum.of(found.values(), proven=True)
     assert quorum.holds and quorum.tolerance == 0
     assert quorum.counted == "at least 2 of 3 voters work"
+
+
+def test_no_quorum_holds_without_a_read_of_a_voter():
+    learner = Signs(answer=replace(ANSWER, is_learner=True), reads=True, is_voter=False)
+    kinds = {x for signs, others, _ in CASES.values() for x in (signs, others)} | {learner}
+    for three in combinations_with_replacement(kinds, 3):
+        found = standings(dict(zip("abc", three, strict=True)))
+        voters = [found[name] for name, each in zip("abc", three, strict=True) if each.is_voter]
+        is_proven = any(each.proves_quorum for each in three)
+        assert is_proven or not Quorum.of(voters, proven=is_proven).holds, three
+
+
+def test_members_that_were_not_reached_are_not_said_to_lack_a_leader():
+    cut_off = replace(DROPPED, is_connected=True)
+    found = standings({"a": LEADERLESS, "b": cut_off, "c": cut_off})
+    said = quorum_text(Quorum.of(found.values(), proven=False))
+    assert said == "1 of 3 voters runs without a leader, 2 are needed: no quorum is seen from here"
 
 
 def refusal_of(step, **unusable):

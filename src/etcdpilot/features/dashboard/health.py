@@ -106,6 +106,10 @@ def degradation(status: Status) -> HealthVerdict | None:
     if worst is not None and worst.severity.is_bad:
         sentence = f"{status.name} works, but {worst.where} needs attention: {worst.what}"
         return HealthVerdict("bad", sentence, "Needs attention")
+    if not status.healthy:
+        return HealthVerdict(
+            "warn", f"{status.name} works, but not every member votes.", "Degraded"
+        )
     return None
 
 

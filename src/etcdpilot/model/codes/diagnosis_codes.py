@@ -170,6 +170,13 @@ DIAGNOSES: dict[str, Explanation] = {
         "The message names the reason for each endpoint. For example, nothing listens there, the certificate is wrong, "
         "or the URL has http instead of https. Run the command on the host of a member to rule out the network.",
     ),
+    "CLU-039": Explanation(
+        "The cluster was not examined",
+        "No voter has answered a linearizable read, and nothing shows that the quorum is lost.",
+        "The cluster may be healthy, or down. It is called healthy only with proof that a quorum serves.",
+        "The message names the reason for each member, such as an unknown CA. Any user can give the proof, "
+        "also one without a role.",
+    ),
     "CLU-023": Explanation(
         "An endpoint does not belong to any member",
         "One of the endpoints that were given does not answer, and no member of the cluster advertises it.",

@@ -67,7 +67,8 @@ START_CODES: dict[str, Explanation] = {
     ),
     "CLU-037": Explanation(
         "A member ends for another known reason",
-        "Its log has a line that the troubleshooting page lists, or systemd cannot run it, or ends it at a limit.",
+        "Its log has a line that the troubleshooting page lists, or systemd cannot run it, or ends it at a limit. "
+        "Or a probe, a watchdog, or a kubelet with another cgroup driver than containerd stops it again and again.",
         IS_DOWN,
         "Correct what the finding names, then start the member.",
     ),
@@ -109,7 +110,8 @@ START_CODES: dict[str, Explanation] = {
     ),
     "DATA-021": Explanation(
         "The disk of a member is full, read-only, failing or not mounted",
-        "etcd ends when it cannot write its WAL or its database.",
+        "etcd ends when it cannot write its WAL or its database. Without its disk, it may start on the empty "
+        "directory below the mount point.",
         IS_DOWN,
         "Free space, or mount or repair the disk, then start the member. Delete nothing in its data directory.",
     ),

@@ -111,6 +111,8 @@ class LogReport:
     crash: Crash | None = None  # unless it has served clients or was stopped since
     waiting: Crash | None = None  # what keeps its last run from working, without ending it
     repeated: Crash | None = None  # the last one, if its last runs have all ended like that
+    cut_short: Crash | None = None  # how the run before ended, if it served for less than an hour
+    has_recovered: bool = False  # the runs before its last one were all failed starts
     has_served: bool = False
     was_stopped: bool = False  # by a signal, at the end
     version: str = ""
@@ -249,3 +251,5 @@ class StartEvidence:
     unit: UnitReport = field(default_factory=UnitReport)
     is_read_only: bool = False  # the file system of its data, outside its sandbox
     unmounted: str = ""  # a mount point above its data that the host declares, but does not use
+    is_detached: bool = False  # the database that its process has open is not at its path
+    restarts: int = 0  # by systemd, the kubelet or a container engine, since the last command

@@ -9,6 +9,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Placeholder, Remedy, Word
 from etcdpilot.model.spec.managers import (
     AS_SNAPSHOT,
+    OF_KUBELET,
     Kubeadm,
     Manager,
     copy_first,
@@ -179,6 +180,7 @@ class Rke2(K3s):
     page = "https://docs.rke2.io/datastore/backup_restore"
     join_port = 9345
     has_pod = True
+    stopped_by = OF_KUBELET
 
     @property
     def stop(self) -> Command:

@@ -24,6 +24,12 @@ BEFORE_REBOOT = Remedy(
 BACKUP_FIRST = Remedy(
     "Save a backup, if a member still answers:", Command("backup save before-recovery.db")
 )
+OF_KUBELET = Remedy(
+    "The kubelet stops etcd if its `livenessProbe` or `startupProbe` fails, or if the kubelet and "
+    "containerd use different cgroup drivers. On its node, both must use systemd, or neither:",
+    Command.shell("grep cgroupDriver /var/lib/kubelet/config.yaml"),
+    Command.shell("grep SystemdCgroup /etc/containerd/config.toml"),
+)
 ONE_BY_ONE = "Do this on one host after the other, the leader last. Before each, check that all members are healthy:"
 # etcdutl marks the bumped revisions as compacted, so that the caches of Kubernetes list again.
 RESTORE = Command.shell(
@@ -59,6 +65,7 @@ class Manager:
     """A plain systemd unit. This is also assumed if the hosts are not known."""
 
     unit: str = "etcd"
+    stopped_by: ClassVar[Advice] = ""  # why it may stop etcd and start it again, without a command
 
     @property
     def name(self) -> str:
@@ -270,6 +277,7 @@ class Kubeadm(Manager):
     unit: str = "kubelet"
     is_stacked: bool = True
     parked: str = ""
+    stopped_by = OF_KUBELET
 
     @property
     def name(self) -> str:

@@ -24,7 +24,7 @@ class Standing(Enum):
     WORKING = auto()  # it answers a linearizable read, or it is a learner that answers
     INDIRECT = auto()  # the same, but only when a load balancer or a proxy chooses it
     REFUSES_LOGIN = auto()  # etcd checks a login after a linearizable read, so it works
-    HIDDEN = auto()  # unreachable from here, but other members are connected to it
+    HIDDEN = auto()  # unreachable from here, but a quorum serves and is connected to it
     UNSEEN = auto()  # unreachable from here, and nothing tells how it does
     SILENT = auto()  # unreachable, and it takes no part: it hangs, or is off, or is cut off
     NO_LEADER = auto()  # it runs, but belongs to no majority
@@ -153,7 +153,8 @@ class Signs:
 
     @property
     def proves_quorum(self) -> bool:
-        return self.is_voter and self.reads
+        """Tell whether a quorum serves. Every verdict of health rests on this."""
+        return self.is_voter and self.reads and not (self.answer and self.answer.is_learner)
 
     @property
     def is_unexplained(self) -> bool:
@@ -201,8 +202,10 @@ def standing_of(signs: Signs, view: Viewpoint) -> Standing:
         return Standing.DOWN
     if signs.lacks_leader:
         return Standing.NO_LEADER
-    if signs.refuses_login:
+    if signs.refuses_login and (signs.reads or not signs.is_voter):
         return Standing.REFUSES_LOGIN
+    if signs.refuses_login:  # etcd denies a status also without a quorum
+        return Standing.STALLED if view.has_quorum else Standing.UNSEEN
     if signs.is_connected:
         return of_connected(signs, view)
     return of_unconnected(signs, view)
@@ -220,11 +223,13 @@ def of_connected(signs: Signs, view: Viewpoint) -> Standing:
     is_awake = signs.peer_port is Port.RESPONDS
     if signs.peer_port is Port.HANGS:
         return Standing.SILENT
-    if view.lacks_quorum:
-        return Standing.NO_LEADER if is_awake or not signs.client_port.accepts else Standing.SILENT
+    if view.lacks_quorum and is_awake:
+        return Standing.NO_LEADER
+    if view.lacks_quorum:  # connections also outlast the beginning of a partition
+        return Standing.SILENT if signs.client_port.accepts else Standing.UNSEEN
     if signs.client_port.accepts and not signs.refuses_tls and not view.is_partial:
         return Standing.SILENT
-    return Standing.HIDDEN
+    return Standing.HIDDEN if view.has_quorum else Standing.UNSEEN
 
 
 def of_unconnected(signs: Signs, view: Viewpoint) -> Standing:

@@ -28,6 +28,7 @@ class Quorum:
 
     `answering`: the voters that work together. `hidden` of them have not told this machine so.
     `leaderless` further ones run without a leader, and of `unseen` ones nothing is known.
+    `unreached`: neither they nor their hosts have told this machine how they do.
     `is_listed`: False if a proxy hides the member list, and only working voters are counted.
     """
 
@@ -37,6 +38,7 @@ class Quorum:
     leaderless: int = field(default=0, compare=False)
     unseen: int = field(default=0, compare=False)
     is_listed: bool = field(default=True, compare=False)
+    unreached: int = field(default=0, compare=False)
 
     @classmethod
     def of(cls, voters: Collection[Standing], *, proven: bool, is_listed: bool = True) -> Quorum:
@@ -52,6 +54,7 @@ class Quorum:
             leaderless=sum(each.runs_in_vain for each in voters),
             unseen=max(0, sum(not each.has_failed for each in voters) - working),
             is_listed=is_listed,
+            unreached=sum(each in (Standing.SILENT, Standing.UNSEEN) for each in voters),
         )
 
     @property
@@ -67,6 +70,15 @@ class Quorum:
     @property
     def holds(self) -> bool:
         return self.voters > 0 and self.tolerance >= 0
+
+    @property
+    def may_hold_elsewhere(self) -> bool:
+        """Tell whether the voters that were not reached could have a quorum among themselves."""
+        return not self.holds and self.unreached >= self.needed
+
+    @property
+    def may_be_electing(self) -> bool:
+        return not self.holds and self.leaderless >= self.needed
 
     @property
     def counted(self) -> str:

@@ -8,6 +8,7 @@ import re
 import shutil
 import socket
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -26,6 +27,7 @@ from etcdpilot.observing.installed.installations import certificate_at, find_etc
 ACCEPT_SECONDS = 0.3
 # Client certificates as kubeadm, k3s, k0s, kubespray and the usual tutorials call them, beside the
 # CA.
+CA_OPTIONS = ("trusted-ca-file", "peer-trusted-ca-file")
 CLIENT_PAIRS = (
     ("healthcheck-client.crt", "healthcheck-client.key"),
     ("../apiserver-etcd-client.crt", "../apiserver-etcd-client.key"),
@@ -100,7 +102,21 @@ def access_at(endpoints: tuple[str, ...], etcd: InstalledMember) -> ClientAccess
     if authority and any(isinstance(why_unread(etcd.machine, x), PermissionError) for x in needed):
         return None
     authority = "" if why_unread(etcd.machine, authority) else authority
-    return ClientAccess(endpoints, authority, certificate, key)
+    return ClientAccess(endpoints, signing_ca(etcd, authority), certificate, key)
+
+
+def signing_ca(etcd: InstalledMember, authority: str) -> str:
+    """Return the CA file in its options that has signed its server certificate, else `authority`.
+
+    A member that asks clients for no certificate may name its CA only for peers.
+    """
+    from etcdpilot.pki.certificate_parser import chain
+
+    for path in filter(None, (authority, *map(etcd.path, CA_OPTIONS))):
+        with suppress(OSError, SpecError):
+            if chain(etcd.machine.read(etcd.path("cert-file")), etcd.machine.read(path)):
+                return path
+    return authority
 
 
 def serves(endpoint: Endpoint, seconds: float) -> bool:

@@ -45,6 +45,7 @@ from etcdpilot.observing.members.inquiry import Inquirer
 from etcdpilot.observing.members.member_status import (
     ANSWER_SECONDS,
     DECIDING_SECONDS,
+    ELECTION_LOOKS,
     LONGEST_SECONDS,
     ask_all,
     outcome,
@@ -98,11 +99,24 @@ async def look_at_members(
         connection, with_tls(found, connection), within
     ):
         found = await look_within(connection, roster, within, effort=effort)
+    for _ in range(ELECTION_LOOKS):
+        if is_electing(found.members):
+            found = await look_within(connection, roster, within, effort=effort)
     unexplained = (each for each in found.members if not says_no_leader(each))
     if isinstance(found.entries, Unknown) and any(map(hangs, unexplained)):
         # The ports accept connections, but no member answers. This machine may be overloaded.
         return await look_within(connection, roster, scaled(LONGEST_SECONDS), effort=effort)
     return found
+
+
+def is_electing(members: Sequence[MemberEvidence]) -> bool:
+    """Tell whether no voter reads, although a majority runs and is connected."""
+    voters = [each for each in members if each.is_voter]
+    pages = [each.metrics.value for each in voters if isinstance(each.metrics, Known)]
+    awake = {each.member_id for each in pages}
+    linked = (sum(is_on and x in awake for x, is_on in each.connected) + 1 for each in pages)
+    has_majority = max(linked, default=0) > len(voters) // 2
+    return has_majority and not any(each.signs.proves_quorum for each in voters)
 
 
 def with_tls(found: ClusterEvidence, connection: ClusterConnection) -> set[str]:

@@ -33,7 +33,9 @@ Value = TypeVar("Value")
 # handshakes and a linearizable read need several round trips.
 ANSWER_SECONDS, DECIDING_SECONDS = 0.7, 3.0
 CROSSINGS, LONGEST_SECONDS = 8, 6.0
+ELECTION_LOOKS = 2  # further ones, of 3 s or more. With the timeout of k3s, an election takes 10 s
 LOGIN_SECONDS = 2.0  # etcd makes checking a password slow on purpose
+OF_ETCD = "etcdserver: "
 NO_PERMISSION = "permission denied"
 NO_USER = "user name is empty"
 UNKNOWN_USER = "user name not found"  # that of a certificate
@@ -345,10 +347,13 @@ async def former_cluster_at(
 
 async def read_a_key(pinned: CoreClient, within: float) -> bool:
     """A linearizable read; ClusterFailed without an answer. etcd looks at permissions only after
-    the members have agreed, so a refusal proves that they did. False if it wants a user."""
+    the members have agreed, so its refusal proves that they did. That of a load balancer in front
+    of it proves nothing. False if etcd wants a user."""
     try:
         await pinned.kv.get("etcdpilot", timeout=within)
     except Denied as error:
+        if OF_ETCD not in error.text:
+            raise
         return not wants_user(error.text)
     return True
 

@@ -54,7 +54,7 @@ def with_own_signs(member: MemberEvidence, *, is_listed: bool = True) -> MemberE
         answer = member.status.value
     is_learner = entry.is_learner if entry else answer is not None and answer.is_learner
     refuses_tls = member.no_answer is NoAnswer.TLS_FAILED
-    if member.handshake is not None:
+    if member.handshake is not None and member.handshake.outcome is not HandshakeOutcome.TIMEOUT:
         refuses_tls = member.handshake.outcome in NOT_FOR_US
     signs = replace(
         member.signs,

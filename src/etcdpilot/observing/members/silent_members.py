@@ -52,9 +52,11 @@ def is_hanging(member: MemberEvidence) -> bool:
 async def without_quorum(
     given: Sequence[MemberEvidence], entries: Unknown, connection: ClusterConnection
 ) -> tuple[list[MemberEvidence], Entries]:
-    """The member list from other sources, if a member may be waiting for a leader."""
+    """The member list from other sources, if a member may be waiting for a leader, or if only
+    learners answer. Those give no list, and go on naming a leader that is gone."""
     pages = (each.metrics.value for each in given if isinstance(each.metrics, Known))
-    if not any(map(is_hanging, given)) and all(each.has_leader is not False for each in pages):
+    may_wait = any(map(is_hanging, given)) or any(each.has_leader is False for each in pages)
+    if not may_wait and not any(x.answers and isinstance(x.read, Unknown) for x in given):
         return list(given), entries
     from etcdpilot.observing.members.leaderless import list_in, list_without_login, peers_of
 

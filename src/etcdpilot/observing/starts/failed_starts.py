@@ -94,8 +94,10 @@ def evidence_in(said: dict[str, list[str]], asked: StartQuestion) -> StartEviden
         bad_files=tuple(map(failed_start_scripts.bad_file, *bad)),
         used_files=tuple(map(failed_start_scripts.listed_file, said["used"])),
         unit=unit,
-        is_read_only="ro" in "".join(said["mounted"]).split(","),
+        is_read_only=bool(said["mounted"]),
         unmounted=min(said["unmounted"], default=""),
+        is_detached=bool(said["detached"]),
+        restarts=int((said["restarts"] or ["0"])[0]),
     )
 
 

@@ -5,7 +5,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
+from datetime import datetime, timedelta
 
 from etcdpilot.libs.log_formats import unwrap
 from etcdpilot.libs.systemd_failures import failure_in
@@ -50,6 +52,10 @@ WAITS = re.compile(
 )
 # These lines quote keys, which any client can choose.
 OF_REQUEST = re.compile(r"took too long|trace\[\d+\]|request stats|failed to apply request")
+TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d")
+SHORT_RUN = timedelta(hours=1)
+STOPPED = Crash("", StartFault.KILLED, "something outside of etcd stops it with a signal")
+VANISHED = Crash("", StartFault.KILLED, "it ends without a line in its log, as after SIGKILL")
 FRAMES = 30  # lines after a panic that belong to the goroutine that has raised it
 
 
@@ -65,6 +71,18 @@ class EtcdRun:
     calls: int = 0  # of its peers, which shows that it has loaded its options and its data
     account: list[str] = field(default_factory=list)  # systemd's lines
     last_words: str = ""
+    times: list[str] = field(default_factory=list)  # of its lines
+
+    @property
+    def cut_short(self) -> Crash | None:
+        """Return how a run has ended that served only briefly. Without times, any run counts."""
+        with suppress(ValueError):
+            first, last = map(datetime.fromisoformat, self.times[:1] + self.times[-1:])
+            if last - first > SHORT_RUN:
+                return None
+        if not self.has_served:
+            return None
+        return STOPPED if self.was_stopped else self.ending or VANISHED
 
     @property
     def awaits_quorum(self) -> bool:
@@ -117,11 +135,14 @@ def log_report(lines: Iterable[str]) -> LogReport:
             last = run
     # Failed starts before one that works are over. A member that served and then ended is not.
     before = [x.crash if x.has_served else None for x in runs[:-1]][-REPEATED:]
+    ended = runs if runs[-1].was_stopped else runs[:-1]
     versions = (found[1] for line in reversed(lines) if (found := VERSION.search(line[:LONGEST])))
     return LogReport(
         crash=last.crash,
         waiting=runs[-1].waiting,
         repeated=before[-1] if len(before) == REPEATED and all(before) else None,
+        cut_short=ended[-1].cut_short if ended else None,
+        has_recovered=bool(ended) and not any(x.has_served for x in ended[-REPEATED - 1 :]),
         has_served=any(each.has_served for each in runs),
         was_stopped=runs[-1].was_stopped,
         version=next(versions, ""),
@@ -150,6 +171,7 @@ def runs_in(lines: list[str]) -> list[EtcdRun]:
             run.account += [] if run.was_stopped else [line]
         elif line.strip() and not BEGINS.search(line):
             run.last_words = whole
+        run.times += TIME.findall(line, 0, 80)[:1]
         run.calls += bool(CALLS_PEERS.search(line))
         run.has_leader |= bool(FINDS_LEADER.search(line))
         if FATAL.search(line):

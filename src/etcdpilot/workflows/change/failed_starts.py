@@ -1,5 +1,5 @@
 """Adds to the evidence of `doctor` what the logs and the data of members say. Members that work
-cost nothing, unless they have just started."""
+get only a glance, unless they have just started or that shows signs of a fault."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.cluster_state import metrics_of, standing
-from etcdpilot.diagnosing.start_faults import entries_of, member_for
+from etcdpilot.diagnosing.cluster_state import standing
+from etcdpilot.diagnosing.start_faults import entries_of, has_run_less, member_for
 from etcdpilot.diagnosing.thresholds import JUST_STARTED, MANY_RESTARTS
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
@@ -23,6 +23,8 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.evidence import ClusterEvidence
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
+GLANCE_SECONDS = 5.0
+
 
 async def with_installed_starts(
     evidence: ClusterEvidence, earlier: Diagnosis | None
@@ -34,9 +36,9 @@ async def with_installed_starts(
     for etcd in (each for each in evidence.installed if not each.is_hidden):
         asked = question_about(etcd)
         is_alone = len(entries_of(evidence)) == 1 and "," in etcd.options.get("initial-cluster", "")
-        if not works(asked, evidence) or is_alone or has_just_started(asked, evidence):
-            looks.append(look(etcd.machine.run, asked, evidence, earlier))
-    return replace(evidence, starts=tuple(await asyncio.gather(*looks)))
+        is_due = not works(asked, evidence) or is_alone or has_just_started(asked, evidence)
+        looks.append((look if is_due else glance)(etcd.machine.run, asked, evidence, earlier))
+    return replace(evidence, starts=tuple(filter(None, await asyncio.gather(*looks))))
 
 
 def question_about(etcd: InstalledMember) -> StartQuestion:
@@ -65,7 +67,7 @@ async def with_managed_starts(
     """Of the members of a cluster file. Those without data are judged by their records, and one
     that a command is changing may be down for a moment."""
 
-    def looks() -> Iterator[Awaitable[StartEvidence]]:
+    def looks() -> Iterator[Awaitable[StartEvidence | None]]:
         from etcdpilot.drivers.registry import driver_of
 
         for host in evidence.hosts:
@@ -74,17 +76,19 @@ async def with_managed_starts(
                 continue
             named = StartQuestion(host.name, {}, "", LogSource())
             restarts = seen.service.restarts >= MANY_RESTARTS and has_just_started(named, evidence)
+            driver = driver_of(context.wanted, host.name, context.hosts)
             if restarts or not works(named, evidence):
-                driver = driver_of(context.wanted, host.name, context.hosts)
                 if context.wanted.abilities.has_shell:
                     yield look(driver.run_script, driver.start_question(), evidence, earlier)
                 else:
                     yield look_at_log(driver)
+            elif context.wanted.abilities.uses_ssh:
+                yield glance(driver.run_script, driver.start_question(), evidence, earlier)
 
     desired, former = evidence.desired, {each.cluster_id for each in evidence.returned}
     if desired is None or not desired.exists or desired.is_changing or desired.restoring:
         return evidence
-    return replace(evidence, starts=tuple(await asyncio.gather(*looks())))
+    return replace(evidence, starts=tuple(filter(None, await asyncio.gather(*looks()))))
 
 
 async def look_at_log(driver: Driver) -> StartEvidence:
@@ -106,9 +110,30 @@ def works(asked: StartQuestion, evidence: ClusterEvidence) -> bool:
 
 
 def has_just_started(asked: StartQuestion, evidence: ClusterEvidence) -> bool:
-    member = member_for(asked, evidence)
-    metrics = metrics_of(evidence).get(member.name) if member else None
-    return metrics is not None and evidence.now.timestamp() - metrics.started < JUST_STARTED
+    return has_run_less(JUST_STARTED, member_for(asked, evidence), evidence)
+
+
+async def shows_signs(run: RunScript, asked: StartQuestion) -> bool:
+    """Tell whether the host of a member gives a reason to examine it, although it works."""
+    from etcdpilot.hosts.failed_start_scripts import GLANCE, arguments
+
+    try:
+        async with asyncio.timeout(GLANCE_SECONDS):
+            return bool(await run("looking at its etcd", GLANCE, *arguments(asked)))
+    except (HostFailed, TimeoutError):
+        return False
+
+
+async def glance(
+    run: RunScript, asked: StartQuestion, evidence: ClusterEvidence, earlier: Diagnosis | None
+) -> StartEvidence | None:
+    """Examine a member that works only if it shows signs. Crashes that long ago are over."""
+    if not await shows_signs(run, asked):
+        return None
+    seen = await look(run, asked, evidence, earlier)
+    if isinstance(seen.log, Known):
+        return replace(seen, log=Known(replace(seen.log.value, repeated=None, waiting=None)))
+    return seen
 
 
 async def look(

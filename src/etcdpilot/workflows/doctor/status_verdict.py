@@ -7,8 +7,10 @@ rules of `doctor` judge the answers that are there, so that nobody waits for tho
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import EtcdpilotError
@@ -48,12 +50,16 @@ async def judged_cluster(context: ClusterContext, meanwhile: Meanwhile) -> Statu
             return status
     from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 
-    return await diagnosed(status, lambda: diagnose_cluster(context, effort=Effort.NONE), meanwhile)
+    look = partial(status_of_cluster, context, with_hosts=True)
+    diagnose = partial(diagnose_cluster, context, effort=Effort.NONE)
+    return await diagnosed(status, look, diagnose, meanwhile)
 
 
 async def judged_external_cluster(config: ClientConfig, name: str, meanwhile: Meanwhile) -> Status:
-    status = await status_of_external_cluster(config, name)
-    has_logs = bool(config.installed) and not status.healthy
+    status, has_signs = await asyncio.gather(
+        status_of_external_cluster(config, name), hosts_show_signs(config)
+    )
+    has_logs = has_signs or (bool(config.installed) and not status.healthy)
     has_peers = any("," in each.options.get("initial-cluster", "") for each in config.installed)
     is_alone = len(status.members) == 1 and (has_peers or len(config.urls) > 1)
     if not (
@@ -62,9 +68,18 @@ async def judged_external_cluster(config: ClientConfig, name: str, meanwhile: Me
         return status
     from etcdpilot.workflows.doctor.diagnose import diagnose_external_cluster
 
-    return await diagnosed(
-        status, lambda: diagnose_external_cluster(config, name, effort=Effort.NONE), meanwhile
-    )
+    look = partial(status_of_external_cluster, config, name)
+    diagnose = partial(diagnose_external_cluster, config, name, effort=Effort.NONE)
+    return await diagnosed(status, look, diagnose, meanwhile)
+
+
+async def hosts_show_signs(config: ClientConfig) -> bool:
+    if not config.installed:
+        return False
+    from etcdpilot.workflows.change.failed_starts import question_about, shows_signs
+
+    looks = [shows_signs(each.machine.run, question_about(each)) for each in config.installed]
+    return any(await asyncio.gather(*looks))
 
 
 def seems_misled(status: Status, context: ClusterContext) -> bool:
@@ -118,12 +133,19 @@ def times_out(row: MemberRow, status: Status) -> bool:
 
 
 async def diagnosed(
-    status: Status, diagnose: Callable[[], Awaitable[Diagnosis]], meanwhile: Meanwhile
+    status: Status,
+    look: Callable[[], Awaitable[Status]],
+    diagnose: Callable[[], Awaitable[Diagnosis]],
+    meanwhile: Meanwhile,
 ) -> Status:
-    if not status.healthy:
+    """Add the findings. A diagnosis waits for an election, and then the members are asked again."""
+    may_be_electing = status.quorum.may_be_electing
+    if not (status.healthy or may_be_electing):
         meanwhile(status)
     try:
         diagnosis = await diagnose()
+        if may_be_electing and diagnosis.quorum.holds:
+            status = await look()
         return replace(status.judged_by(diagnosis.findings), diagnosis=diagnosis)
     except EtcdpilotError as error:  # such as a damaged record that the members do not need
         return replace(status, undiagnosed=error.what)

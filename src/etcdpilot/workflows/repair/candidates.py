@@ -195,7 +195,7 @@ class Situation:
         """Give up no data while a disk that may have it is only not mounted."""
         command = first_repair(step.remedy)
         is_lossy = command is not None and command.verb in (*DISCARDING, *RESTORES)
-        if not is_lossy or not any(x.seen.unmounted and not x.works for x in self.failed):
+        if not is_lossy or not any(x.seen.unmounted for x in self.failed):
             return None
         causes = (each for each in self.faults if each.rule == DISK_FAULT)
         return next((ManualTask(each, Remedy(each.remedy)) for each in causes), None)
@@ -293,6 +293,12 @@ def only_restarts(plan: Plan) -> bool:
 def stops_majority(plan: Plan) -> bool:
     stops = (each.step for each in plan.steps if isinstance(each.step, StopMembers))
     return any(len(each.members) >= plan.start.quorum.needed for each in stops)
+
+
+def unmounted_under_member(diagnosis: Diagnosis) -> Finding | None:
+    """No repair may trust what a member serves from below a mount point."""
+    is_any = any(x.works and x.seen.unmounted for x in failed_members(diagnosis.evidence))
+    return next((x for x in diagnosis.findings if is_any and x.rule == DISK_FAULT), None)
 
 
 def keeps_cluster(command: Command) -> bool:

@@ -25,7 +25,11 @@ from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_ref
 from etcdpilot.workflows.commands.table import open_change
 from etcdpilot.workflows.context.cluster_context import open_external
 from etcdpilot.workflows.members.in_place import preview_correction, unfinished_edits
-from etcdpilot.workflows.repair.candidates import FULL, question_about_history
+from etcdpilot.workflows.repair.candidates import (
+    FULL,
+    question_about_history,
+    unmounted_under_member,
+)
 from etcdpilot.workflows.repair.containers import SEPARATE, larger_quota, rebuild_of
 from etcdpilot.workflows.repair.lost_hosts import probed_external
 
@@ -51,6 +55,8 @@ async def next_external_step(
     rebuild = rebuild_of(config.installed)
     if is_under_repair(diagnosis.evidence) or (rebuild and await rebuild.unfinished()):
         return Repair(INTERRUPTED, Remedy("Finish it:", REPAIR), REPAIR)
+    if unmounted := unmounted_under_member(diagnosis):
+        return ManualTask(unmounted, Remedy(f"Follow the finding {unmounted.rule}."))
     faults = [x for x in diagnosis.findings if x.severity.is_bad or x.rule == STUCK_LEARNER]
     if not faults and not unfinished_edits(config):
         return None

@@ -42,7 +42,12 @@ from etcdpilot.workflows.change.plan_loop import require_no_refusals
 from etcdpilot.workflows.change.planning_input import listed_member_ids
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
-from etcdpilot.workflows.repair.candidates import Situation, keeps_cluster, stops_majority
+from etcdpilot.workflows.repair.candidates import (
+    Situation,
+    keeps_cluster,
+    stops_majority,
+    unmounted_under_member,
+)
 from etcdpilot.workflows.repair.histories import question_about_histories
 from etcdpilot.workflows.repair.lost_hosts import probed
 from etcdpilot.workflows.repair.trials import Trials, input_for_trials
@@ -60,10 +65,11 @@ async def next_step(
     """Return None if nothing needs a repair. The commands in `tried` have not helped."""
     if not diagnosis.is_bad:
         return None
-    cause = diagnosis.findings[0]
+    unmounted = unmounted_under_member(diagnosis)
+    cause = unmounted or diagnosis.findings[0]
     inputs = diagnosis.inputs
     desired = diagnosis.evidence.desired
-    if inputs is None or desired is None or desired.outdated:
+    if inputs is None or desired is None or desired.outdated or unmounted:
         return ManualTask(cause, Remedy(cause.remedy))
     if obstacle := obstacle_in_state(context, desired):
         return ManualTask(cause, obstacle)
