@@ -149,7 +149,7 @@ class PodsSection(Section):
         OFFICIAL_IMAGE,
     )
     tools_image: Annotated[str, AfterValidator(any_image)] | None = optional(
-        "Any image with sh, cat and sleep, with which a recovery reads volumes. Members do not use it.",
+        "An image with sh and the tools of BusyBox or coreutils, with which volumes are read. Members do not use it.",
         USUAL_TOOLS,
     )
     pull_policy: Literal["IfNotPresent", "Always", "Never"] | None = optional(

@@ -1,4 +1,4 @@
-"""The scripts that list and copy the files of a member. They also run with BusyBox."""
+"""The scripts that list and copy the files of a member. They need no GNU tools."""
 
 from __future__ import annotations
 
@@ -17,7 +17,9 @@ for folder in "${1%/*}" "$1" "$1/member" "$1/member/snap" "$2"; do
     [ ! -d "$folder" ] || [ -x "$folder" ] || { echo "$folder: Permission denied" >&2; exit 1; }
 done
 for file in "$1"/member/snap/* "$2"/*.wal; do
-    [ ! -f "$file" ] || printf 'size\0%s\0path\0%s\0' "$(stat -L -c %s -- "$file")" "$file"
+    [ -f "$file" ] || continue
+    size=$(stat -L -c %s -- "$file" 2>/dev/null || stat -L -f %z -- "$file") || exit
+    printf 'size\0%s\0path\0%s\0' "$size" "$file"
 done
 """
 
@@ -32,7 +34,7 @@ kept=$1/{KEPT_COPY}$(cat -- "$wal"/*.wal 2>/dev/null | cksum | cut -d ' ' -f 1)
 [ -d "$snap" ] && [ ! -e "$kept" ] || exit 0
 rm -rf -- "$new"
 used() {{ du -skL -- "$1" 2>/dev/null | cut -f 1; }}
-free=$(($(stat -f -c '%a * %S' -- "$1") / 1024))
+free=$(df -Pk -- "$1" | {{ read -r _ && read -r _ _ _ free _ && echo "$free"; }})
 lacking=$((2 * $(used "$snap") + $(used "$wal") + 65536 - free))
 [ "$lacking" -le 0 ] || {{ echo "$lacking"; exit 0; }}
 mkdir -- "$new"

@@ -73,18 +73,28 @@ def test_keys_in_the_wal_that_the_others_have_deleted_make_no_other_history(fork
 
 
 @only_long
-@pytest.mark.parametrize(
-    ("values", "warns"), [(["chosen"], False), (["another"], True), (["chosen", "chosen"], True)]
-)
-def test_the_last_put_in_the_wal_stands_in_for_a_damaged_database(forked, values, warns):
+def test_the_log_shows_the_other_history_of_a_damaged_database(forked):
     cluster, folders = forked
     (folders[2] / "snap/db").write_bytes(b"damaged")
     for number in range(5):
         cluster.run("kv", "put", f"/later/{number}", "1")
-    for value in values:
-        cluster.run("kv", "put", "/kept", value)
-    replaced = cluster.run("member", "replace", "etcd-2", "--yes")
-    assert ("could not be compared" in replaced.out + replaced.err) == warns
+    cluster.run("kv", "put", "/kept", "chosen")
+    assert "CLU-002" in repr(cluster.run("member", "replace", "etcd-2", "--yes", code=3))
+
+
+def test_no_command_starts_the_only_copy_of_writes_that_a_compaction_hides(forked):
+    cluster, _ = forked
+    for number in range(5):
+        revision = cluster.run("ctl", "--", "put", "/beat", str(number), "-w", "json").document
+    cluster.run("ctl", "--", "compact", str(revision["header"]["revision"]))
+    for command in (("up",), ("repair", "--yes")):
+        refused = cluster.run(*command, code=3)
+        assert "--member etcd-2" in refused.err
+    assert "etcd-2" not in cluster.members()
+    serving = cluster.members()
+    cluster.run("repair", "--yes", "--member", "etcd-0")
+    assert serving.items() < cluster.members().items()
+    assert cluster.renamed_data_directories()
 
 
 @only_long

@@ -27,8 +27,9 @@ DIAGNOSES: dict[str, Explanation] = {
     "CLU-002": Explanation(
         "Two clusters have the same identity",
         "Members have the same cluster ID, but separate histories. A package started each with etcd's defaults, one "
-        "was started with `--force-new-cluster`, they were restored separately, or some began again without data.",
-        "Each may have writes that the others lack. Replacing a member could set aside the only copy.",
+        "was started with `--force-new-cluster`, they were restored separately, or some began again without data or "
+        "from older disks.",
+        "Each may have writes that the others lack. Starting a member could overwrite, and replacing it could set aside the only copy.",
         "Choose the data to keep. This shows the keys of each, and the steps: "
         + Command("doctor")
         + ".",
@@ -213,8 +214,8 @@ DIAGNOSES: dict[str, Explanation] = {
         "the old cluster ID.",
         "If they are a quorum of the old cluster, they accept writes that this cluster never gets.",
         Command("apply")
-        + " stops them and renames their data. Those that the cluster file names join as new members. Writes that "
-        "the old cluster has accepted meanwhile are only in the renamed data.",
+        + " stops them and renames their data. Those that the cluster file names join as new members. If they have "
+        "writes that this cluster lacks, you choose which history stays.",
     ),
     "CLU-028": Explanation(
         "The member list has an outdated peer URL",

@@ -268,10 +268,10 @@ REFUSALS: dict[str, Explanation] = {
         "Run " + Command("restore latest") + ".",
     ),
     "REF-043": Explanation(
-        "A recovery would lose writes",
-        "A member has writes that the chosen data lacks.",
+        "A recovery or a start would lose writes",
+        "A member has writes that the chosen data lacks, or there is no room for a copy of data that could not be compared.",
         "They may have been acknowledged.",
-        "Choose the newer data, or pass `--accept-data-loss`.",
+        "Choose the newer data, make room, or pass `--accept-data-loss`.",
     ),
     "REF-044": Explanation(
         "An etcd still runs with the old data",

@@ -1,0 +1,134 @@
+"""No copy of acknowledged writes is given up, overwritten or outvoted without consent."""
+
+import re
+import shutil
+import subprocess
+
+import pytest
+
+from etcdpilot import SyncClient
+from lab.probes import until
+from tests.extent import long_case, only_long
+from tests.local import changing
+
+pytestmark = pytest.mark.local
+LOST = ("etcd-1", "etcd-2")
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    cluster = changing.Cluster.at(tmp_path)
+    try:
+        yield cluster.begin_with(3, "--no-tls")
+    finally:
+        cluster.close()
+
+
+def client_of(cluster, number):
+    return SyncClient(url_of(cluster, number))
+
+
+def value_at(cluster, number, key):
+    with client_of(cluster, number) as client:
+        found = client.get(key)
+    return found and found.value
+
+
+def with_options(cluster, options):
+    cluster.edit("etcd:\n", f"etcd:\n  options: {options}\n")
+    cluster.run("apply", "--yes")
+
+
+def return_after_recovery(cluster):
+    """Two members are given up, and then run again as the old cluster."""
+    homes = [cluster.state / "members" / name for name in LOST]
+    for name, home in zip(LOST, homes, strict=True):
+        cluster.kill(name)
+        home.rename(cluster.path / name)
+    cluster.run("recover", "quorum", "--lost", LOST[0], "--lost", LOST[1], "--yes")
+    for name, home in zip(LOST, homes, strict=True):
+        shutil.rmtree(home, ignore_errors=True)
+        (cluster.path / name).rename(home)
+        subprocess.run(["sh", "-c", 'sh "$0" >/dev/null 2>&1 &', home / "run"], check=True)
+    until(
+        lambda: (
+            cluster.run(
+                "ctl", "--", "--endpoints", url_of(cluster, 1), "get", "kept", code=None
+            ).out
+        )
+    )
+
+
+def url_of(cluster, number):
+    return f"http://127.0.0.1:{cluster.ports[number][0]}"
+
+
+@pytest.mark.parametrize(("chosen", "later"), [("etcd-0", None), long_case("etcd-1", b"write")])
+def test_later_writes_of_a_returned_majority_need_a_new_decision(cluster, chosen, later):
+    return_after_recovery(cluster)
+    with client_of(cluster, 1) as client:
+        client.put("later", "write")
+    for command in ("apply", "repair"):
+        assert f"--member {chosen}" in cluster.run(command, "--yes", code=3).err
+    assert value_at(cluster, 1, "later") == b"write"
+    cluster.run("repair", "--yes", "--member", chosen)
+    assert [value_at(cluster, number, "later") for number in range(3)] == [later] * 3
+
+
+@only_long
+def test_a_returned_majority_without_later_writes_needs_none(cluster):
+    return_after_recovery(cluster)
+    cluster.run("repair", "--yes")
+    cluster.assert_healthy_and_unchanged("etcd-0", *LOST)
+
+
+def spoil_value(cluster, name):
+    with (cluster.state / "members" / name / "data/member/snap/db").open("r+b") as file:
+        until(lambda: file.seek(0) == 0 and b"from the beginning" in file.read())
+        file.seek(0)
+        for found in re.finditer(b"from the beginning", file.read()):
+            file.seek(found.start())
+            file.write(b"FROM")
+
+
+@only_long
+def test_no_member_is_filled_while_the_others_differ(cluster):
+    wrong = cluster.leader()
+    empty, right = sorted({"etcd-0", *LOST} - {wrong})
+    spoil_value(cluster, wrong)
+    cluster.kill(empty)
+    shutil.rmtree(cluster.state / "members" / empty / "data/member")
+    for command in (("member", "replace", empty), ("repair",)):
+        assert f"--member {right}" in cluster.run(*command, "--yes", code=3).err
+    cluster.run("repair", "--yes", "--member", right)
+    assert {value_at(cluster, x, "kept") for x in range(3)} == {b"from the beginning"}
+
+
+@only_long
+def test_a_leader_that_a_majority_contradicts_fills_no_member(cluster):
+    with_options(cluster, "{snapshot-count: 5}")
+    spoil_value(cluster, cluster.leader())
+    cluster.add(3, code=None)
+    assert value_at(cluster, 3, "kept") == b"from the beginning"
+
+
+@only_long
+def test_data_is_copied_before_its_start_if_the_others_have_forgotten_its_time(cluster):
+    with_options(cluster, "{snapshot-count: 5, max-wals: 1}")
+    cluster.run("ctl", "--", "put", "beat", "old")
+    cluster.run("member", "stop", "etcd-2", "--yes")
+    with client_of(cluster, 0) as client:
+        for _ in range(150):  # more than two WAL files
+            revision = client.put("beat", bytes(1_000_000)).header.revision
+    cluster.run("ctl", "--", "compact", str(revision))
+    until(
+        lambda: (
+            not list(cluster.state.glob("members/etcd-[01]/data/member/wal/" + "0" * 16 + "-*"))
+        ),
+        60,
+    )
+    started = cluster.run("member", "start", "etcd-2", "--yes")
+    assert "member.kept-" in started.out
+    (kept,) = cluster.state.glob("members/etcd-2/data/member.kept-*")
+    cluster.run("recover", "data", str(kept), "--out", "kept.db")
+    assert b"beat" in (cluster.path / "kept.db").read_bytes()
