@@ -29,7 +29,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "Members have the same cluster ID, but separate histories. A package started each with etcd's defaults, one "
         "was started with `--force-new-cluster`, they were restored separately, or some began again without data or "
         "from older disks.",
-        "Each may have writes that the others lack. Starting a member could overwrite, and replacing it could set aside the only copy.",
+        "Each may have writes that the others lack. A start could overwrite the only copy, or a replacement set it aside.",
         "Choose the data to keep. This shows the keys of each, and the steps: "
         + Command("doctor")
         + ".",

@@ -79,10 +79,13 @@ def stakes_of(plan: Plan, done: Sequence[Step]) -> Stakes:
             case RemoveMember() if step.member in plan.start.voters:
                 removed.add(step.member)
                 removed_first.update(() if filled else (step.member,))
-            case AddLearner() | StartLearner():
+            case AddLearner():
+                filled.add(step.member)
+                handled.add(step.member)
+            case StartLearner():
                 filled.add(step.member)
         down = (x for x in started_by(step) if plan.start.state_of(x) not in WORKING)
-        starting.update(set(down) - handled - set_aside - filled)
+        starting.update(set(down) - handled - set_aside)
     return Stakes(*map(frozenset, (starting, set_aside, removed, filled, removed_first)))
 
 

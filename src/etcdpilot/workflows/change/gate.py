@@ -134,7 +134,7 @@ async def scaled_down(names: frozenset[str], context: ClusterContext) -> frozens
     if context.lock is None:
         return frozenset()
     seen = [(x, await driver_of(context.wanted, x, context.hosts).inspect()) for x in names]
-    return frozenset(name for name, host in seen if host.service.has_ended)
+    return frozenset(name for name, host in seen if host.service.has_ended and host.data.has_member)
 
 
 async def evidence_for_plan(
