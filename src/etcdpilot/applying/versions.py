@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import posixpath
 from collections.abc import Iterator
 from dataclasses import replace
@@ -25,6 +26,8 @@ from etcdpilot.model.spec.cluster import Automatic, ClusterSpec
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import InstallBinaries
 from etcdpilot.releases.binaries import is_here, provide, provide_now, require_release
+from etcdpilot.releases.glibc import ASK_GLIBC, parse_glibc, require_glibc, runs_with
+from etcdpilot.releases.local_binaries import FROM_PACKAGES
 
 
 async def install(step: InstallBinaries, context: StepContext) -> None:
@@ -49,8 +52,7 @@ async def install_on(name: str, version: str, context: StepContext) -> None:
         binaries = Binaries(version, own, member.paths.library, member.paths.bin)
         await install_own((await context.hosts.ssh(name)).shell, binaries)
         return
-    architecture = await host.architecture()
-    directory = await provide(context.wanted.source, version, architecture)
+    directory = await programs_for(name, version, context.wanted, context.hosts)
     # If a member ends, systemd starts it with the installed release.
     await record_next_release(name, Version.parse(version), "", context)
     await host.install(Binaries(version, str(directory), member.paths.library, member.paths.bin))
@@ -102,7 +104,27 @@ async def fetch_programs(agreed: Plan, wanted: ClusterSpec, hosts: ClusterHosts)
     ]
     found = await gather_all(*(architecture_of(name, hosts) for name in names))
     for architecture in sorted(set(found)):
-        hash_in_advance(str(await provide(wanted.source, version, architecture)))
+        directory = await provide(wanted.source, version, architecture)
+        hash_in_advance(str(directory))
+        for name in names if FROM_PACKAGES in directory.name else ():
+            await programs_for(name, version, wanted, hosts)
+
+
+async def programs_for(name: str, version: str, wanted: ClusterSpec, hosts: ClusterHosts) -> Path:
+    """Return programs that its host can run. Those of packages are built for this machine."""
+    architecture = await architecture_of(name, hosts)
+    directory = await provide(wanted.source, version, architecture)
+    if FROM_PACKAGES not in directory.name:
+        return directory
+    printed = await driver_of(wanted, name, hosts).run_script("asking for glibc", ASK_GLIBC)
+    glibc = parse_glibc(printed)
+    if isinstance(wanted.source, Automatic) and not runs_with(directory, glibc):
+        from etcdpilot.releases.automatic import find_release
+
+        other = await asyncio.to_thread(find_release, Version.parse(version), architecture, glibc)
+        directory = other.directory
+    require_glibc(directory, glibc, wanted.machine(name).host)
+    return directory
 
 
 def receivers(wanted: ClusterSpec, agreed: Plan) -> tuple[str, ...]:

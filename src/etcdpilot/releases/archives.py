@@ -4,50 +4,34 @@ it."""
 from __future__ import annotations
 
 import hashlib
-import http.client
 import lzma
 import re
 import shutil
 import tarfile
 import tempfile
-import time
-import urllib.error
-import urllib.request
 import zipfile
 import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
-from typing import IO, Any
-from urllib.parse import urlsplit
-from urllib.request import Request, url2pathname
+from typing import IO
 
-from etcdpilot.files.atomic_writes import write_private, writing
+from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.permissions import is_trusted, make_private_directory, require_trusted
 from etcdpilot.files.user_files import digest_of
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.reports.progress import DownloadProgress, report
 from etcdpilot.model.spec.cluster import Archive
 from etcdpilot.releases.cache import WHAT, cached_or_new, cached_programs
+from etcdpilot.releases.downloads import PIECE, MissingArchive, fetch, local_path, not_fetched
 from etcdpilot.releases.local_binaries import PROGRAMS, cache_root
-from etcdpilot.releases.timeouts import Patience, first_answer, patient
+from etcdpilot.releases.timeouts import Patience, patient
 
 OFFICIAL = "https://github.com/etcd-io/etcd/releases/download/v{version}/etcd-v{version}-linux-{arch}.tar.gz"
-SECONDS = 60  # without a byte
-RECONNECTS = 2  # in a row that bring nothing new
-PAUSE_SECONDS = 1.0
-BROKEN = (OSError, http.client.HTTPException)
 LARGEST = 400 * 1024 * 1024  # of one program; those of releases have 25 MB
-PIECE = 1024 * 1024
 SUMS = "SHA256SUMS"
 DIGEST = re.compile(r"[0-9a-fA-F]{64}")
 PUBLISHED = "published"  # in the cache: digests of archives that were downloaded
-NOT_FOUND = (404, 410)
 DAMAGED = (tarfile.TarError, zipfile.BadZipFile, zlib.error, lzma.LZMAError, EOFError, OSError)
-
-
-class MissingArchive(SpecError):
-    """The server answers, but does not have the file."""
 
 
 def unpacked(
@@ -81,125 +65,6 @@ def address_of(url: str, version: Version | None, architecture: str) -> str:
     if system and url == OFFICIAL:
         url = url.replace("linux-{arch}.tar.gz", f"{system}-{{arch}}.zip")
     return url.replace("{version}", str(version)).replace("{arch}", processor)
-
-
-def fetch(address: str, to: Path, patience: Patience, what: str = "") -> None:
-    """Copy a file from an address (http, https, file) or a path. `what` is the text that the user
-    sees."""
-    try:
-        stream = open_address(address) if local_path(address) else open_remote(address, patience)
-        with stream, writing(to), to.open("wb") as file:
-            copy(address, stream, file, what)
-    except (OSError, ValueError) as error:
-        raise not_fetched(address, error) from error
-
-
-def open_remote(address: str, patience: Patience) -> IO[bytes]:
-    try:
-        stream = first_answer(
-            lambda: open_address(address, on_redirect=patience.answered), patience
-        )
-    except urllib.error.HTTPError:
-        patience.answered()  # although there is no archive
-        raise
-    patience.answered()
-    return stream
-
-
-def copy(address: str, stream: IO[bytes], file: IO[bytes], what: str) -> None:
-    """Lasts as long as bytes arrive. After a broken or silent connection, it asks for the rest."""
-    total = int(header(stream, "Content-Length") or 0)
-    furthest = fruitless = 0
-    try:
-        problem = receive(stream, file, DownloadProgress(what, 0, total))
-        while problem:
-            fruitless = 0 if file.tell() > furthest else fruitless + 1
-            furthest = max(furthest, file.tell())
-            if fruitless >= RECONNECTS or local_path(address):
-                of = f" of {total}" if total else ""
-                raise OSError(f"the download stopped after {furthest}{of} bytes: {problem}")
-            time.sleep(fruitless * PAUSE_SECONDS)
-            problem = resume(address, file, DownloadProgress(what, 0, total))
-    finally:
-        if what:
-            report(None)
-
-
-def resume(address: str, file: IO[bytes], progress: DownloadProgress) -> str:
-    """As `receive`, over a new connection. The digest shows later whether the pieces fit."""
-    try:
-        stream = open_address(address, start=file.tell())
-    except BROKEN as error:
-        return reason_of(error)
-    with stream:
-        if not header(stream, "Content-Range").startswith(f"bytes {file.tell()}-"):
-            file.seek(0)  # the server sends the whole file
-            file.truncate()
-        return receive(stream, file, progress)
-
-
-def receive(stream: Any, file: IO[bytes], progress: DownloadProgress) -> str:
-    """Append the stream to the file. Returns why it ended too early; empty if it did not."""
-    while True:
-        try:
-            piece = stream.read1(PIECE)
-        except BROKEN as error:
-            return reason_of(error)
-        if not piece:
-            return "the connection ended" if file.tell() < progress.total else ""
-        file.write(piece)
-        if progress.what:
-            report(DownloadProgress(progress.what, file.tell(), progress.total))
-
-
-def reason_of(error: Exception) -> str:
-    reason = error.reason if isinstance(error, urllib.error.URLError) else error
-    return f"no data arrived for {SECONDS} s" if isinstance(reason, TimeoutError) else str(reason)
-
-
-def header(stream: IO[bytes], name: str) -> str:
-    """Empty if there is none, as with a file of this machine."""
-    return str(getattr(stream, "headers", {}).get(name) or "")
-
-
-def not_fetched(address: str, error: Exception) -> SpecError:
-    reason = error.reason if isinstance(error, urllib.error.URLError) else error
-    missing = isinstance(error, FileNotFoundError) or (
-        isinstance(error, urllib.error.HTTPError) and error.code in NOT_FOUND
-    )
-    if isinstance(reason, OSError) and reason.strerror:
-        reason = reason.strerror
-    return (MissingArchive if missing else SpecError)(
-        f"{address} could not be downloaded.",
-        why=f"{reason}.",
-        remedy="Correct etcd.source.archive. If this machine has no internet access, download the archive elsewhere and "
-        "write its path there, or the path of a directory with etcd, etcdctl and etcdutl as etcd.source.directory.",
-    )
-
-
-def open_address(
-    address: str, start: int = 0, on_redirect: Callable[[], None] = lambda: None
-) -> IO[bytes]:
-    if "://" not in address:
-        return Path(address).open("rb")
-    request = Request(address, headers={"Range": f"bytes={start}-"} if start else {})
-    opener = urllib.request.build_opener(OnlyHttpsRedirects(on_redirect))
-    return opener.open(request, timeout=SECONDS)  # type: ignore[no-any-return]
-
-
-class OnlyHttpsRedirects(urllib.request.HTTPRedirectHandler):
-    """Does not follow a redirect from https to http."""
-
-    def __init__(self, on_redirect: Callable[[], None] = lambda: None) -> None:
-        self.on_redirect = on_redirect
-
-    def redirect_request(
-        self, req: Request, fp: IO[bytes], code: int, msg: str, headers: Any, newurl: str
-    ) -> Any:
-        if req.full_url.startswith("https:") and not newurl.startswith("https:"):
-            raise urllib.error.URLError(f"it redirects from https to {newurl}")
-        self.on_redirect()
-        return super().redirect_request(req, fp, code, msg, headers, newurl)
 
 
 def wanted_digest(
@@ -260,7 +125,13 @@ def published_digest(address: str, patience: Patience) -> str:
     folder, _, name = address.rpartition("/")
     with tempfile.TemporaryDirectory() as scratch:
         sums = Path(scratch) / SUMS
-        fetch(f"{folder}/{SUMS}", sums, patience)
+        try:
+            fetch(f"{folder}/{SUMS}", sums, patience)
+        except MissingArchive as error:  # etcd has published them since 3.4
+            how = f"If {name} exists, give its SHA-256 as etcd.source.sha256, or after `#sha256=` in $ETCDPILOT_ARCHIVE."
+            raise MissingArchive(
+                error.what, why=f"{error.why} {how}", remedy=error.advice
+            ) from error
         for line in sums.read_text(errors="replace").splitlines():
             words = line.split()
             if len(words) == 2 and words[1].lstrip("*") == name and DIGEST.fullmatch(words[0]):
@@ -269,13 +140,6 @@ def published_digest(address: str, patience: Patience) -> str:
         f"{folder}/{SUMS} does not name {name}.",
         remedy="Write the digest under etcd.source.sha256.",
     )
-
-
-def local_path(address: str) -> Path | None:
-    """The path of an archive on this machine, or None for one on the network."""
-    if "://" not in address:
-        return Path(address)
-    return Path(url2pathname(urlsplit(address).path)) if address.startswith("file:") else None
 
 
 def require_own(path: Path, address: str) -> None:

@@ -20,7 +20,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import Package
 from etcdpilot.releases.cache import cached_or_new, cached_programs, keep_programs, one_at_a_time
-from etcdpilot.releases.local_binaries import LocalBinary
+from etcdpilot.releases.local_binaries import FROM_PACKAGES, LocalBinary
 from etcdpilot.releases.timeouts import LOOKING, Patience, run_program, size_of
 
 APT = Path("/etc/apt")
@@ -56,7 +56,7 @@ def unpacked_package(source: Package, version: Version, architecture: str) -> Pa
 
 
 def origin_of(suite: str, names: tuple[str, ...]) -> str:
-    return f"packages-{hashlib.sha256(' '.join((suite, *names)).encode()).hexdigest()[:16]}"
+    return f"{FROM_PACKAGES}{hashlib.sha256(' '.join((suite, *names)).encode()).hexdigest()[:16]}"
 
 
 def from_distribution(

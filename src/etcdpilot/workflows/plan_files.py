@@ -57,7 +57,8 @@ def files_of(file: Path, wanted: ClusterSpec) -> Iterator[tuple[str, Path]]:
         for name in PROGRAMS:
             yield f"the program {name}", Path(wanted.source.path) / name
     if isinstance(wanted.source, Archive) and not wanted.source.sha256:
-        from etcdpilot.releases.archives import SUMS, local_path
+        from etcdpilot.releases.archives import SUMS
+        from etcdpilot.releases.downloads import local_path
 
         folder = wanted.source.url.rpartition("/")[0].replace("{version}", str(wanted.version))
         if sums := local_path(f"{folder}/{SUMS}"):

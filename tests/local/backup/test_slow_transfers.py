@@ -19,7 +19,7 @@ from etcdpilot.backups.interface import StoreFailed
 from etcdpilot.backups.object_store import ObjectStore
 from etcdpilot.backups.providers import ObjectStoreOptions
 from etcdpilot.model.errors import SpecError
-from etcdpilot.releases import archives
+from etcdpilot.releases import downloads
 from etcdpilot.releases.timeouts import Patience, patient, run_program, size_of
 from tests.extent import only_long
 
@@ -173,17 +173,17 @@ async def test_an_upload_succeeds_on_a_slow_line_and_fails_on_a_stalled_one(
 @pytest.mark.parametrize("knows_ranges", [True, False])
 def test_the_download_of_a_release_continues(server, tmp_path: Path, knows_ranges: bool):
     server.knows_ranges, server.breaks = knows_ranges, {PIECE, 5 * PIECE, 9 * PIECE}
-    archives.fetch(f"{server.url}/etcd.tar.gz", tmp_path / "archive", patient())
+    downloads.fetch(f"{server.url}/etcd.tar.gz", tmp_path / "archive", patient())
     assert (tmp_path / "archive").read_bytes() == CONTENT
     assert server.starts[-1] == (9 * PIECE if knows_ranges else 0)
 
 
 def test_a_stalled_download_of_a_release_fails(server, tmp_path: Path, monkeypatch):
-    monkeypatch.setattr(archives, "SECONDS", 1)
-    monkeypatch.setattr(archives, "PAUSE_SECONDS", 0)
+    monkeypatch.setattr(downloads, "SECONDS", 1)
+    monkeypatch.setattr(downloads, "PAUSE_SECONDS", 0)
     server.stalls_at = PIECE
     with pytest.raises(SpecError, match=f"after {PIECE} of {len(CONTENT)} bytes: no data arrived"):
-        archives.fetch(f"{server.url}/etcd.tar.gz", tmp_path / "archive", patient())
+        downloads.fetch(f"{server.url}/etcd.tar.gz", tmp_path / "archive", patient())
 
 
 def test_a_package_manager_may_run_while_it_receives(tmp_path: Path):
@@ -210,6 +210,6 @@ def test_a_redirect_is_an_answer_although_the_second_host_is_slow(tmp_path: Path
     with ThreadingHTTPServer(("127.0.0.1", 0), Redirecting) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         address = f"http://127.0.0.1:{server.server_port}/release"
-        archives.fetch(address, tmp_path / "archive", Patience(each=2.5))
+        downloads.fetch(address, tmp_path / "archive", Patience(each=2.5))
         server.shutdown()
     assert (tmp_path / "archive").read_bytes() == b"archive"

@@ -112,12 +112,32 @@ def test_if_one_source_of_etcd_fails_the_next_is_tried(
     assert automatic.choose_etcd().source_text == way
 
 
-def test_a_mirror_that_was_named_but_not_used_is_mentioned(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_no_other_release_stands_in_for_a_mirror_that_was_named(monkeypatch) -> None:
     monkeypatch.setenv("ETCDPILOT_ARCHIVE", "https://mirror.test/etcd.tar.gz")
     monkeypatch.setattr(packages, "from_distribution", lambda *_: binary("3.5.30", "from packages"))
-    assert automatic.choose_etcd().source_text == (
+    monkeypatch.setattr(automatic, "on_path", lambda: iter([binary("3.6.16")]))
+    for choose in (automatic.choose_etcd, automatic.choose_version):
+        with pytest.raises(SpecError, match="from_archive cannot be reached"):
+            choose()
+    assert automatic.find_release(Version(3, 5, 30), HERE).source_text == (
         "from packages. $ETCDPILOT_ARCHIVE was not used: from_archive cannot be reached"
     )
+
+
+def test_a_package_that_needs_a_newer_glibc_gives_way_to_the_archive(monkeypatch, tmp_path) -> None:
+    def built(name, content):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "etcd").write_bytes(content)
+        return LocalBinary(tmp_path / name, Version(3, 5, 30), name)
+
+    package, static = built("package", b"\0GLIBC_2.2.5\0GLIBC_2.34\0"), built("archive", b"")
+    monkeypatch.setattr(automatic, "cached", lambda _: iter([package]))
+    monkeypatch.setattr(packages, "from_distribution", lambda *_: package)
+    assert automatic.find_release(package.version, HERE, (2, 36)) == package
+    with pytest.raises(SpecError, match=r"needs glibc 2\.34, and the host has 2\.31"):
+        automatic.find_release(package.version, HERE, (2, 31))
+    monkeypatch.setattr(automatic, "from_archive", lambda *_: static)
+    assert automatic.find_release(package.version, HERE, (2, 31)) == static
 
 
 def test_if_no_source_of_etcd_works_the_message_lists_all_attempts() -> None:

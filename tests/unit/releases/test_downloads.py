@@ -1,0 +1,129 @@
+"""A download survives what servers and proxies do now and then, and names the host that fails."""
+
+import socket
+import threading
+from email.utils import formatdate
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from time import time
+
+import pytest
+
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.cluster import Archive
+from etcdpilot.releases import archives, downloads
+from etcdpilot.releases.timeouts import Patience
+
+CONTENT = b"archive" * 1000
+
+
+class Scripted(BaseHTTPRequestHandler):
+    """Gives the server's `answers` in turn, and then the file."""
+
+    def do_GET(self):
+        answer = self.server.answers.pop(0) if self.server.answers else "file"
+        if answer == "slow":
+            threading.Event().wait(0.8)
+            answer = (502, {})
+        if answer == "hang up":
+            return
+        status, headers = answer if isinstance(answer, tuple) else (200, {})
+        self.send_response(status)
+        for name, value in {"Content-Length": len(CONTENT), **headers}.items():
+            self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(CONTENT[:100] if answer == "break" else CONTENT)
+
+    do_CONNECT = do_GET
+
+    def log_message(self, *_):
+        pass
+
+
+@pytest.fixture
+def server(monkeypatch):
+    for name in ("http_proxy", "https_proxy", "no_proxy", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"):
+        monkeypatch.delenv(name, raising=False)
+    with ThreadingHTTPServer(("127.0.0.1", 0), Scripted) as running:
+        running.answers, running.pauses = [], []
+        running.url = f"http://127.0.0.1:{running.server_port}/etcd.tar.gz"
+        monkeypatch.setattr(downloads, "time", type("Time", (), {"sleep": running.pauses.append}))
+        threading.Thread(target=running.serve_forever, args=(0.01,)).start()
+        yield running
+        running.shutdown()
+
+
+def failure_of(address, folder):
+    with pytest.raises(SpecError) as failed:
+        downloads.fetch(address, folder / "archive", Patience())
+    return failed.value.why
+
+
+def test_a_download_survives_a_slow_answer_errors_a_redirect_and_breaks(server, tmp_path):
+    elsewhere = (302, {"Location": server.url.replace("etcd", "other")})
+    server.answers = ["slow", (429, {"Retry-After": "7"}), "hang up", elsewhere, "break", (503, {})]
+    downloads.fetch(server.url, tmp_path / "archive", Patience(each=0.5))
+    assert (tmp_path / "archive").read_bytes() == CONTENT
+    assert server.pauses[:3] == [0.5, 7, 2]
+
+
+def test_retry_after_may_be_a_date(server, tmp_path):
+    server.answers = [(503, {"Retry-After": formatdate(time() + 100, usegmt=True)})]
+    downloads.fetch(server.url, tmp_path / "archive", Patience())
+    assert 30 < server.pauses[0] <= 100
+
+
+@pytest.mark.parametrize(
+    ("answers", "retries", "why"),
+    [
+        ([(500, {})] * 9, downloads.RETRIES, "it answers 500 Internal Server Error"),
+        ([(403, {})], 0, "it answers 403 Forbidden"),
+        ([(429, {"Retry-After": "3600"})], 0, "asks to wait 3600 s"),
+    ],
+)
+def test_errors_that_last_end_the_download(server, tmp_path, answers, retries, why):
+    server.answers = answers
+    said = failure_of(server.url, tmp_path)
+    assert (said.startswith("127.0.0.1: "), why in said, len(server.pauses)) == (
+        True,
+        True,
+        retries,
+    )
+
+
+def test_the_host_of_a_blocked_redirect_is_named_without_its_signature(server, tmp_path):
+    signed = server.url.replace("127.0.0.1", "localhost") + "?signature=secret"
+    server.answers = [(302, {"Location": signed}), (403, {})]
+    said = failure_of(server.url, tmp_path)
+    assert said == "localhost, to which 127.0.0.1 redirects: it answers 403 Forbidden."
+
+
+def test_a_proxy_that_refuses_is_named_without_its_password(server, tmp_path, monkeypatch):
+    monkeypatch.setenv("https_proxy", f"http://user:secret@127.0.0.1:{server.server_port}")
+    server.answers = [(502, {}), (403, {})]
+    said = failure_of("https://mirror.invalid/etcd.tar.gz", tmp_path)
+    assert said.startswith("mirror.invalid, through the proxy 127.0.0.1: ")
+    assert ("403" in said, "secret" in said, len(server.pauses)) == (True, False, 1)
+
+
+def test_without_a_network_nothing_is_repeated(server, tmp_path, monkeypatch):
+    def unresolved(*_):
+        raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
+
+    monkeypatch.setattr(socket, "getaddrinfo", unresolved)
+    said = failure_of("https://mirror.invalid/etcd.tar.gz", tmp_path)
+    assert (said, server.pauses) == ("mirror.invalid: Temporary failure in name resolution.", [])
+
+
+def test_a_wrong_digest_leaves_nothing_in_the_cache(server, tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    server.answers = [(502, {})]
+    with pytest.raises(SpecError, match="does not have the expected SHA-256"):
+        archives.unpacked(Archive(server.url, (("", "1" * 64),)), Version(3, 5, 30), "amd64")
+    assert not [each for each in tmp_path.rglob("*") if each.is_file() and each.stat().st_size]
+
+
+def test_a_release_without_a_published_digest_says_how_to_give_one(tmp_path):
+    (tmp_path / "etcd.tar.gz").touch()
+    with pytest.raises(SpecError, match="#sha256="):
+        archives.published_digest(str(tmp_path / "etcd.tar.gz"), Patience())
