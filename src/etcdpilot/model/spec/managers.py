@@ -26,9 +26,9 @@ BACKUP_FIRST = Remedy(
 )
 OF_KUBELET = Remedy(
     "The kubelet stops etcd if its `livenessProbe` or `startupProbe` fails, or if the kubelet and "
-    "containerd use different cgroup drivers. On its node, both must use systemd, or neither:",
+    "containerd use different cgroup drivers. Both must use systemd, or neither. With kubeadm, run on its node:",
     Command.shell("grep cgroupDriver /var/lib/kubelet/config.yaml"),
-    Command.shell("grep SystemdCgroup /etc/containerd/config.toml"),
+    Command.shell("containerd config dump | grep SystemdCgroup"),
 )
 ONE_BY_ONE = "Do this on one host after the other, the leader last. Before each, check that all members are healthy:"
 # etcdutl marks the bumped revisions as compacted, so that the caches of Kubernetes list again.
