@@ -200,3 +200,17 @@ def test_a_host_that_forwards_no_connections_is_reached_directly(three_hosts, tm
         host.run("sed -i '1i AllowTcpForwarding no' /etc/ssh/sshd_config; systemctl restart ssh")
     wait_until_healthy(site, [outside])
     assert "AllowTcpForwarding" in site.run("status", *selecting([inside]), code=5).stderr
+
+
+@only_long
+def test_an_empty_host_outside_the_member_list_is_told_to_rejoin(three_hosts, tmp_path):
+    hosts, site = three_hosts.hosts, Site(three_hosts, tmp_path)
+    build_k0s(hosts, ETCD[NEW])
+    wait_until_healthy(site, hosts)
+    hosts[0].run(f"systemctl stop {UNITS['k0s']}; mv /var/lib/k0s/etcd/member /root")
+    site.run("member", "remove", "h1", "--yes", *selecting(hosts[1:]))
+
+    first, *_ = problems_over_ssh(site, hosts)
+
+    assert first["where"] == "h1" and "k0s start" in lines_of(first), first
+    assert "restore" not in first["remedy"].lower(), first
