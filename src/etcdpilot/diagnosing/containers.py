@@ -23,8 +23,7 @@ def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Fi
         if engine and engine.unkept:
             place = engine.unkept[0]
             what = f"The data of {engine.unit} is {place.storage.value}: {place.path}."
-            when = "stop" if engine.stop_deletes_data else "recreate"
-            why = f"If you {when} the container, the member loses all its data."
+            why = f"It is lost if you {'stop' if engine.stop_deletes_data else 'recreate'} the container."
             remedy = Remedy(member.host and f"On {member.host}:", moving(engine))
             own.append(Finding(NO_VOLUME, worst, member.name, what, why, remedy))
     return [*own, *found]
@@ -49,9 +48,7 @@ def moving(engine: Engine) -> Remedy:
         return Remedy("It has stopped, so a start begins without data. First give it a volume.")
     verb = "pause" if engine.stop_deletes_data and engine.is_up else "stop"
     copy = Command.shell("mkdir -m 700 {} && {} {} {}", home, program, verb, name)
-    volumes = []
     for each in engine.unkept:
-        volumes.append(f"{home}/{posixpath.basename(each.path)}:{each.path}")
         if verb == "pause":
             copy = copy.plus("&& cp -a {} {}", each.on_host, home)
         else:
@@ -65,7 +62,7 @@ def moving(engine: Engine) -> Remedy:
     place = f"the `volumes` of the service {engine.service}" if engine.service else "its `-v`"
     return Remedy(
         f"Move the data of one member at a time. Add this to {place}, in place of any mount at that path:",
-        *(f"    {each}" for each in volumes),
+        *(f"    {home}/{posixpath.basename(each.path)}:{each.path}" for each in engine.unkept),
         "Then, as root, copy its data. It must be created again, but only if that succeeds:",
         copy,
         creation,

@@ -417,3 +417,18 @@ def test_a_host_outside_the_member_list_waits_for_others_that_have_no_quorum() -
     for evidence in (without_quorum, all_down(outsider(**EMPTY), seen(2, SERVES, STOPS))):
         own = next(each for each in diagnose(evidence) if each.where == "m4")
         assert "the others" in str(own.remedy) and commands(own)[-1] == "etcdpilot doctor"
+
+
+@pytest.mark.parametrize(
+    ("line", "is_guessed"),
+    [
+        ("BindPaths=/disk:/var/lib/etcd", True),
+        ("RootDirectory=/jail", True),
+        ("BindPaths=/certificates:/etc/etcd /var/lib/etcd", False),
+    ],
+)
+def test_an_empty_path_proves_nothing_if_the_unit_sees_another(tmp_path, line, is_guessed) -> None:
+    unit = tmp_path / "etc/systemd/system/etcd.service"
+    unit.parent.mkdir(parents=True)
+    unit.write_text(f"[Service]\nExecStart=/usr/bin/etcd --data-dir /var/lib/etcd\n{line}\n")
+    assert [each.is_data_guessed for each in find_own_etcds(tmp_path)] == [is_guessed]

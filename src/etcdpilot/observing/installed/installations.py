@@ -157,16 +157,18 @@ def of_unit(machine: MachineAccess, name: str, unit: ServiceUnit) -> Iterator[In
             program=command[0],
             unset_variables=tuple(sorted(unit.used_variables - variables.keys())),
             directory=directory if directory.startswith("/") else "/",
-            is_data_guessed=not names_its_data(options, " ".join(command)),
+            is_data_guessed=not names_its_data(options, " ".join(command), unit),
             files=tuple(files.values()),
         )
 
 
-def names_its_data(options: Mapping[str, str], command: str) -> bool:
+def names_its_data(options: Mapping[str, str], command: str, unit: ServiceUnit) -> bool:
     """Not if its options could not be read, if its paths are those of a container, or if only
     systemd knows a value. A flag whose value is missing counts as `true`."""
     data = options.get("data-dir", options.get("name", ""))
-    return data not in ("", "true") and "%" not in data and not IN_CONTAINER.match(command)
+    bound = tuple(each.split(":")[1] for each in unit.words("BindPaths") if ":" in each)
+    is_apart = IN_CONTAINER.match(command) or unit.setting("RootImage") or data.startswith(bound)
+    return not (data in ("", "true") or "%" in data or is_apart or unit.setting("RootDirectory"))
 
 
 def service_of(
