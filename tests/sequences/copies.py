@@ -135,8 +135,8 @@ class CopiesRunner(Runner):
     def answer(self, choice: int) -> None:
         for _ in range(MOST_ANSWERS):
             offered = [tuple(each.split()) for each in ADVISED_REPAIR.findall(self.output)]
-            if not offered or "--host" in offered[0]:
-                return
+            if not offered or "--host" in offered[0] or set(offered[0]) <= {"repair", "--yes"}:
+                return  # no option answers it
             histories = [words for words in offered if "--member" in words]
             words = histories[choice % len(histories)] if offered[0] in histories else offered[0]
             name = self.names[choice % len(self.names)]

@@ -32,6 +32,8 @@ def repair(user, *, killed_at=0, answers=False, pick=0):
         offered = [words for words in ways if words[0] == "repair"]
         if not offered or "--host" in offered[0] or result.code == 0:
             break
+        if offered[0] == result.words:  # no option answers it
+            break
         histories = [words for words in offered if "--member" in words]
         answer = histories[pick % len(histories)] if offered[0] in histories else offered[0]
         result = user.type_literally(with_member(user, answer, pick))
