@@ -12,7 +12,7 @@ FAULTS = (
     *("image", "roll back", "start", "write", "compact", "forget log", "hide", "user by hand"),
 )
 DRAFTS = tuple(f"draft {x}" for x in ("release", "option", "auth", "users", "retention"))
-CATCH_UP_ENTRIES = 5000  # that etcd keeps in memory after a snapshot
+CATCH_UP_ENTRIES = 100  # that a member keeps in memory after a snapshot; etcd keeps 5,000
 
 
 def happen(user, name, pick):
@@ -76,7 +76,10 @@ def start(world, machine, member):
 def forget_log(leader, *, purges):
     """So many entries follow that a member which is down now will get a snapshot."""
     forgotten = leader.store.index + CATCH_UP_ENTRIES
-    raft.replicate(leader, replace(leader.store, index=forgotten + CATCH_UP_ENTRIES))
+    store = leader.store
+    while store.index < forgotten + CATCH_UP_ENTRIES:
+        store = store.next()
+    raft.replicate(leader, store)
     for process in (leader, *leader.peers):
         if process.leader is leader:
             process.data.snapshot_index = forgotten

@@ -13,7 +13,7 @@ from tests.simulation.variants import HOSTS
 from tests.simulation.world import raft
 from tests.simulation.world.machine import Data
 
-DATA, KEPT = "/var/lib/etcd", "/var/lib/etcd.kept"
+DATA, KEPT = "/var/lib/etcd", "/var/lib/etcd.kept-1"
 MAJORITY = (1, 2)
 
 
@@ -125,11 +125,12 @@ def test_another_command_may_finish_what_a_killed_one_had_consent_for(user):
     ("purges", "deeds", "output", "is_excused"),
     [
         (True, (keep_copy, start), KEPT, True),
-        (True, (keep_copy, start), "", False),
+        (True, (keep_copy, start), f"{DATA}.kept-*", True),
+        (True, (keep_copy, start), f"{DATA}.aside-*", False),
         (True, (start,), KEPT, False),
         (False, (keep_copy, start), KEPT, False),
     ],
-    ids=["kept and named", "not named", "not kept", "comparable"],
+    ids=["kept and named", "named by a pattern", "not named", "not kept", "comparable"],
 )
 def test_a_named_copy_is_an_excuse_only_without_a_log(user, purges, deeds, output, is_excused):
     fork(user, purges=purges)

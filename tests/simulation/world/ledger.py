@@ -11,6 +11,7 @@ There are two excuses. The run had consent for this write. Or the raft logs coul
 and the output names a copy that was kept. What a disaster destroys is nobody's loss.
 """
 
+import re
 from contextlib import contextmanager
 from typing import NamedTuple
 
@@ -39,8 +40,10 @@ class Copy(NamedTuple):
         return own.name if own else ""
 
     def is_named_in(self, text):
-        """A volume has the name of its claim."""
-        return (self.path if self.path[0] == "/" else self.path.partition(".")[0]) in text
+        """Its path may end with `*` in place of a time. A volume has the name of its claim."""
+        beginnings = re.findall(r"(/\S+\.\w+-)\*", text)
+        name = self.path if self.path[0] == "/" else re.split("[./]", self.path)[0]
+        return name in text or self.path.startswith(tuple(beginnings))
 
 
 class GivenUp(NamedTuple):
