@@ -37,6 +37,10 @@ _CTR = "ctr --namespace k8s.io"
 _UNUSED_OF_PYTHON = re.compile(
     r"(site-packages|test|idlelib|tkinter|ensurepip|config-.*)/.*|.*\.opt-\d\.pyc"
 )
+_SHELL_TOOLS = (
+    *("sh", "cat", "sleep", "mkdir", "gzip", "tar"),
+    *("stat", "dd", "cksum", "cut", "du", "df", "cp", "mv", "rm", "sync"),
+)
 _USERS = b"root:x:0:0::/root:/sbin/nologin\nnonroot:x:65532:65532::/home/nonroot:/sbin/nologin\n"
 
 
@@ -84,8 +88,7 @@ def of_etcd(folder: Path, *, with_shell: bool = False) -> PodImage:
         f"usr/local/bin/{each.name}": each for each in folder.glob("etcd*")
     }
     if with_shell:
-        tools = ("sh", "cat", "sleep", "mkdir", "gzip", "tar")
-        files |= {f"bin/{name}": Path("/bin", name) for name in tools}
+        files |= {f"bin/{name}": Path("/bin", name) for name in _SHELL_TOOLS}
     files |= _libraries(each for each in files.values() if isinstance(each, Path))
     layer = PackedLayer({**files, "etc/passwd": _USERS})
     config = {"Env": ["PATH=/usr/local/bin:/usr/bin:/bin"], "Cmd": ["/usr/local/bin/etcd"]}

@@ -47,6 +47,10 @@ class Platform(ABC):
     def guard_files(self, member: MemberSpec) -> tuple[FileSpec, ...]:
         """Those that keep it from starting without its data."""
 
+    def unit_file(self, member: MemberSpec) -> str:
+        """Return the path of its systemd unit, or "" if no unit starts it."""
+        return ""
+
     def backup_timer(self, member: MemberSpec) -> BackupTimer | None:
         """None without the ability `has_timers`."""
         return None

@@ -96,6 +96,9 @@ class SystemdServices(SystemdHosts):
             service,
         )
 
+    def unit_file(self, member: MemberSpec) -> str:
+        return unit_path(member)
+
     def is_sandboxed(self, member: MemberSpec) -> bool:
         return member.service.sandbox
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import signal
+import subprocess
 from collections.abc import Iterator
 
 import pytest
@@ -57,6 +58,31 @@ def test_damaged_databases_are_recovered_after_a_kill(cluster: ClusterWithData) 
         cluster.kill_at("after:5", "recover", "data", *CONFIRMED)
         cluster.run("recover", "data", *CONFIRMED)
         cluster.wait_until_healthy()
+
+
+@only_long
+def test_volumes_are_compared_before_their_pods_start(cluster: ClusterWithData, tmp_path) -> None:
+    def data_of(member):
+        volume = cluster.namespace.volume_of(cluster.claim_of(member))
+        return max(volume.glob("*/data/member"), key=os.path.getmtime)
+
+    def copy(source, target):
+        subprocess.run(
+            ["sh", "-c", 'rm -rf "$2" && cp -a "$1" "$2"', "sh", source, target], check=True
+        )
+
+    older = ("etcd-0", "etcd-1")
+    cluster.run("down", *CONFIRMED)
+    for member in older:
+        copy(data_of(member), tmp_path / member)
+    assert "cannot be read" not in cluster.run("up")
+    cluster.run("kv", "put", "later", "write")
+    cluster.run("down", *CONFIRMED)
+    for member in older:
+        copy(tmp_path / member, data_of(member))
+    assert "--member etcd-2" in cluster.run("up", code=3)
+    cluster.run("repair", "--yes", "--member", "etcd-2")
+    assert "write" in cluster.run("kv", "get", "later")
 
 
 def test_a_suspended_holder_loses_the_lock_after_its_time(cluster: ClusterWithData) -> None:

@@ -11,8 +11,8 @@ from etcdpilot.model.steps.steps import Step, WriteFiles
 from etcdpilot.planning.checks.adopted import is_as_found
 from etcdpilot.planning.checks.data import data_elsewhere
 from etcdpilot.planning.checks.files import lasting_lines, setting_lines
+from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.process_options import options_in_force
-from etcdpilot.rendering.unit import unit_path
 
 
 def with_services_tried(inputs: PlanningInput, steps: tuple[Step, ...]) -> tuple[Step, ...]:
@@ -40,7 +40,8 @@ def with_services_tried(inputs: PlanningInput, steps: tuple[Step, ...]) -> tuple
 
 
 def changes_service(inputs: PlanningInput, name: str, files: tuple[FileSpec, ...]) -> bool:
-    unit, host = unit_path(inputs.wanted.machine(name)), inputs.observed.reachable[name]
+    unit = platform_of(inputs.wanted).unit_file(inputs.wanted.machine(name))
+    host = inputs.observed.reachable[name]
     present = {each.path: lasting_lines(each.text) for each in host.files}
     has_unit = any(file.path == unit for file in inputs.files[name])
     return has_unit and any(setting_lines(x) != present.get(x.path, []) for x in files)
