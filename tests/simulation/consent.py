@@ -1,6 +1,7 @@
 """Which writes the user agrees to lose with a command line. `--yes` and `--rebuild` cover none."""
 
 import json
+import re
 from itertools import pairwise
 
 from etcdpilot.model.member_refs import plain_name, read_member
@@ -40,7 +41,10 @@ def only_on_lost_members(world, backups, names=None):
 def history_of(world, name, backups=()):
     """List the stores of this member, and of all copies that continue its history."""
     copies = data_of_members(world)
+    former = re.fullmatch(r"former (\S+) on (\S+)", name)
+    name = former[1] if former else name.removesuffix(" (old)")
     chosen = [each for each in copies if each.name == name and each.machine.is_reachable]
+    chosen = [each for each in chosen if not former or each.machine.address == former[2]]
     return [
         store
         for store in (*(each.store for each in copies), *backups)

@@ -22,8 +22,9 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.backup.survivors import SurvivorCollector
     from etcdpilot.workflows.change.interface import Limit
 
+SHOWN_BACKUPS = 6
 MEMBER = click.option(
-    "--member", help="Remaining member whose data is used.  [default: the one that loses least]"
+    "--member", help="Remaining member whose data is used.  [default: the copy that loses least]"
 )
 ACCEPT_DATA_LOSS = click.option(
     "--accept-data-loss",
@@ -79,11 +80,33 @@ def compared(other: Survivor, chosen: Survivor | None) -> str:
     return f"{-behind} revisions ahead"  # the user has chosen with --member
 
 
+def stored_rows(gathering: SurvivorCollector, chosen: Survivor | None) -> list[tuple[str, ...]]:
+    """List the stored copies, the best first. Those at the end of a long list share a row."""
+    stored, read = gathering.stored, {each.name: each for each in gathering.backups}
+    own = stored.ranked(chosen.copy.cluster_id if chosen else gathering.old.id)
+    copies = [*own, *(each for each in stored.ranked() if each not in own)]
+    shown = [x for at, x in enumerate(copies) if at < SHOWN_BACKUPS or x.name in read]
+    rows: list[tuple[str, ...]] = []
+    for copy in shown:
+        state = "sound" if copy.name in read else "not read"
+        if copy not in own:
+            verdict = "of another cluster ID"
+        elif chosen is None or copy.name == chosen.name:
+            verdict = "used" if chosen else ""
+        else:
+            behind = chosen.source.revision - (copy.revision or 0)
+            verdict = f"{abs(behind)} revisions {'behind' if behind >= 0 else 'ahead'}"
+        rows.append((clean(copy.name), "stored", state, "", str(copy.revision), "", "", verdict))
+    if rest := [each.revision or 0 for each in copies if each not in shown]:
+        rows.append((f"{len(rest)} more", "stored", "not read", "", f"≤ {max(rest)}", "", "", ""))
+    return rows
+
+
 def survivors_text(gathering: SurvivorCollector, chosen: Survivor | None) -> str:
-    """What each member would give, what is damaged, and a warning about writes that may be lost."""
+    """What each copy would give, what is damaged, and a warning about writes that may be lost."""
     found = sorted(gathering.found, key=lambda each: each.name)
-    head = ("member", "", "data", "raft index", "revision", "certain keys", "doubtful", "")
-    rows = [
+    head = ("copy", "", "data", "raft index", "revision", "certain keys", "doubtful", "")
+    rows: list[tuple[str, ...]] = [
         (
             each.name,
             "runs" if each.running else "is down",
@@ -96,9 +119,11 @@ def survivors_text(gathering: SurvivorCollector, chosen: Survivor | None) -> str
         )
         for each in found
     ]
+    rows += stored_rows(gathering, chosen)
     notes = [f"{name}: {each}." for name, damage in gathering.damage.items() for each in damage]
     notes += [f"{each.name}: its log was applied to {each.base}." for each in found if each.base]
     notes += [f"{name}: {why}" for name, why in gathering.failed.items()]
+    notes += [f"Not examined: {name}. {why}" for name, why in gathering.stored.unexamined.items()]
     for path, each in gathering.given_up.items():
         notes.append(f"{each.name}: its keys are not merged. They will be saved in {path}")
     if chosen is not None and chosen.note:
@@ -107,7 +132,7 @@ def survivors_text(gathering: SurvivorCollector, chosen: Survivor | None) -> str
         notes.append(UNCHECKED)
     lines = ["", columns(head, rows), ""] if rows else [""]
     lines += [clean(f"! {each}") for each in notes]
-    logs, voters = gathering.logs | gathering.logs_left_out, gathering.old.voters
+    logs, voters = gathering.written_logs() | gathering.logs_left_out, gathering.old.voters
     if chosen is not None and has_majority(logs, voters):
         if not any(losses(chosen, logs, voters)):
             lines.append(
@@ -116,7 +141,6 @@ def survivors_text(gathering: SurvivorCollector, chosen: Survivor | None) -> str
     elif chosen is not None and gathering.old.id:
         lines.append(
             f"Writes that were acknowledged after raft index {chosen.index} but did not reach {chosen.name} are lost. "
-            f"It is not possible to find out how many. If you have a backup with a revision above {chosen.source.revision}, "
-            "restore it instead."
+            "It is not possible to find out how many."
         )
     return "\n".join([*lines, ""])

@@ -52,9 +52,9 @@ def note_kept(state: LockedState, member: str, path: str) -> None:
         note_restore(state, replace(restore, kept=(*restore.kept, (member, path))))
 
 
-def keep_fetched(state: LockedState, fetched: Path) -> Path:
+def keep_fetched(state: StateFolder, fetched: Path, name: str = FETCHED) -> Path:
     """Keep a downloaded snapshot until its restore is complete."""
-    kept = state.root / FETCHED
+    kept = state.root / name
     temporary = state.root / FETCHING
     temporary.unlink(missing_ok=True)
     try:
@@ -64,6 +64,7 @@ def keep_fetched(state: LockedState, fetched: Path) -> Path:
         with writing(kept), os.fdopen(handle, "wb") as target, fetched.open("rb") as source:
             shutil.copyfileobj(source, target, 1 << 20)
     rename_durably(temporary, kept)
+    temporary.unlink(missing_ok=True)  # it stays if both were links to one file
     return kept.absolute()
 
 

@@ -89,14 +89,14 @@ def test_an_old_majority_is_reported_and_apply_stops_it(cluster: Restoring) -> N
 
 
 def test_old_members_are_no_survivors_of_a_second_recovery(cluster: Restoring) -> None:
-    """Their log may have a later term than that of this cluster."""
+    """Their log may have a later term than that of this cluster. Only the user can choose it."""
     with while_the_majority_is_away(up(cluster, NEWEST)):
         cluster.run("recover", "quorum", *WITHOUT)
     let_the_old_cluster_write(cluster)
     cluster.kill("etcd-0")
     assert cluster.states()["etcd-0"] == "down"
     assert "old" not in cluster.run("kv", "ls", code=6).out
-    assert "etcd-0 still has its data" in cluster.run("recover", "quorum", "--yes", code=3).err
+    assert "--member etcd-1" in cluster.run("recover", "quorum", "--yes", code=3).err
     shutil.rmtree(cluster.state / "members" / "etcd-0" / "data")
     refused = cluster.run("apply", "--yes", code=3)
     assert f"kill {cluster.members()['etcd-1']}" in refused.out + refused.err

@@ -2,9 +2,11 @@
 
 import os
 import shlex
+import shutil
 import subprocess
 import sys
 import time
+import zipfile
 
 import pytest
 from click.testing import CliRunner
@@ -80,6 +82,38 @@ def test_damaged_data_keeps_its_content_its_place_and_its_neighbours(etcd, data)
     assert (after.keys, after.leases, after.roles) == (before.keys, before.leases, before.roles)
     assert after.revision == before.revision + BUMP
     assert b"new" in served(etcd, data).keys
+
+
+def test_a_compressed_snapshot_of_k3s_replaces_older_data_without_a_question(etcd, data):
+    own, snapshots = data.parent / "server/db/etcd", data.parent / "server/db/snapshots"
+    snapshots.mkdir(parents=True)
+    with running(etcd, data.parent) as (_, session):
+        session.call("Put", key=b"early")
+    shutil.copytree(data, own)
+    with running(etcd, data.parent) as (_, session):
+        session.call("Put", key=b"late")
+        session.save(data.parent / "late.db")
+    with zipfile.ZipFile(snapshots / "etcd-snapshot-a-1.zip", "w") as archive:
+        archive.write(data.parent / "late.db", "etcd-snapshot-a-1")
+    (snapshots / "etcd-snapshot-a-2").write_bytes(b"half written")
+    damage(own)
+
+    done = repair(own)
+
+    assert done.exit_code == 0, done.exception
+    assert f"Not examined: {snapshots}/etcd-snapshot-a-2" in done.output
+    shutil.rmtree(data)
+    own.rename(data)
+    assert list(served(etcd, data).keys) == [b"early", b"late"]
+
+
+def test_the_history_of_sound_data_is_dropped_only_with_its_option(etcd, data):
+    with running(etcd, data.parent) as (_, session):
+        session.call("Put", key=b"v3")
+        member = session.call("MemberList").members[0]
+        session.call("Alarm", action=1, member_id=member.id, alarm=1)
+    assert "--delete-history" in str(repair(data).exception.advice)
+    assert repair(data, "--delete-history").exit_code == 0
 
 
 @only_long

@@ -23,7 +23,8 @@ from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import LeftUnhealthy, Refused
 from etcdpilot.model.etcd.revisions import BUMP, revision_by_clock
-from etcdpilot.model.reports.survivors import loses_least, losses
+from etcdpilot.model.reports.sources import best_source
+from etcdpilot.model.reports.survivors import losses
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.observing.restore_source import Terms, judged_source
@@ -36,6 +37,7 @@ from etcdpilot.workflows.repair.remains import Remains
 
 AGAIN = Command("repair", again=True)
 REBUILD = ("--rebuild",)
+DELETE_HISTORY = ("--delete-history",)
 
 
 @dataclass
@@ -78,11 +80,14 @@ class RebuildDialog:
     async def choose(self, work: Path) -> NewCluster | None:
         members = self.rebuild.members
         remains = Remains(members, work)
+        remains.named = next((x for x in members if ("--member", x) in self.answers), None)
+        if self.backup:
+            finder = Finder(self.call.file, self.call.state, None)
+            remains.base = await self.stack.enter_async_context(finder.snapshot(self.backup))
         async for doing in remains.gather():
             say(clean(f"… {doing}"))
         for error in remains.uncopied.values():
             raise error
-        remains.drop_empty()
         for at, each in enumerate(remains.found):
             remains.found[at] = replace(each, running=each.running or each.name in self.answering)
         best, source, lost = await self.source_from(remains)
@@ -94,55 +99,76 @@ class RebuildDialog:
         lost_members = () if self.is_directory else self.left_out
         if caution := await require_left_out_lost(self.rebuild, lost_members, stored):
             say(wrapped("! ", caution))
-        needs: dict[Option, str] = {(ACCEPT_LOSS,): " ".join(lost)} if lost else {}
+        needs = self.consent_needed(remains, lost)
+        plan = (
+            f"{listed(tuple(members))} will be rebuilt from {source.name} at revision {source.revision}. "
+            "Old revisions, alarms and v2 keys are dropped. The revision is raised, so clients must watch anew. "
+            "The old data is set aside."
+        )
+        self.ask(plan if self.is_directory else f"{plan} The members are stopped meanwhile.", needs)
+        seen = [source.revision, *(x.source.revision for x in (*remains.found, *remains.backups))]
+        seen.append(revision_by_clock(datetime.now(UTC)) if lost else 0)
+        return NewCluster(Path(source.path), max(seen) + BUMP, peer_urls)
+
+    def consent_needed(self, remains: Remains, lost: list[str]) -> dict[Option, str]:
+        """Say for each option which loss it allows. Every rebuild drops the old revisions, but only
+        with sound data would the user not expect that."""
+        needs: dict[Option, str] = {}
         for name in self.left_out:
             option = REBUILD if self.is_directory else ("--lost", name)
             needs[option] = (
                 f"The new cluster leaves out {listed(self.left_out)}. Writes that only they have are "
                 "lost, and they must be stopped and join anew. If they can be started again, do that instead."
             )
-        if len(members) > 1:
+        if len(remains.members) > 1:
             needs[REBUILD] = "This makes a new cluster. Writes that only lost disks had are gone."
-        plan = (
-            f"{listed(tuple(members))} will be rebuilt from {source.name} at revision {source.revision}. "
-            "Earlier revisions, alarms and v2 keys are dropped. The revision is raised, so clients must "
-            "watch anew. The old data is set aside."
-        )
-        self.ask(plan if self.is_directory else f"{plan} The members are stopped meanwhile.", needs)
-        seen = [source.revision, *(each.source.revision for each in remains.found)]
-        seen.append(revision_by_clock(datetime.now(UTC)) if lost else 0)
-        return NewCluster(Path(source.path), max(seen) + BUMP, peer_urls)
+        is_sound = not (needs or lost or remains.damage or self.backup or REBUILD in self.answers)
+        if is_sound:
+            needs[DELETE_HISTORY] = "The data is sound, but its history cannot be kept."
+        if lost:
+            needs[ACCEPT_LOSS,] = " ".join(lost)
+        return needs
 
     async def source_from(self, remains: Remains) -> tuple[str, RestoreSource, list[str]]:
         """Return the best member, the snapshot to use, and what that loses."""
-        best = loses_least(remains.found) if remains.found else None
-        named = [each for each in remains.found if ("--member", each.name) in self.answers]
-        is_split = any(rule in SEPARATE for rule, _ in self.report.causes)
-        is_split |= not (named or self.is_directory) and any("--member" in x for x in self.answers)
-        if best and (is_split or remains.has_rivals(best)):
-            if not named:
-                say(survivors_text(remains, None))
-                ways = (AGAIN.option("--member", each.name) for each in remains.found)
-                remedy = Remedy("Choose whose data is kept:", *ways)
-                raise Refused("The members have separate histories.", remedy=remedy, code="CLU-002")
-            remains.logs = {named[0].name: remains.logs[named[0].name]}
-        best = next(iter(named), best)
-        stored = remains.results[best.name].members if best else ()
-        voters = [each.name for each in stored if not each.is_learner]
-        lost = list(losses(best, remains.logs, voters)) if best else []
-        takes_backup = self.backup and (self.is_directory or lost or not best)
+        named = [each for each in remains.found if each.name == remains.named]
+        written = [each for each in remains.found if not each.copy.has_no_write]
+        is_split = len(written) > 1 and any(rule in SEPARATE for rule, _ in self.report.causes)
+        is_chosen = any("--member" in each for each in self.answers) and not self.is_directory
+        is_split |= bool(remains.rivals() or (is_chosen and remains.found and not named))
+        if is_split and not named:
+            say(survivors_text(remains, None))
+            ways = (AGAIN.option("--member", each.name) for each in written or remains.found)
+            remedy = Remedy("Choose whose data is kept:", *ways)
+            raise Refused("The members have separate histories.", remedy=remedy, code="CLU-002")
+        member = best_source(named or remains.found, ())
+        remains.named = remains.named if named and len(remains.members) > 1 else None
+        best = member if remains.named else best_source(remains.found, remains.backups)
+        if is_split:
+            best = remains.keep_only((named[0].name,))
+            remains.given_up = {}  # their data is set aside where it is
+        name = member.name if member else ""
+        voters = [x.name for x in remains.results[name].members if not x.is_learner] if name else []
+        lost = []
+        if best is not None:
+            lost = [*losses(best, remains.written_logs(), voters), *remains.other_losses(best)]
+        file = remains.base
+        is_used = best is not None and file is not None and file.name in (best.name, best.base)
+        if is_used or not (self.is_directory or lost or best is None):
+            file = None
         if not self.shown:
-            say(survivors_text(remains, None if takes_backup else best))
-        if self.backup and takes_backup:
-            finder = Finder(self.call.file, self.call.state, None)
-            file = await self.stack.enter_async_context(finder.snapshot(self.backup))
+            say(survivors_text(remains, None if file else best))
+        if file is not None:
             terms = Terms(manifest=file.manifest, without_checksum=True)
             source = await judged_source(file.path, file.name, terms, remains.floor)
-            return best.name if best else "", source, [f"Writes after {file.name} are lost."]
+            lost = [f"Writes after {file.name} are lost."]
+            if best is not None and best.source.revision > source.revision:
+                lost.append(f"Without --backup, {best.name} gives revision {best.source.revision}.")
+            return name, source, lost
         if best is None:
             remedy = Remedy("If its disk is mounted, name a snapshot:", AGAIN.plus("--backup FILE"))
             raise Refused("No data of etcd can be salvaged.", remedy=remedy, code="REF-042")
-        return best.name, best.source, lost
+        return name, best.source, lost
 
     def peer_urls(
         self, remains: Remains, best: str, source: RestoreSource

@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import cache
 from hashlib import sha256
 
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile
-from etcdpilot.libs.snapshot.mvcc import newest_record, read_revisions, records
+from etcdpilot.libs.snapshot.events import record_name
+from etcdpilot.libs.snapshot.mvcc import live_names, newest_record, read_revisions, records
 from etcdpilot.libs.snapshot.records import is_tombstone, key_value
 
 SAMPLES = 8
@@ -29,16 +31,22 @@ def newest_writes(database: BoltFile) -> tuple[KeyValue, ...]:
     return tuple(digested(each) for each in map(key_value, reversed(puts)) if each.key)
 
 
-def contradicts(database: BoltFile, writes: Sequence[KeyValue]) -> bool:
-    """Tell whether the database has other writes, or none, at the revisions of these."""
-    compacted = read_revisions(database).compacted
-    pairs = []
+def counterparts_in(
+    database: BoltFile, writes: Sequence[KeyValue], *, reads_all: bool
+) -> list[tuple[KeyValue, KeyValue | None]]:
+    """Pair each write with what the database has at its revision. One that may have been compacted
+    is left out, unless `reads_all` finds an older write of its key."""
+    compacted, pairs = read_revisions(database).compacted, []
+    live = cache(lambda: live_names(database))
     for write in writes:
-        if write.mod_revision > compacted:
-            stored = records(database, write.mod_revision - 1, write.mod_revision)
-            candidates = (digested(key_value(value)) for _, value in stored)
-            pairs.append((write, next((x for x in candidates if x.key == write.key), None)))
-    return have_diverged(pairs)
+        stored = records(database, write.mod_revision - 1, write.mod_revision)
+        candidates = (digested(key_value(value)) for _, value in stored)
+        theirs = next((each for each in candidates if each.key == write.key), None)
+        name = record_name(write.mod_revision, 0)
+        is_kept = theirs is not None or write.mod_revision > compacted
+        if is_kept or (reads_all and live().get(write.key, name) < name):
+            pairs.append((write, theirs))
+    return pairs
 
 
 def have_diverged(pairs: Sequence[tuple[KeyValue, KeyValue | None]]) -> bool:

@@ -5,18 +5,21 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
+from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.model.units import plural
 
 RECOVERIES = RECOVER_QUORUM, RECOVER_DATA = "recover quorum", "recover data"
 MOST_RANGES = 5
+UNCOMPARED = DataCopy("", "")
 
 
 @dataclass(frozen=True, slots=True)
 class Survivor:
-    """One member's data as a snapshot. `term` and `index` are those of the last raft entry in it.
+    """A member's data, or a backup, as a snapshot. `term` and `index` are those of its last entry.
     If only its database could be read, the term may be 0: etcd 3.4 does not store it."""
 
     name: str
@@ -32,6 +35,8 @@ class Survivor:
     base: str = ""  # what has filled the gaps of its own data
     is_committed: bool = True  # False: its last entries have no commit mark
     are_values_checked: bool = True  # by a checksum or the WAL
+    copy: DataCopy = UNCOMPARED  # the evidence for `compare`
+    writes: tuple[KeyValue, ...] = ()  # its newest committed ones, digested
 
     @property
     def revisions_kept(self) -> int:

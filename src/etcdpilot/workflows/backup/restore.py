@@ -22,7 +22,7 @@ from etcdpilot.observing.members.users import ask_whether_enabled
 from etcdpilot.observing.restore_source import Terms, judged_source
 from etcdpilot.planning.checks.copies import Stakes
 from etcdpilot.planning.checks.scattered import separate_cluster_refusals
-from etcdpilot.planning.commands.recover_quorum import majority_refusal, raft_group
+from etcdpilot.planning.commands.recover_quorum import majority_refusal, raft_group, with_data
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import (
     begun,
@@ -47,7 +47,7 @@ from etcdpilot.workflows.change.interface import (
     Planner,
     no_limit,
 )
-from etcdpilot.workflows.context.backup_stores import store_of
+from etcdpilot.workflows.change.returned_members import include_returned_hosts
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
@@ -107,7 +107,7 @@ class QuorumRecovery:
     member whose data loses least. `recover quorum` and `recover data` both do this.
 
     `report` is called with progress; `show` with what the members have given, and the chosen one.
-    `base` fills the gaps of damaged data, instead of the newest backup.
+    `base` is one more backup, which is tried first.
     """
 
     options: RestoreOptions
@@ -155,19 +155,19 @@ class QuorumRecovery:
         """Return the data to restore, or None if the recovered members only have to start."""
         logs = earlier.old_logs if earlier else None
         self.needs_copies = begun(context.state) is not None
+        await include_returned_hosts(context)
         inputs = await restore_plans.look_at_cluster(context)
         sides = [] if logs else await sides_among(context, inputs, self.member)
-        separate = logs.history if logs else separate_members(context, inputs, sides)
+        separate = logs.history if logs else separate_members(context, inputs, sides, self.member)
         self.gathering = restore_plans.look_for_survivors(
             context, inputs, self.options, logs, separate
         )
-        self.gathering.base = self.base
-        self.gathering.open_store = lambda: store_of(context.wanted, context.state.root)
+        named = self.member or (logs.member if logs and separate else None)
+        self.gathering.base, self.gathering.named = self.base, named
         async for doing in self.gathering.gather():
             self.report(doing)
         if earlier is not None:
             self.gathering.include(earlier)
-        named = self.member or (logs.member if logs and separate else None)
         history: tuple[str, ...] = ()
         try:
             if separate and named is None and self.gathering.found:
@@ -222,16 +222,22 @@ async def sides_among(
     context: ClusterContext, inputs: PlanningInput, named: str | None
 ) -> list[History]:
     """Compare the members. Whoever names one may have seen a difference in a large database."""
-    if not (named or inputs.entries):
+    returned = with_former_id(inputs)
+    if not (named or inputs.entries or returned):
         return []
-    reachable = frozenset(context.wanted.names & inputs.observed.reachable.keys())
+    reachable = frozenset(context.wanted.names & inputs.observed.reachable.keys()).union(returned)
     effort = Effort.COMPLETE if named else Effort.NONE
     evidence = await evidence_for_plan(context, Stakes(set_aside=reachable), effort)
     return sides_of(replace(evidence, copies=contested(evidence.copies)))
 
 
+def with_former_id(inputs: PlanningInput) -> list[str]:
+    """Name the hosts with data from before a restore, also those that the cluster file lacks."""
+    return [name for each in inputs.recorded.former_ids for name in with_data(inputs, each)]
+
+
 def separate_members(
-    context: ClusterContext, inputs: PlanningInput, sides: list[History]
+    context: ClusterContext, inputs: PlanningInput, sides: list[History], named: str | None
 ) -> tuple[str, ...]:
     """Name all members if they have separate histories, and none otherwise."""
     has_quorum = inputs.observed.membership.quorum.holds
@@ -239,7 +245,10 @@ def separate_members(
     logs = before.source.old_logs if before else None
     were_stopped = logs is not None and logs.history and not has_quorum
     is_split = sides or were_stopped or any(separate_cluster_refusals(inputs))
-    return tuple(each.name for each in context.wanted.members) if is_split else ()
+    returned = with_former_id(inputs)
+    leaving = with_data(inputs, inputs.recorded.cluster_id)
+    everyone = (*(each.name for each in context.wanted.members), *leaving, *returned)
+    return tuple(dict.fromkeys(everyone)) if is_split or named in returned else ()
 
 
 def history_of(name: str, inputs: PlanningInput, sides: list[History]) -> tuple[str, ...]:

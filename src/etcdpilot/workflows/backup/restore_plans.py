@@ -16,7 +16,8 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError, unknown_member
 from etcdpilot.model.etcd.revisions import BUMP
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
-from etcdpilot.model.reports.survivors import Survivor, loses_least, losses
+from etcdpilot.model.reports.sources import best_source
+from etcdpilot.model.reports.survivors import Survivor, losses
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.old_logs import OldLogs
@@ -299,9 +300,10 @@ def still_lost(
 
 
 def chosen_of(gathering: SurvivorCollector, named: str | None, lost: tuple[str, ...]) -> Survivor:
-    """The member whose data loses least, or the named one. ClusterFailed without usable data."""
+    """The copy that loses least, or the named member's. ClusterFailed without usable data."""
     found = tuple(gathering.found)
-    if not found:
+    best = best_source(found, gathering.backups if gathering.logs else ())
+    if best is None:
         restore = Command("restore latest").option("--lost", *lost)
         raise ClusterFailed(
             "None of the survivors' data can be used.",
@@ -309,7 +311,7 @@ def chosen_of(gathering: SurvivorCollector, named: str | None, lost: tuple[str, 
             remedy=Remedy(about_copies(gathering), "Restore the newest backup:", restore),
         ).with_facts(no_data=not gathering.logs)
     if named is None:
-        return loses_least(found)
+        return best
     for each in found:
         if each.name == named:
             return each
@@ -326,19 +328,20 @@ def accepted_loss(
     options: RestoreOptions,
     newer: Collection[str] = (),
 ) -> tuple[str, ...]:
-    """What the logs of the survivors hold, and the chosen data does not. Refused unless the user
+    """What the other copies hold, and the chosen data does not. Refused unless the user
     has accepted that. Whoever names a member has decided against the logs of the others. Of a
     member that is left out as damaged, only the entries that were found count. The logs of
     `newer` always count: they have gone on since the user has decided."""
-    if named is None and (apart := gathering.apart_from(chosen)):
-        raise choice_refusal((chosen, *apart), options)
+    if named is None and (rivals := gathering.rivals()):
+        raise choice_refusal(rivals, options)
     ahead = {name: log for name, log in gathering.logs_left_out.items() if log.goes_beyond(chosen)}
     logs = {
         name: log
-        for name, log in (gathering.logs | ahead).items()
+        for name, log in (gathering.written_logs() | ahead).items()
         if named in (None, name) or name in newer
     }
     lost = tuple(losses(chosen, logs, () if named else gathering.old.voters))
+    lost += tuple(stored := gathering.other_losses(chosen))
     noted, revision = gathering.state.read(RECORDING), chosen.source.revision
     is_recorded = noted.cluster_id.startswith(gathering.old.id) and noted.revision > revision
     if is_recorded and not named:
@@ -354,8 +357,10 @@ def accepted_loss(
     elif gathering.uncopied:
         remedy = "Nothing is lost if its files can be copied. Solve this, and run this again:"
     remedy = Remedy(remedy, about_copies(gathering))
-    if error := gathering.base_error:
-        remedy = Remedy(remedy, f"The newest backup may fill the gaps. {error.why}", error.advice)
+    if gathering.stored.unexamined:
+        unread = (f"  {name}: {why}" for name, why in gathering.stored.unexamined.items())
+        remedy = Remedy(remedy, "These may have the writes, but could not be used:", *unread)
+        remedy = Remedy(remedy, *gathering.stored.remedies)
     if is_recorded:
         restore = Command("restore --at latest").option("--lost", *options.lost)
         remedy = Remedy(remedy, "The recorded changes go further. To restore them:", restore)
@@ -365,7 +370,7 @@ def accepted_loss(
             f"To use the data of {listed(tuple(ahead))} too, even if it is damaged, do not leave it out:",
             command_of(replace(options, lost=others), None),
         )
-    if named and newer:
+    if named and (newer or stored):
         remedy = Remedy("To use the newest data instead:", command_of(options, None))
     raise Refused(
         "The recovery would lose writes that may have been acknowledged."
@@ -373,8 +378,6 @@ def accepted_loss(
         why="\n".join(lost),
         remedy=Remedy(
             remedy,
-            f"A backup is better if its revision is above {chosen.source.revision}:",
-            Command("backup list"),
             "To recover without these writes, which then remain only in the renamed data:",
             replace(command_of(options, named), again=True).plus("--accept-data-loss"),
         ),

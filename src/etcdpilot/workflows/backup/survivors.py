@@ -2,7 +2,8 @@
 
 The data of each member is copied and salvaged: its WAL is applied, and damage is repaired where
 that is possible. If every result lacks something, the WAL of a damaged member is also applied to
-the result of another one, and to a backup.
+the result of another one, and to a backup. The backup with the highest revision is always compared
+with the members: it may go further than all of them, or have another history.
 
 Members that run are not stopped. They could also give a snapshot, but that lacks the last
 acknowledged writes: without a majority, a member does not learn that they are committed. It is only
@@ -13,17 +14,15 @@ from __future__ import annotations
 
 import asyncio
 import shutil
-from collections.abc import AsyncIterator, Callable
-from contextlib import AsyncExitStack, suppress
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from etcdpilot.backups.catalogue import manifest_path
 from etcdpilot.backups.directory import DirectoryStore
-from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.backups.plain_snapshot import BackupInput, damage_in, require_sqlite, within
 from etcdpilot.backups.save import save_to_store
-from etcdpilot.backups.verification import backups, judge, snapshot_named
 from etcdpilot.drivers.interface import Driver
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd.cluster_connection import ClusterConnection
@@ -34,27 +33,35 @@ from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.hosts.wal_extent import log_end
 from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.salvage.places import find_places
 from etcdpilot.libs.salvage.results import Salvage, Unsalvageable
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
-from etcdpilot.libs.snapshot.samples import contradicts, newest_writes
+from etcdpilot.libs.snapshot.samples import counterparts_in, have_diverged, newest_writes
 from etcdpilot.libs.snapshot.tables import read_progress
-from etcdpilot.libs.snapshot.values import Expected
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, VolumeIsEmpty
 from etcdpilot.model.etcd.revisions import RevisionFloor
+from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.raft_logs import Relation
+from etcdpilot.model.reports.sources import best_source, rivals_of, stored_losses
+from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.model.reports.survivors import Survivor, loses_least, losses, may_be_base
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.old_logs import LogEnd, OldLogs
 from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.observing import restore_source
 from etcdpilot.observing.clock import Clock
-from etcdpilot.observing.starts.data_copies import copy_of_data, end_of_log
+from etcdpilot.observing.starts.data_copies import (
+    copy_of_data,
+    end_of_log,
+)
 from etcdpilot.observing.starts.failed_starts import damage_of
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.restores import recovery_folder
+from etcdpilot.state.places import RECOVERY
+from etcdpilot.state.restores import keep_fetched, recovery_folder
+from etcdpilot.workflows.backup.stored_copies import StoredCopies
 
 TERMS = restore_source.Terms(of_another=True)  # it comes from the member itself
+MOST_OPENED = 4  # stored copies, if the first ones do not help
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +86,8 @@ class SurvivorCollector:
     `found`, and in `logs` how far the log of each member goes, also if it cannot be used.
 
     `left_out`: members whose data must not be used. Their logs are in `logs_left_out`. `damage`:
-    why members cannot start with their data. `base` takes the place of the newest backup.
+    why members cannot start with their data. `base` is tried before the `stored` copies.
+    `named`: the member that the user has chosen.
     """
 
     running: tuple[str, ...]
@@ -93,7 +101,10 @@ class SurvivorCollector:
     left_out: tuple[str, ...] = ()
     old: OldCluster = OldCluster()
     base: BackupInput | None = None
-    open_store: Callable[[], SnapshotStore] | None = None
+    named: str | None = None
+    stored: StoredCopies = field(default_factory=StoredCopies)
+    backups: list[Survivor] = field(default_factory=list)  # the stored copies that were read
+    is_split: bool = False  # the user has chosen one of several histories
     found: list[Survivor] = field(default_factory=list)
     failed: dict[str, str] = field(default_factory=dict)
     uncopied: dict[str, HostFailed] = field(default_factory=dict)  # also if it gave a snapshot
@@ -101,8 +112,6 @@ class SurvivorCollector:
     logs: dict[str, LogEnd] = field(default_factory=dict)
     logs_left_out: dict[str, LogEnd] = field(default_factory=dict)
     incomplete: dict[str, Path] = field(default_factory=dict)  # the copies that a base may help
-    base_error: EtcdpilotError | None = None  # why the newest backup could not be used
-    writes: dict[str, tuple[KeyValue, ...]] = field(default_factory=dict)  # the newest of each
     given_up: dict[Path, Survivor] = field(default_factory=dict)  # by where each will be saved
     copies: AsyncExitStack = field(default_factory=AsyncExitStack)
 
@@ -114,6 +123,9 @@ class SurvivorCollector:
                     yield doing
             async for doing in self.fill_gaps():
                 yield doing
+            async for doing in self.read_stored():
+                yield doing
+            await asyncio.to_thread(self.compare_keys)
         for name in self.left_out:
             yield f"reading the log of {name}, which is left out"
             try:
@@ -157,9 +169,8 @@ class SurvivorCollector:
     @property
     def has_gaps(self) -> bool:
         """Whether the best result lacks something that a base could give."""
-        is_lacking = not self.found or any(
-            losses(loses_least(self.found), self.logs, self.old.voters)
-        )
+        best = best_source(self.found, self.backups)
+        is_lacking = best is None or any(losses(best, self.logs, self.old.voters))
         return is_lacking and bool(self.incomplete)
 
     async def fill_gaps(self) -> AsyncIterator[str]:
@@ -170,15 +181,45 @@ class SurvivorCollector:
             )
             async for doing in self.try_base(base, tuple(names)):
                 yield doing
-        if not self.has_gaps:
-            return
-        try:
-            if backup := await self.backup():
-                async for doing in self.try_base(backup, tuple(self.incomplete)):
+
+    async def read_stored(self) -> AsyncIterator[str]:
+        """Read the stored copies of the members' lineage, until no gap is left."""
+        ids = {self.old.id, *(each.copy.cluster_id for each in self.found)} - {""}
+        await self.list_stored(ids)
+        if (base := self.base) is not None:
+            await self.stored.add_file(base.name, lambda: nullcontext(base), ids)
+            async for doing in self.try_base(base, tuple(self.incomplete)):
+                yield doing
+        member = best_source([x for x in self.found if x.name == self.named] or self.found, ())
+        ranked = self.stored.ranked(member.copy.cluster_id if member else self.old.id)
+        for copy in ranked[:MOST_OPENED]:
+            yield f"reading {copy.name}"
+            with self.stored.examining(copy.name):
+                backup = await self.opened(copy)
+                file = BackupInput(Path(backup.source.path), copy.name)
+                async for doing in self.try_base(file, tuple(self.incomplete)):
                     yield doing
-        except EtcdpilotError as error:
-            self.base_error = error
-            yield f"no backup can be used as a base: {error.what} {error.why}".strip()
+                self.backups.append(backup)
+                if not self.has_gaps:
+                    return
+
+    async def list_stored(self, cluster_ids: set[str]) -> None:
+        await self.stored.add_stores(self.wanted, self.state.root)
+
+    async def opened(self, copy: DataCopy) -> Survivor:
+        """Verify a stored copy, and keep it beside those of the members."""
+        async with self.stored.openers[copy.name]() as file:
+            terms = replace(TERMS, manifest=file.manifest, without_checksum=not file.manifest)
+            source = await restore_source.judged_source(file.path, copy.name, terms, self.floor)
+            recovery_folder(self.state)
+            name = f"{RECOVERY}/{source.sha256}.stored"
+            path = await asyncio.to_thread(keep_fetched, self.state, file.path, name)
+        with BoltFile.open(path) as database:
+            progress, writes = read_progress(database), newest_writes(database)
+        term, index = progress.term, progress.consistent_index
+        source, copy = replace(source, path=str(path)), replace(copy, revision=source.revision)
+        note = " ".join(file.notes)
+        return Survivor(copy.name, False, term, index, source, note, copy=copy, writes=writes)
 
     async def try_base(self, base: BackupInput, names: tuple[str, ...]) -> AsyncIterator[str]:
         """The longest log first."""
@@ -196,23 +237,16 @@ class SurvivorCollector:
             if self.offer(replace(survivor, source=replace(survivor.source, path=str(place)))):
                 rename_durably(trial, place)
 
-    async def backup(self) -> BackupInput | None:
-        """The newest one since the last restore: the raft indexes of older ones mean nothing."""
-        found = self.base
-        if found is None:
-            if self.open_store is None:
-                return None
-            store = self.open_store()
-            stored = (await backups(store, self.wanted.name)).sound
-            own = [x for x in stored if x.cluster_id and as_hex(x.cluster_id) == self.old.id]
-            if not own:
-                return None
-            opening = snapshot_named(own[-1].name, store, self.wanted.name, is_latest=True)
-            found = await self.copies.enter_async_context(opening)
-        verdict = await judge(found, Expected())
-        if not verdict.sound:
-            raise ClusterFailed(f"{found.name} is damaged.", why=f"{verdict.faults[0]}.")
-        return found
+    def compare_keys(self) -> None:
+        """Look for the newest writes of each copy in the others."""
+        everyone = (*self.found, *self.backups)
+
+        def with_samples(own: Survivor) -> Survivor:
+            samples = {each.name: search(each, own) for each in everyone if each is not own}
+            return replace(own, copy=replace(own.copy, samples=samples))
+
+        self.found = list(map(with_samples, self.found))
+        self.backups = list(map(with_samples, self.backups))
 
     def include(self, earlier: RestoreSource) -> None:
         """When a recovery begins again: the logs that were ahead count even if they cannot be read
@@ -222,27 +256,45 @@ class SurvivorCollector:
         for name, log in logs.ahead:
             if name in self.logs and log.goes_beyond(self.logs[name]):
                 self.logs[name] = log
-        if logs.member not in self.logs and Path(earlier.path).exists():
+        if logs.member not in (*self.logs, *self.stored.copies) and Path(earlier.path).exists():
             self.found.append(
                 Survivor(logs.member, False, logs.used.term, logs.used.index, earlier)
             )
 
-    def apart_from(self, chosen: Survivor) -> list[Survivor]:
-        """Return those with a separate history. Data with gaps cannot show that."""
-        others = [x for x in self.found if x is not chosen and self.writes.get(x.name)]
-        if not others or not chosen.is_exact or chosen.lost:
-            return []
-        with BoltFile.open(Path(chosen.source.path)) as database:
-            return [each for each in others if contradicts(database, self.writes[each.name])]
+    def rivals(self) -> list[Survivor]:
+        """Return the members between whose histories a person must choose, or nothing."""
+        best = best_source(self.found, ())
+        others = rivals_of(best, self.found, self.logs) if best else []
+        return [best, *others] if best and others else []
 
     def keep_only(self, history: tuple[str, ...]) -> Survivor:
-        """Give up the data of all other members, and return the best of these."""
-        for each in self.found:
-            if each.name not in history:
-                file = f"{each.name}-{each.source.sha256[:8]}.db"
-                self.given_up[self.state.root / "set-aside" / file] = each
+        """Give up the data of all other members. Return the best of these."""
+        kept = [each for each in self.found if each.name in history]
+        member = best_source(kept, ())
+        assert member is not None
+        others = [each for each in self.found if each.name not in history]
+        for each in others:
+            file = f"{each.name}-{each.source.sha256[:8]}.db".replace(" ", "-")
+            self.given_up[self.state.root / "set-aside" / file] = each
+        self.is_split = True
         self.logs = {name: log for name, log in self.logs.items() if name in history}
-        return loses_least(each for each in self.found if each.name in history)
+        return member
+
+    def written_logs(self) -> dict[str, LogEnd]:
+        """Leave out the members without a write, whose terms mean nothing."""
+        empty = {each.name for each in self.found if each.copy.has_no_write}
+        return {name: log for name, log in self.logs.items() if name not in empty}
+
+    def other_losses(self, chosen: Survivor) -> list[str]:
+        """Say which writes of stored copies it lacks. Naming a member covers those of others."""
+        if self.is_split:
+            return []
+        covered = max(each.source.revision for each in self.found) if self.named else 0
+        stored = (x for x in self.stored.ranked(chosen.copy.cluster_id) if x.revision)
+        read = {each.name: each.copy.samples for each in self.backups}
+        stored = (replace(x, samples=read.get(x.name, {})) for x in stored)
+        uncovered = [each for each in stored if (each.revision or 0) > covered]
+        return list(stored_losses(chosen, self.found, uncovered))
 
     def save_given_up(self) -> None:
         for path, survivor in self.given_up.items():
@@ -278,10 +330,12 @@ class SurvivorCollector:
         saved = await save_to_store(self.connection, name, self.wanted.name, store, self.clock)
         path = self.state.backups / saved.manifest.snapshot_name
         with BoltFile.open(path) as database:
-            progress = read_progress(database)
+            progress, writes = read_progress(database), newest_writes(database)
         note = "Its files could not be used completely, so this is its snapshot."
         source = await self.source_of(name, path)
-        return Survivor(name, True, progress.term, progress.consistent_index, source, note)
+        survivor = Survivor(name, True, progress.term, progress.consistent_index, source, note)
+        copy = DataCopy(name, self.old.id, revision=source.revision)
+        return replace(survivor, copy=copy, writes=writes)
 
     async def from_copy(self, name: str) -> Survivor:
         driver, folder = self.driver(name), recovery_folder(self.state) / name
@@ -296,11 +350,6 @@ class SurvivorCollector:
             self.note_damage(name, (error.why.removesuffix("."),))
             raise
         self.note_damage(name, damage_in(data, result))
-        # Only committed writes count: those of a deposed leader were replaced by others.
-        sampled = self.place_of(name) if name in self.damage else data / "member/snap/db"
-        if name not in self.damage or (survivor.is_exact and survivor.is_committed):
-            with suppress(Corrupt, OSError), BoltFile.open(sampled) as database:
-                self.writes[name] = newest_writes(database)
         if log.index < result.database_index or (result.wal and not result.wal.is_end_certain):
             self.logs[name] = replace(log, is_certain=False)
         return survivor
@@ -338,7 +387,7 @@ class SurvivorCollector:
             for each in result.lost
             if each.first <= result.revision  # later ones show in the comparison with the logs
         )
-        return result, Survivor(
+        survivor = Survivor(
             name,
             name in self.running,
             result.term,
@@ -353,8 +402,31 @@ class SurvivorCollector:
             are_values_checked=result.are_values_checked,
             is_committed=not result.uncommitted,
         )
+        # Only committed writes count: those of a deposed leader were replaced by others.
+        is_committed = survivor.is_exact and survivor.is_committed
+        if is_committed or name not in self.damage:
+            sampled = out if is_committed else data / "member/snap/db"
+            with suppress(Corrupt, OSError), BoltFile.open(sampled) as database:
+                survivor = replace(survivor, writes=newest_writes(database))
+        report = DataReport(
+            revision=survivor.source.revision, unapplied=0 if survivor.is_exact else None
+        )
+        cluster_id = as_hex(result.cluster_id) if result.cluster_id else self.old.id
+        return result, replace(survivor, copy=DataCopy(name, cluster_id).with_files(report))
 
     async def source_of(self, name: str, path: Path) -> RestoreSource:
         return await asyncio.to_thread(
             restore_source.judge, path, f"the data of {name}", TERMS, self.floor
         )
+
+
+def search(kept: Survivor, other: Survivor) -> Relation:
+    """Look for the newest writes of `other`. Data with gaps cannot show that one is missing."""
+    if not (other.writes and kept.is_exact) or kept.lost:
+        return Relation.UNKNOWN
+    with BoltFile.open(Path(kept.source.path)) as database:
+        pairs = counterparts_in(database, other.writes, reads_all=not kept.copy.kind.has_log)
+    if have_diverged(pairs):
+        return Relation.DIFFERS
+    is_found = bool(pairs) and pairs[0][1] == other.writes[0]
+    return Relation.CONTAINS if is_found else Relation.UNKNOWN

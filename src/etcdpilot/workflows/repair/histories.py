@@ -18,12 +18,16 @@ ABOUT_HISTORIES = ("CLU-001", "CLU-002", "DATA-002")
 LOSS = "Keys that only the others have are lost."
 
 
-def question_about_histories(diagnosis: Diagnosis, tried: Collection[Command]) -> Question | None:
+def question_about_histories(
+    diagnosis: Diagnosis, tried: Collection[Command]
+) -> Question | Repair | None:
+    """Return a repair instead if no history has a write."""
     histories, inputs = sides_of(diagnosis.evidence), diagnosis.inputs
     if not histories or inputs is None:
         return None
     cause = min(diagnosis.findings, key=lambda each: each.rule not in ABOUT_HISTORIES)
     situation = Situation(diagnosis, inputs, ())
+    is_empty = all(each.has_no_write for history in histories for each in history)
     answers: list[Repair | ManualTask] = []
     if stops := situation.stops_of_returned():  # they must not run on while a person decides
         answers.append(ManualTask(cause, stops))
@@ -36,6 +40,8 @@ def question_about_histories(diagnosis: Diagnosis, tried: Collection[Command]) -
             command = Command("recover quorum --member {}", kept[0].name)
             command = command.option("--lost", *situation.gone)
         consent = Consent(kept[0].name, tuple((each.name, each.revision) for each in others))
+        if is_empty and not situation.gone:
+            return Repair(cause, way_to_keep(kept), command, consent=consent)
         answers.append(Repair(cause, way_to_keep(kept), command, LOSS, consent))
     text = "\n".join(("Which data is the right one?", *map(summary_of, histories)))
     return Question(cause, Topic.HISTORY, text, tuple(answers), cause.remedy)

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from etcdpilot.backups.plain_snapshot import BackupInput
+from etcdpilot.backups.verification import snapshot_at
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.libs.salvage.results import Salvage
@@ -51,16 +53,13 @@ class Remains(SurvivorCollector):
         seen = await examine(member.run_script, member.place, with_data=False)
         return self.results[name], replace(survivor, running=bool(seen.runs))
 
-    def drop_empty(self) -> None:
-        """Leave out members without a write: they may have begun again, in a later term."""
-        empty = {x.name for x in self.found if x.source.revision <= 1 and not x.lost}
-        if len(empty) < len(self.found):
-            self.found = [each for each in self.found if each.name not in empty]
-            self.logs = {name: log for name, log in self.logs.items() if name not in empty}
-
-    def has_rivals(self, chosen: Survivor) -> bool:
-        clusters = {self.results[each.name].cluster_id for each in self.found} - {0}
-        return len(clusters) > 1 or bool(self.apart_from(chosen))
+    async def list_stored(self, cluster_ids: set[str]) -> None:
+        """List the snapshots that k3s and RKE2 have saved beside the data on this machine."""
+        for place in (each.place for each in self.members.values() if not each.place.host):
+            for path in sorted(Path(place.data).parent.glob("snapshots/*")):
+                if place.data.endswith("/db/etcd"):
+                    opener = partial(snapshot_at, path, str(path))
+                    await self.stored.add_file(str(path), opener, cluster_ids)
 
     def entry_of(
         self, member: MemberData, stored: tuple[StoredMember, ...], *, is_alone: bool

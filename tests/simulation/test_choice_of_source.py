@@ -1,0 +1,131 @@
+"""A cluster is rebuilt from the copy that has most, wherever that is."""
+
+from unittest.mock import AsyncMock
+
+import pytest
+
+from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.interface import StoreFailed
+from tests.simulation.actions import bring_back, fault
+from tests.simulation.sequence import followable
+from tests.simulation.terminal import KILLED
+from tests.simulation.variants import HOSTS
+
+LOST = "--lost etcd-1 --lost etcd-2"
+
+
+def last_write(user):
+    user.world.settle()
+    return 1 << user.world.promises.writes
+
+
+def has(user, write):
+    return bool(user.world.leader.store.writes & write)
+
+
+def must(user, command):
+    result = user.type(command)
+    assert result.code == 0, user.transcript[-1]
+    return result
+
+
+def follow(user, result):
+    followed = user.type_literally(followable(user, result)[0])
+    assert followed.code == 0, user.transcript[-1]
+    return followed
+
+
+def wipe(user, *numbers):
+    for number in numbers:
+        fault(user, "wipe", number)
+
+
+def test_a_backup_that_goes_further_than_the_survivor_is_used(begin):
+    user = begin()
+    fault(user, "stop", 0)
+    write = last_write(user)
+    must(user, "backup save")
+    wipe(user, 1, 2)
+    must(user, "repair --yes --rebuild")
+    assert has(user, write)
+
+
+@pytest.mark.parametrize("killed_at", ["configure", "rename"])
+def test_a_killed_recovery_from_a_backup_is_finished_by_the_same_command(begin, killed_at):
+    user = begin()
+    fault(user, "stop", 0)
+    write = last_write(user)
+    must(user, "backup save")
+    wipe(user, 1, 2)
+    assert user.type("recover quorum", killed_at=killed_at).code == KILLED
+    must(user, "recover quorum")
+    assert has(user, write)
+
+
+def with_damaged_newer_backup(user):
+    fault(user, "stop", 0)
+    must(user, "backup save")
+    newest = max(user.site.home.glob("backups/*/*.db"))
+    newest.write_bytes(bytes(newest.stat().st_size))
+    wipe(user, 1, 2)
+    return newest.stem
+
+
+def test_the_writes_of_a_backup_that_cannot_be_used_are_a_named_loss(begin):
+    user = begin()
+    name = with_damaged_newer_backup(user)
+    refused = user.type("repair --yes --rebuild")
+    assert refused.code == 3 and f"lacks writes of prod/{name}" in " ".join(refused.text.split())
+    follow(user, refused)
+
+
+def test_a_named_member_is_not_used_silently_beside_a_newer_backup(begin):
+    user = begin()
+    fault(user, "stop", 0)
+    write = last_write(user)
+    must(user, "backup save")
+    wipe(user, 1, 2)
+    refused = user.type("recover quorum --member etcd-0")
+    assert refused.code == 3
+    follow(user, refused)
+    assert has(user, write)
+
+
+def test_a_store_that_cannot_be_read_is_named(begin, monkeypatch):
+    user = begin()
+    monkeypatch.setattr(
+        DirectoryStore, "list", AsyncMock(side_effect=StoreFailed("", "No answer."))
+    )
+    wipe(user, 1, 2)
+    assert "Not examined: the backup store" in must(user, "recover quorum").text
+
+
+def with_returned_majority(user, *, is_moved):
+    """Return a write that only the members from before the recovery have."""
+    fault(user, "lose", 1)
+    fault(user, "lose", 2)
+    must(user, f"recover quorum {LOST}")
+    if is_moved:
+        with user.site.editing() as document:
+            for member, host in zip(document["members"][1:], HOSTS[3:], strict=False):
+                member["host"] = host
+        must(user, "apply")
+    bring_back(user, [user.world.machines[host] for host in HOSTS[1:3]])
+    user.world.settle()
+    (old,) = (x for x in user.world.leaders if x.data.cluster_id != user.world.promises.cluster_id)
+    owed = user.world.promises.acknowledged
+    user.world.write(old)
+    user.world.promises.acknowledged = owed
+    return 1 << user.world.promises.writes
+
+
+@pytest.mark.parametrize("is_moved", [False, True])
+def test_the_data_of_returned_members_can_be_kept_by_their_printed_name(begin, is_moved):
+    user = begin()
+    write = with_returned_majority(user, is_moved=is_moved)
+    asked = user.type("repair --yes")
+    (way,) = (x for x in followable(user, asked) if "--member" in x and "etcd-1" in " ".join(x))
+    kept = user.type_literally(way)
+    assert kept.code == 0, kept.text
+    assert has(user, write) and len(user.world.leaders) == 1
+    assert any(user.site.state.glob("set-aside/etcd-0-*.db"))
