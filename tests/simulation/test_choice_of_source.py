@@ -7,6 +7,7 @@ import pytest
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.interface import StoreFailed
 from tests.simulation.actions import bring_back, fault
+from tests.simulation.copy_faults import happen
 from tests.simulation.sequence import followable
 from tests.simulation.terminal import KILLED
 from tests.simulation.variants import HOSTS
@@ -129,3 +130,15 @@ def test_the_data_of_returned_members_can_be_kept_by_their_printed_name(begin, i
     assert kept.code == 0, kept.text
     assert has(user, write) and len(user.world.leaders) == 1
     assert any(user.site.state.glob("set-aside/etcd-0-*.db"))
+
+
+def test_a_stopped_pod_can_be_chosen_although_the_others_have_older_disks(begin):
+    user = begin(in_pods=True)
+    happen(user, "image", 0)
+    write = last_write(user)
+    for number in range(3):
+        fault(user, "stop", number)
+    for number in (1, 2):
+        happen(user, "roll back", number)
+    must(user, "recover quorum --member etcd-0")
+    assert has(user, write)

@@ -227,7 +227,9 @@ async def sides_among(
         return []
     reachable = frozenset(context.wanted.names & inputs.observed.reachable.keys()).union(returned)
     effort = Effort.COMPLETE if named else Effort.NONE
-    evidence = await evidence_for_plan(context, Stakes(set_aside=reachable), effort)
+    in_volumes = reachable if named and not context.wanted.abilities.has_shell else frozenset()
+    stakes = Stakes(starting=in_volumes, set_aside=reachable)
+    evidence = await evidence_for_plan(context, stakes, effort)
     return sides_of(replace(evidence, copies=contested(evidence.copies)))
 
 
