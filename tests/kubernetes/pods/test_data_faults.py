@@ -60,7 +60,6 @@ def test_damaged_databases_are_recovered_after_a_kill(cluster: ClusterWithData) 
         cluster.wait_until_healthy()
 
 
-@only_long
 def test_volumes_are_compared_before_their_pods_start(cluster: ClusterWithData, tmp_path) -> None:
     def data_of(member):
         volume = cluster.namespace.volume_of(cluster.claim_of(member))
