@@ -16,7 +16,13 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
-from etcdpilot.model.reports.histories import History, histories_of, names_in, summary_of
+from etcdpilot.model.reports.histories import (
+    History,
+    has_all_writes,
+    histories_of,
+    names_in,
+    summary_of,
+)
 
 # These findings take the members for one cluster.
 MISLED = frozenset({"CLU-030", "CLU-031", "CLU-032", "CLU-033", "DATA-002", "DATA-003", "DATA-018"})
@@ -148,12 +154,16 @@ def ways_to_choose(histories: Sequence[History], evidence: ClusterEvidence) -> R
         return Remedy(
             "Choose the data to keep. This shows the steps for each choice:", Command("doctor")
         )
-    return Remedy(*map(way_to_keep, histories))
+    return Remedy(*(way_to_keep(each, histories) for each in histories))
 
 
-def way_to_keep(history: History) -> Remedy:
-    command = Command("repair --member {}", history[0].name)
-    return Remedy(f"To keep the data of {names_in(history)}:", command)
+def way_to_keep(kept: History, histories: Sequence[History]) -> Remedy:
+    return Remedy(title_for(kept, histories), Command("repair --member {}", kept[0].name))
+
+
+def title_for(kept: History, histories: Sequence[History]) -> str:
+    loss = ", which has all writes of the others" if has_all_writes(kept, histories) else ""
+    return f"To keep the data of {names_in(kept)}{loss}:"
 
 
 def sides_of(evidence: ClusterEvidence) -> list[History]:
@@ -170,9 +180,9 @@ def sides_of(evidence: ClusterEvidence) -> list[History]:
 
 def keeping(kept: History, histories: Sequence[History], evidence: ClusterEvidence) -> Remedy:
     others = [copy for each in histories if each is not kept for copy in each]
-    title = f"To keep the data of {names_in(kept)}:"
+    title = title_for(kept, histories)
     if any(each.kind is CopyKind.RETURNED for each in (*kept, *others)):
-        return way_to_keep(kept)
+        return way_to_keep(kept, histories)
     refusals = evidence.desired.plan.refusals if evidence.desired else ()
     can_replace = kept[0].leader and all(each.code != "CLU-002" for each in refusals)
     if evidence.managed and not (can_replace and len(kept) > len(others)):

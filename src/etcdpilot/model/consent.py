@@ -11,7 +11,7 @@ from etcdpilot.libs.values import dataclass
 class Consent:
     """Belongs to a loss, not to a command, and ends with the run that got it."""
 
-    keeps: str = ""  # a member of the history that stays; the other histories may be given up
+    keeps: tuple[str, ...] = ()  # the members of the history that stays; others may be given up
     # The copies that a question has named, with their revisions. None if an option gave the answer.
     shown: tuple[tuple[str, int | None], ...] | None = None
     skips_copies: bool = False  # a member may start although there is no room for a copy

@@ -29,14 +29,6 @@ def last_restore(state: StateFolder) -> Restore | None:
     return unfinished(state) or state.read(RESTORE)
 
 
-def restore_that_ended(state: StateFolder, cluster_id: str) -> Restore | None:
-    """Return the restore that has replaced this former cluster. Only the last one is recorded."""
-    restores = (each for each in (unfinished(state), state.read(RESTORE)) if each)
-    last = next((each for each in restores if has_switched(state, each)), None)
-    is_newest = [each.cluster_id for each in state.read(FORMER)[-1:]] == [cluster_id]
-    return last if is_newest else None
-
-
 def note_restore(state: LockedState, restore: Restore) -> None:
     if restore.done:
         state.write(RESTORE, restore)

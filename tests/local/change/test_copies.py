@@ -39,8 +39,8 @@ def with_options(cluster, options):
     cluster.run("apply", "--yes")
 
 
-def return_after_recovery(cluster):
-    """Two members are given up, and then run again as the old cluster."""
+def return_after_recovery(cluster, images=None):
+    """Two members are given up, and then run again as the old cluster, perhaps from `images`."""
     homes = [cluster.state / "members" / name for name in LOST]
     for name, home in zip(LOST, homes, strict=True):
         cluster.kill(name)
@@ -48,7 +48,7 @@ def return_after_recovery(cluster):
     cluster.run("recover", "quorum", "--lost", LOST[0], "--lost", LOST[1], "--yes")
     for name, home in zip(LOST, homes, strict=True):
         shutil.rmtree(home, ignore_errors=True)
-        (cluster.path / name).rename(home)
+        ((images or cluster.path) / name).rename(home)
         subprocess.run(["sh", "-c", 'sh "$0" >/dev/null 2>&1 &', home / "run"], check=True)
     until(
         lambda: (
@@ -80,6 +80,21 @@ def test_a_returned_majority_without_later_writes_needs_none(cluster):
     return_after_recovery(cluster)
     cluster.run("repair", "--yes")
     cluster.assert_healthy_and_unchanged("etcd-0", *LOST)
+
+
+@only_long
+def test_a_majority_that_returns_from_older_disks_is_not_judged_by_its_revision(cluster):
+    for name in LOST:
+        shutil.copytree(
+            cluster.state / "members" / name, cluster.path / "images" / name, symlinks=True
+        )
+    with client_of(cluster, 0) as client:
+        for number in range(30):
+            client.put("before", str(number))
+    return_after_recovery(cluster, cluster.path / "images")
+    with client_of(cluster, 1) as client:
+        client.put("later", "write")
+    assert "--member etcd-1" in cluster.run("repair", "--yes", code=3).err
 
 
 def spoil_value(cluster, name):

@@ -92,7 +92,7 @@ def test_no_command_starts_the_only_copy_of_writes_that_a_compaction_hides(forke
         assert "--member etcd-2" in refused.err
     assert "etcd-2" not in cluster.members()
     serving = cluster.members()
-    cluster.run("repair", "--yes", "--member", "etcd-0")
+    cluster.run("repair", "--yes", "--member", "etcd-1")
     assert serving.items() < cluster.members().items()
     assert cluster.renamed_data_directories()
 

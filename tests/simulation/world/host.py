@@ -29,7 +29,7 @@ from etcdpilot.observing.installed.adoptable_members import ASK_RELEASE, FIRST_B
 from etcdpilot.observing.probes.from_hosts import KNOCK
 from tests.simulation.world import raft
 from tests.simulation.world.machine import PANIC, UNITS, Data, File, Service, StartFailed, Unit
-from tests.simulation.world.raft_files import keep_copy, listing
+from tests.simulation.world.raft_files import keep_copy, listing, wals_set_aside
 from tests.simulation.world.salvage import DAMAGED
 from tests.simulation.world.stand_in import stand_in
 
@@ -90,6 +90,8 @@ class MemoryHost:
             return f"log\0{PANIC}\0written\0\0".encode() if is_damaged else b""
         if script == data_files.LIST:
             return listing(self.machine.data.get(arguments[0]))
+        if script == data_files.LIST_ASIDE:
+            return wals_set_aside(self.machine.data, arguments[0])
         if script == data_files.KEEP_COPY:
             async with self.changing("copying data") as machine:
                 keep_copy(machine.data, arguments[0])

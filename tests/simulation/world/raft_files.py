@@ -5,11 +5,11 @@ from dataclasses import replace
 from etcdpilot.hosts.data_files import LIST
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.samples import SAMPLES, digested
-from etcdpilot.libs.wal.summary import EntryMark
+from etcdpilot.libs.wal.summary import LAST_ENTRIES, EntryMark
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.raft_logs import ANCHORS, NO_LOG, RaftLog
+from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog
 from etcdpilot.model.reports.starts import Damage, DataReport, StartFault
 from etcdpilot.model.steps.steps import KEPT_COPY
 
@@ -19,6 +19,11 @@ LISTED = {}  # what the script LIST has just found, by the number that it printe
 def listing(data):
     LISTED[id(data)] = data
     return b"%d" % id(data)
+
+
+def wals_set_aside(places, path):
+    aside = (each for each, data in places.items() if data and each.startswith(f"{path}.aside-"))
+    return b"".join(f"wal\0{each}/member/wal\0".encode() for each in aside)
 
 
 def keep_copy(places, path):
@@ -36,7 +41,8 @@ def log_of(data, indexes):
     indexes = [at for at in indexes if max(1, data.first_index - 1) <= at <= store.index]
     digests = {at: store.digests[at - 1] for at in indexes if at >= data.first_index}
     marks = {at: EntryMark(store.term_at(at), digests.get(at)) for at in indexes}
-    return RaftLog(store.term, store.index, store.index, marks)
+    written = store.digests.index(store.digests[store.index - 1]) + 1 if store.index else 0
+    return RaftLog(store.term, store.index, store.index, marks, written=written)
 
 
 async def data_at(run, place, *, runs):
@@ -62,17 +68,17 @@ async def data_at(run, place, *, runs):
             MemberEntry(x.id, x.name, x.peer_urls, x.client_urls, x.is_learner) for x in members
         ),
         logged=store.index,
-        log=log_of(data, range(store.index - ANCHORS, store.index + 1)),
+        log=log_of(data, range(store.index - LAST_ENTRIES, store.index + 1)),
         **database,
     )
     return Known(report)
 
 
-async def entries_at(run, place, member_id, indexes):
+async def entries_at(run, place, owner_id, indexes):
     try:
         data = await data_in(run, place)
     except HostFailed:
         return NO_LOG
-    if data is None or f"{data.member_id:x}" != member_id:
+    if data is None or owner_id not in (f"{data.member_id:x}", f"{data.cluster_id:x}"):
         return NO_LOG
     return log_of(data, indexes or ())

@@ -14,7 +14,6 @@ from etcdpilot.model.reports.raft_logs import RaftLog, Relation
 from etcdpilot.model.reports.starts import Damage, DataReport, StartFault, StartQuestion
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.membership import Membership, MemberState
-from etcdpilot.model.state.restore_record import Restore, RestoreSource
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember, StartLearner
 from etcdpilot.model.steps.steps import (
     DisableService,
@@ -94,6 +93,7 @@ def test_one_member_with_a_later_term_would_overwrite_it():
 def test_an_unread_voter_could_complete_a_quorum_that_lacks_its_writes():
     behind, ahead = member("a", "p"), member("b", "pqr")
     assert fates(behind, ahead) == [CONTAINS, UNKNOWN]
+    assert fates(behind, replace(ahead, runs=True))[1] is CONTAINS
     assert fates(behind, ahead, DataCopy("c", "", has_no_write=True))[1] is CONTAINS
 
 
@@ -136,14 +136,14 @@ def test_consent_allows_a_replacement_of_data_that_differs_but_no_start():
     start, leave = Stakes(starting=frozenset("c")), Stakes(set_aside=frozenset("c"))
     histories = checks.open_choice(start, copies)
     assert names(histories) == names(checks.open_choice(leave, copies)) == ["ab", "c"]
-    assert checks.given_up_with(Consent("a"), histories, start) is None
-    assert checks.given_up_with(Consent("c"), histories, leave) is None
+    assert checks.given_up_with(Consent(("a",)), histories, start) is None
+    assert checks.given_up_with(Consent(("c",)), histories, leave) is None
     assert checks.given_up_with(NO_CONSENT, histories, leave) is None
-    assert names([checks.given_up_with(Consent("b"), histories, leave)]) == ["c"]
+    assert names([checks.given_up_with(Consent(("b",)), histories, leave)]) == ["c"]
 
 
 def test_an_answer_does_not_cover_later_writes():
-    consent = Consent("a", (("c", 7),))
+    consent = Consent(("a",), (("c", 7),))
     assert consent.covers({"c": 7})
     assert not consent.covers({"c": 8})
     assert not consent.covers({"b": 7})
@@ -165,21 +165,27 @@ def test_a_returned_majority_is_compared_again_after_its_stop():
     assert checks.until_old_cluster_stops(plan_with(stops[0], aside), copies, serves=False) is None
 
 
-@pytest.mark.parametrize(
-    ("verb", "stopped", "revision", "is_settled"),
-    [
-        ("recover quorum", "a", 10, True),
-        ("recover quorum", "a", 9, True),
-        ("recover quorum", "a", 11, False),
-        ("recover quorum", "a", None, False),
-        ("restore", "a", 9, False),
-        ("restore", "ab", 99, True),
-    ],
-)
-def test_a_restore_settles_what_it_has_kept_or_seen(verb, stopped, revision, is_settled):
-    source = RestoreSource("", "", 0, "", 10, None)
-    restore = Restore(verb, source, "", "", (), 0, kept=tuple((x, "") for x in stopped))
-    assert restore.has_settled(list("abc"), revision) is is_settled
+def test_a_start_without_a_quorum_also_endangers_the_member_that_waits_for_it():
+    older = [member(name, "pXYZW", first=5, term=3) for name in "ab"]
+    copies = judged([*older, member("c", "pqr", runs=True)])
+    plan = plan_with(StartMembers(("a", "b")), down="abc")
+    kept = checks.with_copies_kept(plan, checks.stakes_of(plan, ()), copies, NO_CONSENT)
+    assert [x.step.member for x in kept.steps if isinstance(x.step, KeepCopy)] == ["c"]
+
+
+def test_the_history_that_has_all_writes_is_offered_first():
+    copies = judged([member("a", "p"), member("b", "pq"), member("c", "pqr")])
+    assert names(checks.open_choice(Stakes(starting=frozenset("abc")), copies)) == ["c", "ab"]
+
+
+def test_a_damaged_member_is_not_outvoted_while_its_wal_has_the_only_copy():
+    damaged = member("c", "pqr", is_damaged=True)
+    assert fates(member("a", "p"), member("b", "pq"), damaged)[2] is DIFFERS
+
+
+def test_one_member_with_a_later_term_makes_two_histories():
+    copies = judged([member("a", "pq", term=3), member("c", "pqr")])
+    assert len(checks.open_choice(Stakes(starting=frozenset("ac")), copies)) == 2
 
 
 def test_a_member_that_was_filled_from_another_is_no_vote():

@@ -19,8 +19,13 @@ Option = tuple[str, ...]  # its name, and its value unless it is a flag
 ACCEPT_LOSS = "--accept-data-loss"
 
 
-def options_for(question: Question, answer: Repair | ManualTask) -> list[Option]:
-    """Return the options of `repair` that give this answer. Some need their own command."""
+def options_for(
+    question: Question, answer: Repair | ManualTask, given: Collection[Option] = ()
+) -> list[Option]:
+    """Return the options of `repair` that give this answer. Some need their own command.
+
+    Any member of a history names it, so one that is `given` is preferred.
+    """
     if isinstance(answer, ManualTask) or (answer.command and answer.command.placeholders):
         return []
     command = answer.command or Command()
@@ -31,8 +36,8 @@ def options_for(question: Question, answer: Repair | ManualTask) -> list[Option]
         names = command.arguments[:1] if command.verb == "member replace" else command.arguments
         options = [("--lost", str(word)) for word in names if not is_option(word)]
     if question.topic is Topic.HISTORY:
-        names = (answer.consent.keeps,) if answer.consent.keeps else command.values_of("--member")
-        options += [("--member", name) for name in names]
+        members = [("--member", x) for x in answer.consent.keeps or command.values_of("--member")]
+        options += ([each for each in members if each in given] or members)[:1]
     if "--new-ca" in command.words:
         options.append(("--new-ca",))
     if "--keep-history" in command.words:
@@ -51,7 +56,7 @@ def answer_to(question: Question, given: Collection[Option], again: Command | No
     """Return the chosen repair. Without a terminal, refuse with the ways to answer `again`."""
     ways = []
     for answer in question.answers:
-        options = options_for(question, answer)
+        options = options_for(question, answer, given)
         missing = [word for each in options if each not in given for word in each]
         if isinstance(answer, Repair) and options and not missing:
             return replace(answer, consent=replace(answer.consent, shown=None))

@@ -19,6 +19,7 @@ from etcdpilot.libs.wal.frames import (
 
 OF_MEMBERS = 1  # the type of an entry that changes the members
 LAST_ENTRIES = 64
+SMALL_ENTRY = 1024  # bytes; all that members write by themselves when they start is smaller
 MOST_ENTRIES = 4096  # then those that nobody asks for are dropped
 
 
@@ -50,17 +51,20 @@ class WalSummary:
     snapshots: list[tuple[int, int]] = field(default_factory=list)  # term, index
     changes: list[tuple[int, bytes]] = field(default_factory=list)  # index, raft's ConfChange
     requests: dict[int, bytes] = field(default_factory=dict)  # the data of the wanted entries
+    small: dict[int, bytes] = field(default_factory=dict)  # and of the small ones among the last
     marks: dict[int, EntryMark] = field(default_factory=dict)  # of the wanted and the last entries
     was_filled: bool = False  # the leader has replaced its database by a snapshot
 
     def drop_after(self, index: int) -> None:
         """Forget entries that raft has overwritten. They stay in the file."""
         self.requests = {at: each for at, each in self.requests.items() if at <= index}
+        self.small = {at: each for at, each in self.small.items() if at <= index}
         self.marks = {at: each for at, each in self.marks.items() if at <= index}
 
     def thin_out(self, wanted: Container[int]) -> None:
         oldest = self.committed - LAST_ENTRIES
         self.marks = {at: each for at, each in self.marks.items() if at > oldest or at in wanted}
+        self.small = {at: each for at, each in self.small.items() if at > oldest}
 
 
 def read_log(
@@ -96,8 +100,11 @@ def add_entry(log: WalSummary, entry: bytes, wanted: Container[int]) -> None:
     log.marks[index] = EntryMark(term, crc32c(data))
     if fields.get(1) == OF_MEMBERS:
         log.changes += [(index, data)] if data else []
-    elif index in wanted:
+        return
+    if index in wanted:
         log.requests[index] = data
+    if len(data) <= SMALL_ENTRY:
+        log.small[index] = data
 
 
 def add_snapshot(log: WalSummary, term: int, index: int) -> None:

@@ -155,7 +155,7 @@ def before_election(copy: DataCopy, copies: Sequence[DataCopy]) -> DataCopy:
     In raft a majority has every committed entry, and no member that lacks one can win. Older disks
     break that rule: then a quorum lacks the entry, or a member lacks it and has the later term.
     A member that is only behind is no danger, and is not noted. If unread voters could complete
-    such a quorum, the fate is unknown.
+    such a quorum, the fate is unknown, unless this member runs: it would have met them already.
     """
     if copy.has_no_write or copy.is_settled:
         return replace(copy, fate=Relation.CONTAINS)
@@ -167,13 +167,13 @@ def before_election(copy: DataCopy, copies: Sequence[DataCopy]) -> DataCopy:
     voters = len(copy.voter_ids) or len(others) + 1
     related = with_relations(copy, peers)
     lacking = [each for each in peers if each.name in related.missing_in]
-    is_outvoted = len(lacking) > voters // 2 or any(x.log.could_outvote(copy.log) for x in lacking)
-    if is_outvoted and not copy.is_damaged:
+    if len(lacking) > voters // 2 or any(x.log.could_outvote(copy.log) for x in lacking):
         return replace(related, fate=Relation.DIFFERS)
     doubtful_voters = voters - 1 - len(related.found_in) - len(unable)
     are_all_compared = len(related.found_in) + len(lacking) == len(peers)
-    is_safe = are_all_compared and doubtful_voters <= voters // 2 and not is_outvoted
-    return replace(copy, fate=Relation.CONTAINS if is_safe else Relation.UNKNOWN)
+    is_safe = are_all_compared and (copy.runs or doubtful_voters <= voters // 2)
+    fate = Relation.CONTAINS if is_safe else Relation.UNKNOWN
+    return replace(copy, found_in=related.found_in, fate=fate)
 
 
 def may_vote_with(peer: DataCopy, copy: DataCopy) -> bool:

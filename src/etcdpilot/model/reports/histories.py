@@ -32,11 +32,11 @@ def lists_leader_of(copy: DataCopy, other: DataCopy) -> bool:
 
 def histories_of(copies: Sequence[DataCopy]) -> list[History]:
     """Group the copies. Those that most others agree with come first, so a member that only lacks
-    writes joins them, and makes no history of its own."""
+    writes joins them, and makes no history of its own. One that loses nothing comes before all."""
 
-    def rank(copy: DataCopy) -> tuple[bool, int, int]:
+    def rank(copy: DataCopy) -> tuple[bool, bool, int, int]:
         disagreeing = sum(is_apart(copy, each) or is_apart(each, copy) for each in copies)
-        return not copy.leader, disagreeing, -(copy.revision or 0)
+        return not copy.leader, copy.fate is Relation.DIFFERS, disagreeing, -(copy.revision or 0)
 
     groups: list[list[DataCopy]] = []
     for copy in sorted(copies, key=rank):
@@ -45,7 +45,14 @@ def histories_of(copies: Sequence[DataCopy]) -> list[History]:
             groups.append([copy])
         else:
             group.append(copy)
-    return [tuple(each) for each in groups]
+    histories = [tuple(each) for each in groups]
+    return sorted(histories, key=lambda each: not has_all_writes(each, histories))
+
+
+def has_all_writes(history: History, histories: Sequence[History]) -> bool:
+    """Tell whether the other histories are only older states of this one, and nothing serves."""
+    others = (copy for each in histories if each is not history for copy in each)
+    return all(history[0].name in each.found_in and not each.leader for each in others)
 
 
 def with_writes(copies: Sequence[DataCopy]) -> tuple[DataCopy, ...]:

@@ -223,14 +223,7 @@ class DataReport:
             return False
         if self.revision is None:
             return self.logged <= self.voters and not self.unchecked
-        return self.highest_revision == 1
-
-    @property
-    def highest_revision(self) -> int | None:
-        """Return the revision that it has at most once its WAL is applied."""
-        if self.revision is None or self.unapplied is None or self.damage:
-            return None
-        return self.revision + self.unapplied
+        return self.revision == 1 and self.unapplied == 0
 
 
 @dataclass(frozen=True, slots=True)

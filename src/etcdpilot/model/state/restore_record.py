@@ -6,7 +6,7 @@ join it nor be mistaken for one of its members.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
@@ -149,20 +149,6 @@ class Restore:
 
     def is_of(self, sha256: str) -> bool:
         return self.source.sha256 == sha256
-
-    def has_settled(self, voters: Collection[str], revision: int | None) -> bool:
-        """Tell whether a member of the old cluster has only writes that this restore has kept, or
-        had the consent to give up. `voters`: those of its member list.
-
-        If the restore has stopped a majority, the old cluster could not acknowledge later writes.
-        """
-        if 2 * len(dict(self.kept).keys() & set(voters)) > len(voters):
-            return True
-        if revision is None:
-            return False
-        # A backup may be of another cluster, so a lower revision proves nothing.
-        is_recovered = self.verb != "restore" and revision < self.source.revision
-        return is_recovered or revision == self.source.revision
 
     def with_logs(self, logs: OldLogs | None) -> Restore:
         return replace(self, source=replace(self.source, old_logs=logs))

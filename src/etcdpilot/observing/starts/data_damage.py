@@ -47,6 +47,7 @@ LARGEST_FILE = 128 << 20  # etcd begins a new WAL file after 64 MB
 MOST_WAL_FILES = 6  # etcd keeps five
 ADD_VOTER, REMOVE = 0, 1  # types of raft's ConfChange
 WRITES = ("put", "delete_range", "txn", "lease_revoke")  # each makes at most one revision
+OF_START = ("", "cluster_version", "member_attributes")
 V2_KEY = re.compile(rb'\x1a.{1,2}/1/|"Path":"/1/', re.DOTALL)  # in a request, or in a .snap file
 
 
@@ -98,7 +99,11 @@ class WalReading:
         term = max((log.position for log in self.files), default=(0, 0))[0]
         committed = max((applied, *(log.committed for log in self.files)))
         was_filled = any(log.was_filled for log in self.files)
-        return RaftLog(term, max(self.last, applied), committed, marks, was_filled)
+        small = {at: data for log in self.files for at, data in log.small.items()}
+        written = max(self.last, applied)
+        while written in small and is_of_start(small[written]):
+            written -= 1
+        return RaftLog(term, max(self.last, applied), committed, marks, was_filled, written)
 
     @property
     def unbroken_from(self) -> int:
@@ -266,6 +271,16 @@ def read_wal(
             found.damage = f"is damaged: the record at byte {log.end} of {name_of(file)} is invalid"
         del content  # before the next file is read
     return found
+
+
+def is_of_start(data: bytes) -> bool:
+    """Tell whether members write this entry by themselves: after an election, or to publish their
+    names and releases. Before 3.6, they use the v2 store for that."""
+    try:
+        kind, request, _ = request_in(RaftEntry(0, 0, False, data))
+    except UnknownRequest:
+        return False
+    return request.path.startswith(b"/0/") if kind == "v2" else kind in OF_START
 
 
 def writes_in(log: WalSummary) -> Iterator[tuple[int, tuple[bytes, ...]]]:

@@ -10,8 +10,9 @@ from dataclasses import replace
 from functools import partial
 from typing import TypeVar
 
-from etcdpilot.hosts.data_files import LIST, listed_files
+from etcdpilot.hosts.data_files import LIST, LIST_ASIDE, listed_files
 from etcdpilot.hosts.failed_start_scripts import BLOCK, READ_BLOCKS, RunScript
+from etcdpilot.hosts.script_output import answers
 from etcdpilot.libs.wal.head import HEAD, owner
 from etcdpilot.libs.wal.summary import read_log
 from etcdpilot.model.errors import HostFailed
@@ -43,10 +44,18 @@ async def data_at(
     return await in_pieces(run, report)
 
 
+async def places_set_aside(run: RunScript, place: StartQuestion) -> list[StartQuestion]:
+    """Return the data that etcdpilot has renamed beside that of a member."""
+    wals = answers(await run(DOING, LIST_ASIDE, place.data, place.wal))["wal"]
+    return [
+        replace(place, data=x.removesuffix("/member/wal"), options={"wal-dir": x}) for x in wals
+    ]
+
+
 async def entries_at(
-    run: RunScript, place: StartQuestion, member_id: str, indexes: Collection[int] | None
+    run: RunScript, place: StartQuestion, owner_id: str, indexes: Collection[int] | None
 ) -> RaftLog:
-    """Return the marks of these entries, as far as the WAL of this member still has them.
+    """Return the marks of these entries, as far as a WAL of this member or cluster has them.
 
     With None, read all its files, to see whether the member was filled from a snapshot.
     """
@@ -55,12 +64,12 @@ async def entries_at(
     except HostFailed:
         return NO_LOG
     logs = named({each.path: each for each in files}, place.wal, ".wal")
-    result = await in_pieces(run, partial(read_entries, logs, member_id, indexes))
+    result = await in_pieces(run, partial(read_entries, logs, owner_id, indexes))
     return result.value if isinstance(result, Known) else NO_LOG
 
 
 def read_entries(
-    files: Sequence[ListedFile], member_id: str, indexes: Collection[int] | None, read: ReadPiece
+    files: Sequence[ListedFile], owner_id: str, indexes: Collection[int] | None, read: ReadPiece
 ) -> RaftLog:
     """A later file may overwrite the entries that an earlier one does not mark as committed."""
     found = NO_LOG
@@ -69,7 +78,7 @@ def read_entries(
         wanted = {at for at in starts_in_time if following is None or at < index_of(following)}
         if indexes is not None and not wanted:
             continue
-        if owner(read(file.path, 0, BLOCK)[:HEAD])[0] != member_id:
+        if owner_id not in owner(read(file.path, 0, BLOCK)[:HEAD]):
             return NO_LOG
         log = read_log(written_part(file, read), marked=wanted)
         certain = (at for at in wanted if following is None or at <= log.committed)

@@ -134,7 +134,7 @@ def given_up_with(
 
     No consent allows a start of data that differs: raft would then choose, and not the user.
     """
-    kept = next((x for x in histories if any(each.name == consent.keeps for each in x)), None)
+    kept = next((x for x in histories if any(each.name in consent.keeps for each in x)), None)
     others = [each for history in histories if history is not kept for each in history]
     if kept is None or all(map(stakes.gives_up, kept)):
         return None
@@ -167,11 +167,17 @@ def with_copies_kept(
 ) -> Plan:
     """Copy the data that could not be compared before it starts, and name what cannot be copied.
 
-    Members that all run without a leader have met already, so their restart changes nothing.
+    Without a quorum, a start also endangers the members that run and wait for one. If all of them
+    run, they have met already, and their restart changes nothing.
     """
-    is_served = any(each.leader for each in copies)
-    doubtful = (each for each in copies if each.fate is Relation.UNKNOWN)
-    starting = [x for x in doubtful if is_among(x, stakes.starting) and (is_served or not x.runs)]
+    starting = [each for each in copies if is_among(each, stakes.starting)]
+    if any(each.leader for each in copies):
+        exposed = starting
+    elif all(each.runs for each in starting):
+        exposed = []
+    else:
+        exposed = [x for x in copies if x in starting or (x.runs and x.log.committed)]
+    doubtful = [each for each in exposed if each.fate is Relation.UNKNOWN]
     keeping = (
         KeepCopy(
             x.place.name,
@@ -181,12 +187,12 @@ def with_copies_kept(
             NOT_COMPARED,
             consent.skips_copies,
         )
-        for x in starting
+        for x in doubtful
         if x.place is not None
     )
     unseen = (
         f"The data of {each.name} cannot be read from here. It starts without a comparison or a copy."
-        for each in starting
+        for each in doubtful
         if each.place is None
     )
     return replace(preceded_by(plan, tuple(keeping)), warnings=(*plan.warnings, *unseen))

@@ -21,7 +21,7 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.copies import CopyKind, DataCopy, judged
 from etcdpilot.model.reports.histories import contested, histories_of
-from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog
+from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog, Relation, compare_logs
 from etcdpilot.model.reports.starts import DataReport, StartEvidence, StartQuestion
 from etcdpilot.model.state.installed import machine_at
 from etcdpilot.workflows.change.failed_starts import question_about
@@ -127,19 +127,27 @@ class Inventory:
             return unseen
         member = failed_member(replace(seen, data=data), self.evidence)
         copy = await self.at_place(replace(unseen.copy, name=member.name), seen.asked)
-        copy = self.if_returned(copy.with_files(data.value), data.value)
+        copy = await self.if_returned(copy.with_files(data.value))
         is_own = any(x.cluster_id == copy.cluster_id for x in answering_copies(self.evidence))
         return ReadCopy(copy, data.value, self.evidence.managed or member.is_supported or is_own)
 
-    def if_returned(self, copy: DataCopy, data: DataReport) -> DataCopy:
+    async def if_returned(self, copy: DataCopy) -> DataCopy:
+        """A restore sets the data of the old members aside. If one of these copies has the last
+        write of a returned member, that restore has kept it, or had the consent to give it up."""
+        from etcdpilot.observing.starts.data_files import entries_at, places_set_aside
+
         if self.context is None or copy.cluster_id not in self.connection.former_ids:
             return copy
-        from etcdpilot.state.restores import restore_that_ended
-
-        restore = restore_that_ended(self.context.state, copy.cluster_id)
-        voters = [each.name for each in data.stored if not each.is_learner]
-        is_settled = restore is not None and restore.has_settled(voters, data.highest_revision)
-        return replace(copy, kind=CopyKind.RETURNED, is_settled=is_settled)
+        copy, log = replace(copy, kind=CopyKind.RETURNED), copy.log.up_to_last_write
+        for place in self.places_of(sorted(self.context.wanted.names)):
+            with suppress(HostFailed):
+                async with self.shell(place) as run, self.one_reader:
+                    for aside in await places_set_aside(run, place):
+                        marks = (await entries_at(run, aside, copy.cluster_id, log.anchors)).marks
+                        kept = RaftLog(last=log.committed, marks=marks)
+                        if compare_logs(kept, log) is Relation.CONTAINS:
+                            return replace(copy, is_settled=True)
+        return copy
 
     def as_served(self, copy: DataCopy, data: DataReport, read: Sequence[ReadCopy]) -> ReadCopy:
         """Add the answers of a member. Without a leader, its WAL may have more than it shows."""

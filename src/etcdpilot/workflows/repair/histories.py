@@ -39,10 +39,11 @@ def question_about_histories(
         if command is None or command in tried:
             command = Command("recover quorum --member {}", kept[0].name)
             command = command.option("--lost", *situation.gone)
-        consent = Consent(kept[0].name, tuple((each.name, each.revision) for each in others))
+        shown = tuple((each.name, each.revision) for each in others)
+        consent = Consent(tuple(each.name for each in kept), shown)
         if is_empty and not situation.gone:
-            return Repair(cause, way_to_keep(kept), command, consent=consent)
-        answers.append(Repair(cause, way_to_keep(kept), command, LOSS, consent))
+            return Repair(cause, way_to_keep(kept, histories), command, consent=consent)
+        answers.append(Repair(cause, way_to_keep(kept, histories), command, LOSS, consent))
     text = "\n".join(("Which data is the right one?", *map(summary_of, histories)))
     return Question(cause, Topic.HISTORY, text, tuple(answers), cause.remedy)
 

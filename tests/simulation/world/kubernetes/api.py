@@ -157,6 +157,8 @@ class MemoryKube:
                     )
             case ("sh", "-c", data_files.LIST, *_):
                 return ExecOutcome(0, listing(sandbox.volume.data), b"")
+            case ("sh", "-c", data_files.LIST_ASIDE, *_):
+                pass  # old data stays on its own claim
             case ("sh", "-c", data_files.KEEP_COPY, *_):
                 with self.changing("copy data in", "Pod", pod):
                     keep_copy(sandbox.volume.node.data, sandbox.volume.key)
