@@ -41,16 +41,16 @@ class MissingArchive(SpecError):
 def fetch(address: str, to: Path, patience: Patience, what: str = "") -> None:
     """Copy a file from an address (http, https, file) or a path. `what` is the text that the user
     sees."""
-    way = Way(address)
+    opener = Opener(address)
     try:
-        stream = way.open() if local_path(address) else open_remote(way, patience)
+        stream = opener.open() if local_path(address) else open_remote(opener, patience)
         with stream, writing(to), to.open("wb") as file:
-            copy(way, stream, file, what)
+            copy(opener, stream, file, what)
     except (*BROKEN, ValueError) as error:
-        raise not_fetched(address, error, way.failed_part) from error
+        raise not_fetched(address, error, opener.failed_part) from error
 
 
-class Way(urllib.request.HTTPRedirectHandler):
+class Opener(urllib.request.HTTPRedirectHandler):
     """Opens an address, and notes where its redirects lead. Follows none from https to http."""
 
     def __init__(self, address: str) -> None:
@@ -92,15 +92,17 @@ def proxy_for(address: str) -> str:
     return urlsplit(proxy if "://" in proxy else f"//{proxy}").hostname or ""
 
 
-def open_remote(way: Way, patience: Patience) -> IO[bytes]:
+def open_remote(opener: Opener, patience: Patience) -> IO[bytes]:
     """Without a network, the name fails at once. Once it resolves, the server may be a slow one."""
     patience.limit()
-    if not proxy_for(way.address):
-        resolve(urlsplit(way.address).hostname, patience)
+    if not proxy_for(opener.address):
+        resolve(urlsplit(opener.address).hostname, patience)
     try:
-        stream = open_with_retries(way, Patience(max(patience.each, ONLINE_SECONDS), float("inf")))
+        stream = open_with_retries(
+            opener, Patience(max(patience.each, ONLINE_SECONDS), float("inf"))
+        )
     except BROKEN as error:
-        if way.was_redirected or isinstance(error, urllib.error.HTTPError):
+        if opener.was_redirected or isinstance(error, urllib.error.HTTPError):
             patience.answered()  # although there is no archive
         raise
     patience.answered()
@@ -116,21 +118,21 @@ def resolve(host: str | None, patience: Patience) -> None:
         raise TimeoutError(f"its name was not resolved within {limit:.0f} s") from None
 
 
-def open_with_retries(way: Way, patience: Patience, start: int = 0) -> IO[bytes]:
+def open_with_retries(opener: Opener, patience: Patience, start: int = 0) -> IO[bytes]:
     for retry in range(RETRIES):
         try:
-            return first_answer(lambda: way.open(start), patience)
+            return first_answer(lambda: opener.open(start), patience)
         except BROKEN as error:
             pause = max(PAUSE_SECONDS * 2**retry, requested_pause(error))
             if not may_pass(error) or pause > LONGEST_PAUSE:
                 raise
             report(
                 DownloadProgress(
-                    f"{way.failed_part}: {reason_of(error)}. Retrying in {pause:.0f} s"
+                    f"{opener.failed_part}: {reason_of(error)}. Retrying in {pause:.0f} s"
                 )
             )
             time.sleep(pause)
-    return first_answer(lambda: way.open(start), patience)
+    return first_answer(lambda: opener.open(start), patience)
 
 
 def may_pass(error: Exception) -> bool:
@@ -154,7 +156,7 @@ def requested_pause(error: Exception) -> float:
         return 0.0
 
 
-def copy(way: Way, stream: IO[bytes], file: IO[bytes], what: str) -> None:
+def copy(opener: Opener, stream: IO[bytes], file: IO[bytes], what: str) -> None:
     """Lasts as long as bytes arrive. After a broken or silent connection, it asks for the rest."""
     total = int(header(stream, "Content-Length") or 0)
     furthest = fruitless = 0
@@ -163,20 +165,20 @@ def copy(way: Way, stream: IO[bytes], file: IO[bytes], what: str) -> None:
         while problem:
             fruitless = 0 if file.tell() > furthest else fruitless + 1
             furthest = max(furthest, file.tell())
-            if fruitless >= RECONNECTS or local_path(way.address):
+            if fruitless >= RECONNECTS or local_path(opener.address):
                 of = f" of {total}" if total else ""
                 raise OSError(f"the download stopped after {furthest}{of} bytes: {problem}")
             time.sleep(fruitless * PAUSE_SECONDS)
-            problem = resume(way, file, DownloadProgress(what, 0, total))
+            problem = resume(opener, file, DownloadProgress(what, 0, total))
     finally:
         if what:
             report(None)
 
 
-def resume(way: Way, file: IO[bytes], progress: DownloadProgress) -> str:
+def resume(opener: Opener, file: IO[bytes], progress: DownloadProgress) -> str:
     """As `receive`, over a new connection. The digest shows later whether the pieces fit."""
     try:
-        stream = open_with_retries(way, Patience(SECONDS, float("inf")), file.tell())
+        stream = open_with_retries(opener, Patience(SECONDS, float("inf")), file.tell())
     except BROKEN as error:
         return reason_of(error)
     with stream:

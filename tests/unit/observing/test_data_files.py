@@ -81,7 +81,7 @@ def test_a_log_contains_another_only_if_it_has_its_committed_requests(tmp_path, 
 def test_the_wal_of_another_member_proves_nothing(tmp_path):
     place = member_with(tmp_path / "one", {0: STOPPED})
     assert asyncio.run(entries_at(RUN, place, MEMBER, {20})).marks
-    assert not asyncio.run(entries_at(RUN, place, "b", {20})).marks
+    assert not asyncio.run(entries_at(RUN, place, "c", {20})).marks
 
 
 @pytest.mark.parametrize(

@@ -83,6 +83,8 @@ async def advised_status(
 
 async def advise(error: EtcdpilotError, cluster: SelectedCluster, failed: Command) -> None:
     """Give the next step to an error of the command `failed`. Raises what a diagnosis raises."""
+    if "topic" in error.facts:
+        return  # it is a question, and names its answers
     step = await step_after(error, cluster)
     if step is None:
         return
