@@ -38,7 +38,7 @@ from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.observing import clock
 from etcdpilot.observing.installed import adoptable_members, consumers, own_machine, stored_data
 from etcdpilot.observing.probes import handshake, listeners
-from etcdpilot.observing.starts import data_files
+from etcdpilot.observing.starts import data_copies, data_files
 from etcdpilot.pki import certificate_parser
 from etcdpilot.releases import local_binaries, timeouts
 from etcdpilot.rendering import marker, process_options
@@ -116,6 +116,9 @@ def of_etcdpilot(stage):
 
     return {
         stored_data.stored_data: read_stored,
+        data_files.head_at: raft_files.head_at,
+        data_copies.report_of_copy: raft_files.report_of_copy,
+        data_copies.entries_of_copy: raft_files.entries_of_copy,
         data_files.data_at: raft_files.data_at,
         data_files.entries_at: raft_files.entries_at,
         ssh.SshHost: type("SshHost", (MemoryHost,), {"__init__": on_network(stage, MemoryHost)}),

@@ -1,5 +1,7 @@
 """A cluster is rebuilt from the copy that has most, wherever that is."""
 
+import re
+import shutil
 from unittest.mock import AsyncMock
 
 import pytest
@@ -7,9 +9,10 @@ import pytest
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.interface import StoreFailed
 from tests.simulation.actions import bring_back, fault
+from tests.simulation.consent import consent_of
 from tests.simulation.copy_faults import happen
-from tests.simulation.sequence import followable
-from tests.simulation.terminal import KILLED
+from tests.simulation.sequence import edit_as_advised, followable
+from tests.simulation.terminal import KILLED, Keyboard
 from tests.simulation.variants import HOSTS
 
 LOST = "--lost etcd-1 --lost etcd-2"
@@ -41,13 +44,35 @@ def wipe(user, *numbers):
         fault(user, "wipe", number)
 
 
-def test_a_backup_that_goes_further_than_the_survivor_is_used(begin):
+KEEPERS = {
+    "store": lambda user: must(user, "backup save"),
+    "before a repair": lambda user: must(user, f"backup save {user.site.state}/before-repair-1.db"),
+    "timer": lambda user: user.world.run_timers(),
+}
+
+
+@pytest.mark.parametrize("keeper", KEEPERS)
+@pytest.mark.parametrize(
+    ("wiped", "answer"), [((1, 2), "rebuild"), ((0, 1, 2), "accept-data-loss")]
+)
+def test_the_stored_copy_that_goes_furthest_is_used(begin, keeper, wiped, answer):
+    user = begin()
+    must(user, "backup schedule daily --on-members")
+    fault(user, "stop", 0)
+    write = last_write(user)
+    KEEPERS[keeper](user)
+    wipe(user, *wiped)
+    user.type(f"repair --yes --{answer}")
+    assert has(user, write), user.transcript[-1]
+
+
+def test_recorded_changes_that_go_further_than_the_survivor_are_used(begin):
     user = begin()
     fault(user, "stop", 0)
     write = last_write(user)
-    must(user, "backup save")
+    user.type("backup stream")
     wipe(user, 1, 2)
-    must(user, "repair --yes --rebuild")
+    assert "recorded changes" in must(user, "recover quorum").text
     assert has(user, write)
 
 
@@ -101,6 +126,45 @@ def test_a_store_that_cannot_be_read_is_named(begin, monkeypatch):
     assert "Not examined: the backup store" in must(user, "recover quorum").text
 
 
+def test_no_backup_is_offered_if_there_is_none(begin):
+    user = begin()
+    shutil.rmtree(user.site.home / "backups")
+    for note in user.site.state.glob("*backup*.json"):
+        note.unlink()
+    wipe(user, 0, 1, 2)
+    result = user.type("repair --yes")
+    assert result.code == 1 and "--backup FILE" in result.text, result.text
+
+
+def test_after_a_half_done_move_a_backup_beats_the_older_data_of_the_old_host(begin):
+    user = begin(members=1)
+    assert user.type(f"member replace etcd-0 {HOSTS[3]}", killed_at="remove").code == KILLED
+    user.world.power_off(old := user.world.machines[HOSTS[0]])
+    write = last_write(user)
+    must(user, "backup save")
+    fault(user, "lose", 0)
+    bring_back(user, [old])
+    asked = user.type("doctor")
+    assert edit_as_advised(user, [asked]), asked.text
+    follow(user, asked)
+    assert has(user, write)
+
+
+def test_an_old_host_with_data_from_before_a_restore_leads_to_the_backup(begin):
+    user = begin(members=1)
+    assert user.type(f"member replace etcd-0 {HOSTS[3]}", killed_at="remove").code == KILLED
+    user.world.power_off(user.world.machines[HOSTS[0]])
+    must(user, "restore latest --lost 'etcd-0 (old)'")
+    write = last_write(user)
+    must(user, "backup save")
+    fault(user, "lose", 0)
+    bring_back(user, [user.world.machines[HOSTS[0]]])
+    asked = user.type("doctor")
+    assert edit_as_advised(user, [asked]), asked.text
+    follow(user, asked)
+    assert has(user, write)
+
+
 def with_returned_majority(user, *, is_moved):
     """Return a write that only the members from before the recovery have."""
     fault(user, "lose", 1)
@@ -142,3 +206,27 @@ def test_a_stopped_pod_can_be_chosen_although_the_others_have_older_disks(begin)
         happen(user, "roll back", number)
     must(user, "recover quorum --member etcd-0")
     assert has(user, write)
+
+
+def test_an_answer_on_a_terminal_does_not_cover_writes_until_the_members_stop(begin, monkeypatch):
+    user = begin()
+    write = with_returned_majority(user, is_moved=False)
+    asked, confirm = [], Keyboard.readline
+
+    def choose(keyboard):
+        shown = keyboard.screen.getvalue()
+        if "Type a number" not in shown.rpartition("\n")[2]:
+            return confirm(keyboard)
+        asked.append(bool(user.world.leaders))
+        answer = ("repair", "--member", "etcd-1")
+        user.announce("repair", answer)
+        user.world.ledger.consent = consent_of(user.world, "repair", answer, ())
+        keyboard.screen.write("\n")
+        ways = re.split(r"\n  \d\. ", shown.rpartition("\n? ")[2])
+        return next(f"{at}\n" for at, way in enumerate(ways) if "--member etcd-1" in way)
+
+    monkeypatch.setattr(Keyboard, "isatty", lambda _: True)
+    monkeypatch.setattr(Keyboard, "readline", choose)
+    result = user.type("repair --yes")
+    assert result.code == 0 and has(user, write), result.text
+    assert asked[0] and not asked[-1], "the last question is asked when no member accepts writes"

@@ -83,7 +83,11 @@ async def require_no_newer_writes(hosts: Hosts, restore: Restore, context: StepC
         is_source = (
             name in logs.history if logs.history else host.data.cluster_id == logs.cluster_id
         )
-        if not (is_source and host.data.has_member) or host.data.cluster_id == restore.cluster_id:
+        shown = dict(logs.given_up).get(name)
+        if (
+            not ((is_source or shown) and host.data.has_member)
+            or host.data.cluster_id == restore.cluster_id
+        ):
             continue
         try:
             log = await end_of_log(context.driver(name), recovery_folder(context.state) / name)
@@ -91,7 +95,7 @@ async def require_no_newer_writes(hosts: Hosts, restore: Restore, context: StepC
             if name in dict(logs.seen):
                 raise
             continue  # the user has left it out, or has accepted that it cannot be read
-        if logs.is_overtaken_by(log):
+        if log.goes_beyond(shown) if shown else logs.is_overtaken_by(log):
             ahead[name] = log
     if ahead:
         note_restore(context.state, restore.with_logs(replace(logs, ahead=tuple(ahead.items()))))

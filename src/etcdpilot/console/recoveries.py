@@ -14,6 +14,7 @@ from etcdpilot.console.dialog import Terminal
 from etcdpilot.console.restores import after_text, confirm_restore
 from etcdpilot.console.salvage import UNCHECKED
 from etcdpilot.console.text import clean, columns
+from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.reports.survivors import Survivor, has_majority, loses_least, losses
 
 if TYPE_CHECKING:
@@ -41,6 +42,7 @@ def recover_cluster(
     base: str | None = None,
     dialog: Terminal | None = None,
     limit: Limit | None = None,
+    consent: Consent = NO_CONSENT,
 ) -> None:
     """`base`: a file, or the name of a backup."""
     from etcdpilot.workflows.backup.restore import QuorumRecovery, completed_restore, recover_quorum
@@ -57,7 +59,7 @@ def recover_cluster(
     async def recover() -> None:
         finder = Finder(call.file, call.state, None)
         async with finder.snapshot(base) if base else nullcontext() as backup:
-            recovery = QuorumRecovery(options, member, report, show, backup)
+            recovery = QuorumRecovery(options, member, report, show, backup, consent)
             await recover_quorum(chosen, recovery, terminal, limit or no_limit)
 
     chosen = call.select_cluster()

@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import stat
+from pathlib import Path
 
+from etcdpilot.files.atomic_writes import writing
+from etcdpilot.hosts.data_download import created
+from etcdpilot.hosts.failed_start_scripts import BLOCK, READ_BLOCKS, RunScript
 from etcdpilot.hosts.script_output import answers
 from etcdpilot.model.reports.starts import ListedFile
 from etcdpilot.model.steps.steps import KEPT_COPY
 
 COPY_SECONDS = 1800.0
+PIECE = 128 * BLOCK
 
 # $1 the data directory, $2 that of the WAL. Fails if it may not look, because that is no proof
 # that there is no data.
@@ -53,6 +58,21 @@ sync -f . 2>/dev/null || sync
 mv -- "$new" "$kept"
 sync -f . 2>/dev/null || sync
 """
+
+# $1 a directory, $2 the end of the names. Prints the same as LIST.
+SNAPSHOTS = r"""
+[ ! -d "$1" ] || [ -r "$1" ] || { echo "$1: Permission denied" >&2; exit 1; }
+for file in "$1"/*"$2"; do
+    [ ! -f "$file" ] || [ -L "$file" ] || printf 'size\0%s\0path\0%s\0' "$(stat -c %s -- "$file")" "$file"
+done
+"""
+
+
+async def download(run: RunScript, path: str, size: int, into: Path) -> None:
+    with writing(into), created(into) as copy:
+        for offset in range(0, size, PIECE):
+            blocks = str(offset // BLOCK), str(PIECE // BLOCK)
+            copy.write(await run(f"reading {path}", READ_BLOCKS, path, *blocks))
 
 
 def listed_files(output: bytes) -> tuple[ListedFile, ...]:

@@ -13,16 +13,15 @@ from io import BytesIO
 from pathlib import Path
 from typing import BinaryIO
 
-from etcdpilot.files.atomic_writes import writing
-from etcdpilot.hosts.data_download import KEPT, created
-from etcdpilot.hosts.failed_start_scripts import BLOCK, READ_BLOCKS, RunScript
+from etcdpilot.hosts.data_download import KEPT
+from etcdpilot.hosts.data_files import PIECE, download
+from etcdpilot.hosts.failed_start_scripts import RunScript
 from etcdpilot.hosts.script_output import answers
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.state.written_cluster import WrittenCluster
 
-PIECE = 128 * BLOCK
 PATIENCE = 600.0
 
 # $1 the data directory, $2 that of the WAL, $3 the user, $4 the volume of Bitnami's image,
@@ -166,10 +165,7 @@ class MemberData:
         for size, _, path in (each.split(" ", 2) for each in (await self.look()).files):
             name = f"member/{'wal' if path.endswith('.wal') else 'snap'}/{posixpath.basename(path)}"
             if KEPT.fullmatch(name):
-                with writing(into), created(into / name) as copy:
-                    for offset in range(0, int(size), PIECE):
-                        piece = (path, str(offset // BLOCK), str(PIECE // BLOCK))
-                        copy.write(await self.run_script(f"reading {path}", READ_BLOCKS, *piece))
+                await download(self.run_script, path, int(size), into / name)
 
     async def require_room(self, database_size: int) -> None:
         lacking = int(await self.run("measuring", LACKING_BYTES, str(database_size)))

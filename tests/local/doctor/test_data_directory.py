@@ -7,6 +7,7 @@ import subprocess
 import sys
 import time
 import zipfile
+from urllib.request import Request, urlopen
 
 import pytest
 from click.testing import CliRunner
@@ -107,13 +108,27 @@ def test_a_compressed_snapshot_of_k3s_replaces_older_data_without_a_question(etc
     assert list(served(etcd, data).keys) == [b"early", b"late"]
 
 
-def test_the_history_of_sound_data_is_dropped_only_with_its_option(etcd, data):
-    with running(etcd, data.parent) as (_, session):
+@pytest.mark.parametrize("entries", [100_000, long_case(2)], ids=["in the WAL", "in a .snap file"])
+def test_v2_keys_and_the_history_of_sound_data_each_need_their_option(data, entries):
+    etcd = next((each for each in usual_binaries() if each.version < "3.6"), None)
+    if etcd is None:
+        pytest.skip("etcd 3.6 has no v2 API")
+    options = ("--enable-v2", f"--snapshot-count={entries}")
+    with running(etcd, data.parent, more=options) as (member, session):
+        for method, key in (("PUT", "kept"), ("PUT", "dir/gone"), ("DELETE", "dir?recursive=true")):
+            urlopen(
+                Request(f"{member.client_url}/v2/keys/{key}", b"value=1", method=method)
+            ).close()
         session.call("Put", key=b"v3")
-        member = session.call("MemberList").members[0]
-        session.call("Alarm", action=1, member_id=member.id, alarm=1)
-    assert "--delete-history" in str(repair(data).exception.advice)
-    assert repair(data, "--delete-history").exit_code == 0
+        status = session.call("MemberList")
+        session.call("Alarm", action=1, member_id=status.members[0].id, alarm=1)
+
+    refused = repair(data)
+
+    assert "--delete-history --accept-data-loss" in str(refused.exception.advice)
+    assert "has 1 v2 key" in refused.output
+    assert repair(data, "--accept-data-loss").exception.code == "REF-001"
+    assert repair(data, "--accept-data-loss", "--delete-history").exit_code == 0
 
 
 @only_long

@@ -69,7 +69,7 @@ def test_it_records_through_a_rotation_auth_a_recovery_and_a_restore(cluster: Re
 
 
 @only_long
-def test_a_survivor_that_lags_behind_the_recording_is_not_used_silently(cluster: Recording) -> None:
+def test_a_survivor_that_lags_behind_the_recording_is_continued_by_it(cluster: Recording) -> None:
     cluster.begin_with(3).configure()
     cluster.kill("etcd-0")
     with cluster.recorder():
@@ -77,9 +77,7 @@ def test_a_survivor_that_lags_behind_the_recording_is_not_used_silently(cluster:
     for name in ("etcd-1", "etcd-2"):
         cluster.kill(name)
         shutil.rmtree(cluster.state / "members" / name / "data")
-    refused = cluster.run("recover", "quorum", "--yes", code=3).err
-    assert "were recorded" in refused and "etcdpilot restore --at latest" in refused
-    cluster.run("restore", "--at", "latest", "--yes-i-mean", "dev")
+    assert "recorded changes" in cluster.run("recover", "quorum", "--yes", patience=PATIENCE).out
     assert cluster.read() == "only recorded"
 
 

@@ -10,7 +10,7 @@ from etcdpilot.drivers.log_readers import READ_JOURNAL
 from etcdpilot.drivers.systemd import SIZE
 from etcdpilot.hosts import data_files, v2_store
 from etcdpilot.hosts.connection_errors import unreachable
-from etcdpilot.hosts.failed_start_scripts import EXAMINE, GLANCE
+from etcdpilot.hosts.failed_start_scripts import EXAMINE, GLANCE, READ_BLOCKS
 from etcdpilot.hosts.interface import HostFacts
 from etcdpilot.hosts.lock import STALE_SECONDS, lock_state
 from etcdpilot.hosts.remote_machine import SEND
@@ -29,7 +29,7 @@ from etcdpilot.observing.installed.adoptable_members import ASK_RELEASE, FIRST_B
 from etcdpilot.observing.probes.from_hosts import KNOCK
 from tests.simulation.world import raft
 from tests.simulation.world.machine import PANIC, UNITS, Data, File, Service, StartFailed, Unit
-from tests.simulation.world.raft_files import keep_copy, listing, wals_set_aside
+from tests.simulation.world.raft_files import keep_copy, listing, note_copy, wals_set_aside
 from tests.simulation.world.salvage import DAMAGED
 from tests.simulation.world.stand_in import stand_in
 
@@ -92,6 +92,11 @@ class MemoryHost:
             return listing(self.machine.data.get(arguments[0]))
         if script == data_files.LIST_ASIDE:
             return wals_set_aside(self.machine.data, arguments[0])
+        if script == data_files.SNAPSHOTS:
+            files = (x for x in self.machine.files.items() if x[0].startswith(f"{arguments[0]}/"))
+            return "".join(f"size\0{len(x.content)}\0path\0{at}\0" for at, x in files).encode()
+        if script == READ_BLOCKS:
+            return self.machine.read(arguments[0])
         if script == data_files.KEEP_COPY:
             async with self.changing("copying data") as machine:
                 keep_copy(machine.data, arguments[0])
@@ -325,6 +330,7 @@ class MemoryHost:
         for name in ("snap", "wal"):
             (into / "member" / name).mkdir(parents=True, mode=0o700)
         (into / "member/snap/db").write_bytes(self.world.database(data.store, "survivor"))
+        note_copy(data)
         if data.is_damaged:
             (into / "member/snap" / DAMAGED).touch()
 

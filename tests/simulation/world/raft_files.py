@@ -14,6 +14,7 @@ from etcdpilot.model.reports.starts import Damage, DataReport, StartFault
 from etcdpilot.model.steps.steps import KEPT_COPY
 
 LISTED = {}  # what the script LIST has just found, by the number that it printed
+COPIED = {}  # the data that was copied to each folder; under None until it is read
 
 
 def listing(data):
@@ -47,8 +48,10 @@ def log_of(data, indexes):
 
 async def data_at(run, place, *, runs):
     data = await data_in(run, place)
-    if data is None:
-        return Known(DataReport())
+    return Known(report_of(data) if data else DataReport())
+
+
+def report_of(data):
     store = data.store
     newest = sorted(store.keys.values(), key=lambda each: -each.mod_revision)[:SAMPLES]
     database = {
@@ -60,7 +63,7 @@ async def data_at(run, place, *, runs):
     if data.is_damaged:
         database = {"damage": (Damage(StartFault.DATABASE, "its database is damaged"),)}
     members = store.members.values()
-    report = DataReport(
+    return DataReport(
         has_wal=True,
         member_id=f"{data.member_id:x}",
         cluster_id=f"{data.cluster_id:x}",
@@ -71,7 +74,6 @@ async def data_at(run, place, *, runs):
         log=log_of(data, range(store.index - LAST_ENTRIES, store.index + 1)),
         **database,
     )
-    return Known(report)
 
 
 async def entries_at(run, place, owner_id, indexes):
@@ -82,3 +84,20 @@ async def entries_at(run, place, owner_id, indexes):
     if data is None or owner_id not in (f"{data.member_id:x}", f"{data.cluster_id:x}"):
         return NO_LOG
     return log_of(data, indexes or ())
+
+
+def note_copy(data):
+    COPIED[None] = replace(data)
+
+
+def report_of_copy(folder):
+    COPIED[folder] = COPIED.pop(None)
+    return report_of(COPIED[folder])
+
+
+def entries_of_copy(folder, member_id, indexes):
+    return log_of(COPIED[folder], indexes)
+
+
+async def head_at(run, file):
+    """Pieces are read in a thread, so the whole file is fetched instead."""

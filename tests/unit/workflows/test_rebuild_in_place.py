@@ -2,7 +2,7 @@
 
 from io import BytesIO
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -81,3 +81,17 @@ async def test_both_copies_outlast_a_script_that_empties_the_data_directory(tmp_
     assert written == {"a": WrittenCluster("c1", 7)}
     assert (safe / "member.s/snap/db").read_text() == "old"
     assert [each.read_text() for each in data.glob("member_id")] == ["2\n"] * has_id
+
+
+@pytest.mark.parametrize("looks", [[True], [False, True]], ids=["reading", "asking"])
+async def test_a_cluster_that_regains_its_quorum_meanwhile_is_not_rebuilt(
+    tmp_path, monkeypatch, looks
+):
+    dialog = RebuildDialog(None, [], None, False, None, Rebuild({}, AsyncMock()))
+    dialog.has_recovered = AsyncMock(side_effect=looks)
+    source = SimpleNamespace(name="the data", revision=5)
+    monkeypatch.setattr(dialog, "source_from", AsyncMock(return_value=("", source, [])))
+    monkeypatch.setattr(dialog, "peer_urls", Mock())
+    monkeypatch.setattr(dialog, "ask", asked := Mock())
+    assert await dialog.choose(tmp_path) is None
+    assert asked.call_count == len(looks) - 1

@@ -19,6 +19,7 @@ from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.spec.embedded_etcd import K3s
 from etcdpilot.model.state.installed import LogSource, manager_of
 from etcdpilot.observing.installed.own_machine import find_own_containers, find_own_etcds
 from etcdpilot.workflows.change.failed_starts import question_about
@@ -44,6 +45,8 @@ def repair_directory(loop: RepairLoop, path: str, wal: str | None, name: str | N
         require_no_data_below(folder)
     place = StartQuestion(name or folder.name, {}, str(folder), LogSource())
     place = question_about(found[0]) if found else place
+    if found and isinstance(rancher := found[0].manager, K3s):
+        place = replace(place, options={**place.options, "etcd-snapshot-dir": rancher.snapshots})
     if wal:
         place = replace(place, options={**place.options, "wal-dir": wal})
     elif not found and Path(place.snap).exists() and not Path(place.wal).exists():
@@ -55,7 +58,7 @@ def repair_directory(loop: RepairLoop, path: str, wal: str | None, name: str | N
     user = StoppedByUser(data, next(iter(found), None))
     say("… checking that nothing starts etcd with this data")
     asyncio.run(user.stop(place.name))
-    dialog = loop.rebuild(Rebuild({place.name: data}, user), is_directory=True)
+    dialog = loop.rebuild(Rebuild({place.name: data}, user))
     manager = manager_of(found, place.name)
     start = Remedy("Now start the member.", manager.after_repair if found else None)
     if not loop.report.changes:

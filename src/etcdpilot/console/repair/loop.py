@@ -11,6 +11,7 @@ import time
 from collections import defaultdict
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 
 import click
@@ -59,7 +60,7 @@ from etcdpilot.workflows.members.adopt import AdoptionOptions
 from etcdpilot.workflows.members.in_place import correct_in_place
 from etcdpilot.workflows.repair import external
 from etcdpilot.workflows.repair.adoption import adopt, discard_if_unused, earlier_adoption
-from etcdpilot.workflows.repair.containers import rebuild_of
+from etcdpilot.workflows.repair.containers import rebuild_of, regained_quorum
 from etcdpilot.workflows.repair.external import REPAIR, next_external_step, question_about_guess
 from etcdpilot.workflows.repair.histories import ABOUT_HISTORIES
 from etcdpilot.workflows.repair.next_step import next_step
@@ -176,7 +177,9 @@ class RepairLoop:
                 command = Command.recorded(rest.verb).option("--lost", *rest.lost)
                 return diagnosis, Repair(external.INTERRUPTED, Remedy(command), command)
             tried = [each.command for each in self.tried_for(diagnosis) if each.command]
-            return diagnosis, await next_step(self.cluster, context, diagnosis, tried)
+            return diagnosis, await next_step(
+                self.cluster, context, diagnosis, tried, has_backup=bool(self.backup)
+            )
 
     def tried_for(self, diagnosis: Diagnosis) -> list[Repair]:
         faults = (f"{x.rule} {x.where}" for x in diagnosis.findings if x.severity.is_bad)
@@ -220,7 +223,7 @@ class RepairLoop:
             if rebuild or cause is not external.INTERRUPTED:
                 self.tried_for(diagnosis).append(repair)
             if rebuild:
-                self.rebuild(rebuild)
+                self.rebuild(rebuild, diagnosis)
             else:
                 self.repair_chart(diagnosis)
             self.settled_at = time.monotonic() + LOADING_SECONDS
@@ -234,11 +237,15 @@ class RepairLoop:
         repair = ChartRepair(click.get_current_context().meta[endpoints.IN_PODS], self.tools_image)
         options = (self.call, self.answers, self.backup, self.dry_run)
         dialog = RebuildDialog(*options, self.report, repair.rebuild)
+        dialog.has_recovered = partial(regained_quorum, self.config, diagnosis)
         asyncio.run(ChartDialog(repair, dialog, self.config, diagnosis).run())
 
-    def rebuild(self, rebuild: Rebuild, *, is_directory: bool = False) -> RebuildDialog:
+    def rebuild(self, rebuild: Rebuild, diagnosis: Diagnosis | None = None) -> RebuildDialog:
+        """Only a data directory that the user has named has no diagnosis."""
         options = (self.call, self.answers, self.backup, self.dry_run)
-        dialog = RebuildDialog(*options, self.report, rebuild, is_directory)
+        dialog = RebuildDialog(*options, self.report, rebuild, is_directory=diagnosis is None)
+        if diagnosis is not None:
+            dialog.has_recovered = partial(regained_quorum, self.config, diagnosis)
         asyncio.run(dialog.run())
         return dialog
 
@@ -376,6 +383,9 @@ class RepairLoop:
                 file = restore.SnapshotFile(source.path, source.name, terms, source.is_temporary)
                 options = RestoreOptions(lost=command.values_of("--lost"))
                 change = restore.restoring(managed.state, file, options)
+            elif managed and command.words[:2] == ("restore", "latest"):
+                options = RestoreOptions(lost=command.values_of("--lost"))
+                change = restore.BestBackupRestore(None, options, files=stack).change
             else:
                 change = await stack.enter_async_context(open_change(command, managed))
             change = after_edits(change, spec_edits(repair.remedy))
@@ -399,22 +409,42 @@ class RepairLoop:
             command = Command(words=("restore", self.backup, *command.words[2:]))
         return OnlyCure(Remedy(*spec_edits(repair.remedy), command))
 
-    def recover(self, repair: Repair, command: Command, dialog: RepairDialog) -> None:
-        """Only the copies of the data show a loss, or separate histories. Then ask again."""
+    def recover(
+        self,
+        repair: Repair,
+        command: Command,
+        dialog: RepairDialog,
+        shown_loss: tuple[str, ...] | None = None,
+    ) -> None:
+        """Only the copies of the data show a loss, or separate histories. Then ask again.
+
+        An answer on a terminal covers only what its question has shown.
+        """
+        if (ACCEPT_LOSS,) in self.answers:
+            shown_loss = None
         accepts = ACCEPT_LOSS in command.words or (ACCEPT_LOSS,) in self.answers
-        options = RestoreOptions(command.verb, command.values_of("--lost"), False, accepts)
+        lost, limit = command.values_of("--lost"), self.only_cure(repair, command)
+        options = RestoreOptions(command.verb, lost, False, accepts, shown_loss)
         member = next(iter(command.values_of("--member")), None)
-        limit = self.only_cure(repair, command)
         try:
-            recover_cluster(self.call, options, member, None, self.backup, dialog, limit)
+            recover_cluster(
+                self.call, options, member, None, self.backup, dialog, limit, repair.consent
+            )
         except Refused as refusal:
             ways = [x for x in refusal.advice.commands if x.verb in RECOVERIES]
             topic = LATE_TOPICS.get(refusal.code)
             if topic is None or not ways:
                 raise
-            answers = tuple(Repair(repair.cause, Remedy(each), each) for each in ways)
+            consent = repair.consent
+            if topic is Topic.HISTORY:
+                consent = Consent(shown=tuple(refusal.facts.get("revisions", {}).items()))
+            else:
+                shown_loss = tuple(refusal.why.splitlines())
+            answers = (Repair(repair.cause, Remedy(x), x, consent=consent) for x in ways)
             text = f"{refusal.what}\n{refusal.why}"
-            chosen = self.answer(Question(repair.cause, topic, text, answers)).command
-            if chosen is None or chosen.words == command.words:
+            chosen = self.answer(Question(repair.cause, topic, text, tuple(answers)))
+            consent = chosen.consent if topic is Topic.HISTORY else repair.consent
+            is_same = (shown_loss, consent) == (options.shown_loss, repair.consent)
+            if chosen.command is None or (chosen.command.words == command.words and is_same):
                 raise
-            self.recover(repair, chosen, dialog)
+            self.recover(replace(repair, consent=consent), chosen.command, dialog, shown_loss)

@@ -94,7 +94,8 @@ class ChartDialog:
         chart = self.repair.chart
         self.repair.require_safe_stop()
         try:
-            await self.dialog.replace_data()
+            if not await self.dialog.replace_data() and not chart.is_stopped:
+                return
         except EtcdpilotError:
             if chart.is_stopped and not await self.repair.rebuild.unfinished():
                 await chart.start()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, AsyncExitStack
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
@@ -52,6 +53,7 @@ class RebuildDialog:
     answering: tuple[str, ...] = ()  # members that run, although no lock of theirs can be seen
     left_out: tuple[str, ...] = ()
     shown: list[str] = field(default_factory=list)
+    has_recovered: Callable[[], Awaitable[bool]] | None = None  # reading and asking take long
 
     def lock(self, namespace: str = "") -> AbstractContextManager[object]:
         places = [each.place for each in self.rebuild.members.values()]
@@ -64,22 +66,24 @@ class RebuildDialog:
         with self.lock():
             await self.replace_data()
 
-    async def replace_data(self) -> None:
+    async def replace_data(self) -> bool:
+        """Return False if there was nothing to do."""
         async with AsyncExitStack() as self.stack:
             work = self.stack.enter_context(scratch_folder())
             stamp = await self.rebuild.unfinished()
             if stamp and await self.rebuild.has_blocked_all(stamp):
                 self.ask("A repair was interrupted. Its new data will be put in place.", {})
             elif not (stamp := await self.rebuild.prepare(partial(self.choose, work), work)):
-                return
+                return False
             self.report.unverified = await self.rebuild.finish(stamp)
         for member in self.rebuild.members.values():
             self.report.changes.append(f"replace the data in {member.place.data}")
             self.report.kept.append((member.place.host, member.aside(stamp)))
+        return True
 
     async def choose(self, work: Path) -> NewCluster | None:
         members = self.rebuild.members
-        remains = Remains(members, work)
+        remains, is_first = Remains(members, work), not self.shown
         remains.named = next((x for x in members if ("--member", x) in self.answers), None)
         if self.backup:
             finder = Finder(self.call.file, self.call.state, None)
@@ -88,6 +92,8 @@ class RebuildDialog:
             say(clean(f"… {doing}"))
         for error in remains.uncopied.values():
             raise error
+        if is_first and await self.is_needless():
+            return None
         for at, each in enumerate(remains.found):
             remains.found[at] = replace(each, running=each.running or each.name in self.answering)
         best, source, lost = await self.source_from(remains)
@@ -99,18 +105,20 @@ class RebuildDialog:
         lost_members = () if self.is_directory else self.left_out
         if caution := await require_left_out_lost(self.rebuild, lost_members, stored):
             say(wrapped("! ", caution))
-        needs = self.consent_needed(remains, lost)
+        needs = self.consent_needed(remains, best, lost)
         plan = (
             f"{listed(tuple(members))} will be rebuilt from {source.name} at revision {source.revision}. "
-            "Old revisions, alarms and v2 keys are dropped. The revision is raised, so clients must watch anew. "
+            "Old revisions and alarms are dropped. The revision is raised, so clients must watch anew. "
             "The old data is set aside."
         )
         self.ask(plan if self.is_directory else f"{plan} The members are stopped meanwhile.", needs)
+        if is_first and await self.is_needless():
+            return None
         seen = [source.revision, *(x.source.revision for x in (*remains.found, *remains.backups))]
         seen.append(revision_by_clock(datetime.now(UTC)) if lost else 0)
         return NewCluster(Path(source.path), max(seen) + BUMP, peer_urls)
 
-    def consent_needed(self, remains: Remains, lost: list[str]) -> dict[Option, str]:
+    def consent_needed(self, remains: Remains, best: str, lost: list[str]) -> dict[Option, str]:
         """Say for each option which loss it allows. Every rebuild drops the old revisions, but only
         with sound data would the user not expect that."""
         needs: dict[Option, str] = {}
@@ -125,9 +133,14 @@ class RebuildDialog:
         is_sound = not (needs or lost or remains.damage or self.backup or REBUILD in self.answers)
         if is_sound:
             needs[DELETE_HISTORY] = "The data is sound, but its history cannot be kept."
-        if lost:
-            needs[ACCEPT_LOSS,] = " ".join(lost)
+        if dropped := [*lost, *remains.v2_losses(best)]:
+            needs[ACCEPT_LOSS,] = " ".join(dropped)
         return needs
+
+    async def is_needless(self) -> bool:
+        if is_needless := self.has_recovered is not None and await self.has_recovered():
+            say("The cluster has a quorum again, so it is not rebuilt.")
+        return is_needless
 
     async def source_from(self, remains: Remains) -> tuple[str, RestoreSource, list[str]]:
         """Return the best member, the snapshot to use, and what that loses."""

@@ -237,8 +237,8 @@ async def plan_or_carry_out(
 
 
 def options_of(request: OperatorRequest) -> RestoreOptions:
-    flags = map(request.has, ("--keep-revisions", "--accept-data-loss"))
-    return RestoreOptions(request.verb, request.values("--lost"), *flags)
+    keeps, accepts = map(request.has, ("--keep-revisions", "--accept-data-loss"))
+    return RestoreOptions(request.verb, request.values("--lost"), keeps, accepts)
 
 
 async def recover(request: OperatorRequest, cluster: SelectedCluster, gate: ApprovalGate) -> None:

@@ -29,6 +29,7 @@ class K3s(Manager):
     flags: tuple[str, ...] = ()  # those that a reset needs, with their values
     other_flags: tuple[str, ...] = ()  # only their names, because a value may be a secret
     port: str = ""  # on which servers join, unless that is the usual one
+    snapshots: str = ""  # its etcd-snapshot-dir, if it has one
 
     page = "https://docs.k3s.io/datastore/backup-restore"
     name = "k3s"

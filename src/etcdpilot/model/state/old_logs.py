@@ -40,6 +40,7 @@ class OldLogs:
     seen: tuple[tuple[str, LogEnd], ...]  # by member, all logs that could be read
     ahead: tuple[tuple[str, LogEnd], ...] = ()  # those that went further at a later look
     history: tuple[str, ...] = ()  # of separate clusters: the members of the one that was chosen
+    given_up: tuple[tuple[str, LogEnd], ...] = ()  # the others, if consent ends with these logs
 
     def ends_with_quorum_of(self, cluster_id: str) -> bool:
         """Tell whether the recovery is needless once this cluster has a quorum."""

@@ -287,10 +287,10 @@ def of_rancher(
     """Both write a configuration file for etcd at every start. With SQLite, there is none."""
     usual = f"/var/lib/rancher/{kind().program}"
     unit, flags = service_of(units, kind().program, "server")
-    data = (
-        flags.get("data-dir") or flags.get("d") or configured_data(machine, kind().program, flags)
-    )
-    manager = kind(unit or kind().unit, "" if data == usual else data)
+    configured = partial(configured_folder, machine, kind().program, flags)
+    data = flags.get("data-dir") or flags.get("d") or configured("data-dir")
+    snapshots = flags.get("etcd-snapshot-dir") or configured("etcd-snapshot-dir")
+    manager = kind(unit or kind().unit, "" if data == usual else data, snapshots=snapshots)
     manager = with_flags(manager, flags, host_name(machine))
     path = f"{data or usual}/{RANCHER_CONFIG}"
     log = POD_LOG if manager.has_pod else LogSource(unit=f"{manager.unit}.service")
@@ -314,14 +314,16 @@ def may_have_etcd(machine: MachineAccess, manager: K3s, flags: Mapping[str, str]
     return manager.has_pod or bool(is_configured or flags.keys() & {"cluster-init", "server"})
 
 
-def configured_data(machine: MachineAccess, program: str, flags: Mapping[str, str]) -> str:
-    """Its `data-dir`. The files in config.yaml.d come after config.yaml."""
+def configured_folder(
+    machine: MachineAccess, program: str, flags: Mapping[str, str], key: str
+) -> str:
+    """Return the value of this key. The files in config.yaml.d come after config.yaml."""
     file = flags.get("config") or flags.get("c") or f"/etc/rancher/{program}/config.yaml"
     more = sorted(x for x in machine.names(f"{file}.d") if x.endswith((".yaml", ".yml")))
     paths = (file, *(f"{file}.d/{name}" for name in more))
     machine.expect(paths)
     text = "\n".join(text_or_nothing(machine, path) for path in paths)
-    found = re.findall(r"""^["']?data-dir["']?:[ \t]*["']?(/[^"'\s]*)""", text, re.MULTILINE)
+    found = re.findall(rf"""^["']?{key}["']?:[ \t]*["']?(/[^"'\s]*)""", text, re.MULTILINE)
     return "".join(found[-1:]).rstrip("/")
 
 

@@ -6,13 +6,18 @@ import asyncio
 import time
 from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from etcdpilot.hosts.data_files import LIST, LIST_ASIDE, listed_files
 from etcdpilot.hosts.failed_start_scripts import BLOCK, READ_BLOCKS, RunScript
 from etcdpilot.hosts.script_output import answers
+from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
+from etcdpilot.libs.snapshot.mvcc import read_revisions
+from etcdpilot.libs.snapshot.table_values import Tables
+from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.wal.head import HEAD, owner
 from etcdpilot.libs.wal.summary import read_log
 from etcdpilot.model.errors import HostFailed
@@ -21,6 +26,7 @@ from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog
 from etcdpilot.model.reports.starts import DataReport, ListedFile, StartQuestion
 from etcdpilot.model.sentences import clean
 from etcdpilot.observing.starts.data_damage import (
+    BoltPieces,
     ReadPiece,
     data_report,
     index_of,
@@ -86,6 +92,23 @@ def read_entries(
         was_filled = found.was_filled or log.was_filled
         found = replace(found, marks={**found.marks, **marks}, was_filled=was_filled)
     return found
+
+
+class SnapshotHead(NamedTuple):
+    tables: Tables
+    revision: int
+
+
+def head_in(database: BoltFile) -> SnapshotHead:
+    return SnapshotHead(read_tables(database), read_revisions(database).current)
+
+
+async def head_at(run: RunScript, file: ListedFile) -> SnapshotHead | None:
+    """Read a few pages of a snapshot. Return None if it is compressed or damaged."""
+    with suppress(Corrupt):
+        head = await in_pieces(run, lambda read: head_in(BoltPieces(file, read, BLOCK)))
+        return head.value if isinstance(head, Known) else None
+    return None
 
 
 async def files_at(run: RunScript, place: StartQuestion) -> tuple[ListedFile, ...]:

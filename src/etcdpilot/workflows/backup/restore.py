@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from contextlib import AsyncExitStack, contextmanager
+from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 
 from etcdpilot.backups.plain_snapshot import BackupInput
+from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.diagnosing.histories import sides_of
 from etcdpilot.libs.snapshot.values import Manifest
-from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.consent import NO_CONSENT, Consent
+from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.reports.copies import CopyKind
 from etcdpilot.model.reports.histories import History, contested
 from etcdpilot.model.reports.survivors import RECOVERIES, Survivor
 from etcdpilot.model.state.old_logs import OldLogs
@@ -35,6 +40,7 @@ from etcdpilot.state.restores import (
 from etcdpilot.workflows.backup import restore_plans
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.backup.revisions import present_floor
+from etcdpilot.workflows.backup.stored_copies import stored_copies
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.gate import evidence_for_plan
@@ -48,6 +54,7 @@ from etcdpilot.workflows.change.interface import (
     no_limit,
 )
 from etcdpilot.workflows.change.returned_members import include_returned_hosts
+from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
@@ -102,12 +109,49 @@ class SnapshotRestore:
 
 
 @dataclass
+class BestBackupRestore(SnapshotRestore):
+    """Restores the stored copy with the highest revision, for a user who has named none."""
+
+    files: AsyncExitStack = field(default_factory=AsyncExitStack)
+
+    async def plan(self, context: ClusterContext) -> Plan:
+        if self.snapshot is None:
+            hosts = (await restore_plans.look_at_cluster(context)).observed.reachable
+            stored = await stored_copies(context, hosts)
+            ranked = stored.ranked(context.identity.cluster_id) if context.identity.formed else []
+            if best := next((each.name for each in ranked if each.name in stored.openers), ""):
+                opening = stored.openers[best]()
+            else:
+                store = store_of(context.wanted, context.state.root)
+                opening = snapshot_named("latest", store, context.wanted.name)
+            file = await self.files.enter_async_context(opening)
+            terms = terms_for(context.state.root, file.manifest)
+            self.snapshot = SnapshotFile(file.path, best or file.name, terms, file.is_temporary)
+        plan = await super().plan(context)
+        if self.source is not None and not begun(context.state):
+            await self.require_no_better_member(context, self.source)
+        return plan
+
+    async def require_no_better_member(self, context: ClusterContext, used: RestoreSource) -> None:
+        evidence = await evidence_for_plan(context, Stakes(set_aside=context.wanted.names))
+        for copy in (each for each in evidence.copies if each.kind is CopyKind.MEMBER):
+            if (copy.revision or 0) > used.revision and copy.name not in self.options.lost:
+                recover = Command("recover data").option("--lost", *self.options.lost)
+                restore = Command("restore latest").option("--lost", *self.options.lost)
+                raise Refused(
+                    f"{copy.name} has revision {copy.revision}, and {used.name} only {used.revision}.",
+                    remedy=Remedy("To keep its data:", recover, "To give it up:", restore),
+                    code="REF-043",
+                )
+
+
+@dataclass
 class QuorumRecovery:
     """Rebuilds a cluster that has lost its majority for good, or whose data is damaged, from the
     member whose data loses least. `recover quorum` and `recover data` both do this.
 
     `report` is called with progress; `show` with what the members have given, and the chosen one.
-    `base` is one more backup, which is tried first.
+    `base` is one more backup, which is tried first. `consent` limits a choice between histories.
     """
 
     options: RestoreOptions
@@ -115,6 +159,7 @@ class QuorumRecovery:
     report: Callable[[str], None]
     show: Callable[[SurvivorCollector, Survivor | None], None]
     base: BackupInput | None = None
+    consent: Consent = NO_CONSENT
     gathering: SurvivorCollector | None = None
     restore: Restore | None = None
     needs_copies: bool = False
@@ -158,35 +203,48 @@ class QuorumRecovery:
         await include_returned_hosts(context)
         inputs = await restore_plans.look_at_cluster(context)
         sides = [] if logs else await sides_among(context, inputs, self.member)
-        separate = logs.history if logs else separate_members(context, inputs, sides, self.member)
-        self.gathering = restore_plans.look_for_survivors(
-            context, inputs, self.options, logs, separate
-        )
-        named = self.member or (logs.member if logs and separate else None)
-        self.gathering.base, self.gathering.named = self.base, named
-        async for doing in self.gathering.gather():
+        if logs:
+            separate = (*logs.history, *dict(logs.given_up))
+        else:
+            separate = separate_members(context, inputs, sides, self.member)
+        gathering = restore_plans.look_for_survivors(context, inputs, self.options, logs, separate)
+        self.gathering = gathering
+        is_decided = logs is not None and logs.history and not logs.given_up
+        named = self.member or (logs.history[0] if logs and is_decided else None)
+        gathering.base, gathering.named = self.base, named
+        gathering.find_stored = partial(stored_copies, context, inputs.observed.reachable)
+        async for doing in gathering.gather():
             self.report(doing)
         if earlier is not None:
-            self.gathering.include(earlier)
-        history: tuple[str, ...] = ()
+            gathering.include(earlier)
+        history, all_logs = tuple[str, ...](), gathering.logs
         try:
-            if separate and named is None and self.gathering.found:
-                raise restore_plans.choice_refusal(self.gathering.found, self.options)
-            if self.only_has_to_start(self.gathering, inputs, logs):
+            if separate and named is None and gathering.found:
+                raise restore_plans.choice_refusal(gathering.found, self.options)
+            if self.only_has_to_start(gathering, inputs, logs):
                 return None
-            chosen = restore_plans.chosen_of(self.gathering, named, self.options.lost)
+            chosen = restore_plans.chosen_of(gathering, named, self.options.lost)
+            if separate:
+                side = history_of(chosen.name, inputs, sides, logs)
+                history = tuple(dict.fromkeys((chosen.name, *side)))
+                chosen = gathering.keep_only(history)
+            elif named and gathering.rivals():
+                chosen = gathering.keep_only((named,))
+            given_up = (x for x in gathering.given_up.values() if not x.copy.has_no_write)
+            if not self.consent.covers({each.name: each.source.revision for each in given_up}):
+                raise restore_plans.choice_refusal(gathering.found, self.options)
         except EtcdpilotError:
-            self.show(self.gathering, None)
+            self.show(gathering, None)
             raise
-        if separate:
-            history = logs.history if logs else history_of(chosen.name, inputs, sides)
-            chosen = self.gathering.keep_only(history)
-            named = chosen.name
-        self.show(self.gathering, chosen)
+        self.show(gathering, chosen)
         newer = dict(logs.ahead) if logs else {}
-        lost = restore_plans.accepted_loss(self.gathering, chosen, named, self.options, newer)
+        named = chosen.name if gathering.is_split else named
+        lost = restore_plans.accepted_loss(gathering, chosen, named, self.options, newer)
         old_id = logs.cluster_id if logs else context.identity.cluster_id
-        old_logs = replace(self.gathering.old_logs(old_id, chosen), history=history)
+        old_logs = replace(gathering.old_logs(old_id, chosen), history=history)
+        if history and self.consent.shown is not None:
+            shown = tuple(each for each in all_logs.items() if each[0] not in history)
+            old_logs = replace(old_logs, given_up=shown)
         return replace(chosen.source, accepted_loss=lost, old_logs=old_logs)
 
     def only_has_to_start(
@@ -253,8 +311,12 @@ def separate_members(
     return tuple(dict.fromkeys(everyone)) if is_split or named in returned else ()
 
 
-def history_of(name: str, inputs: PlanningInput, sides: list[History]) -> tuple[str, ...]:
+def history_of(
+    name: str, inputs: PlanningInput, sides: list[History], earlier: OldLogs | None
+) -> tuple[str, ...]:
     """Name the members that have the data of this one. Following one leader does not prove that."""
+    if earlier is not None:
+        return earlier.history if name in earlier.history else (name,)
     for side in sides:
         if name in (names := tuple(each.name for each in side)):
             return names

@@ -51,7 +51,7 @@ from etcdpilot.planning.commands.recover_quorum import (
 from etcdpilot.planning.commands.restore import restore_plan
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
-from etcdpilot.state.records import FORMER, OPERATIONS, RECORDING
+from etcdpilot.state.records import FORMER, OPERATIONS
 from etcdpilot.state.restores import begun, has_switched, note_restore, unfinished
 from etcdpilot.state.store import LOCK
 from etcdpilot.workflows.backup.restore_nonce import next_nonce
@@ -72,6 +72,7 @@ class RestoreOptions:
     lost: tuple[str, ...] = ()
     keep_revisions: bool = False
     accept_data_loss: bool = False
+    shown_loss: tuple[str, ...] | None = None  # all that an answer on a terminal covers
 
 
 def clusters_of(state: StateFolder) -> tuple[str, ...]:
@@ -342,14 +343,10 @@ def accepted_loss(
     }
     lost = tuple(losses(chosen, logs, () if named else gathering.old.voters))
     lost += tuple(stored := gathering.other_losses(chosen))
-    noted, revision = gathering.state.read(RECORDING), chosen.source.revision
-    is_recorded = noted.cluster_id.startswith(gathering.old.id) and noted.revision > revision
-    if is_recorded and not named:
-        lost += (
-            f"The data of {chosen.name} ends at revision {revision}, but changes up to revision {noted.revision} "
-            "were recorded.",
-        )
-    if not lost or options.accept_data_loss:
+    if not (gathering.wanted.serves_v2 and gathering.running):  # else they are exported
+        lost += tuple(gathering.v2_losses(chosen.name))
+    is_shown = options.shown_loss is None or set(lost) <= set(options.shown_loss)
+    if not lost or (options.accept_data_loss and is_shown):
         return lost
     remedy: Advice = ""
     if gathering.failed.keys() - gathering.damage.keys():
@@ -361,9 +358,6 @@ def accepted_loss(
         unread = (f"  {name}: {why}" for name, why in gathering.stored.unexamined.items())
         remedy = Remedy(remedy, "These may have the writes, but could not be used:", *unread)
         remedy = Remedy(remedy, *gathering.stored.remedies)
-    if is_recorded:
-        restore = Command("restore --at latest").option("--lost", *options.lost)
-        remedy = Remedy(remedy, "The recorded changes go further. To restore them:", restore)
     if ahead and not named:
         others = tuple(name for name in options.lost if name not in ahead)
         remedy = Remedy(
@@ -396,7 +390,7 @@ def choice_refusal(choices: Collection[Survivor], options: RestoreOptions) -> Re
         "\n".join(summaries),
         Remedy("Choose the data to keep:", *(command_of(options, x.name) for x in choices)),
         "CLU-002",
-    ).error
+    ).error.with_facts(revisions={x.name: x.source.revision for x in choices})
 
 
 def about_copies(gathering: SurvivorCollector) -> Remedy:

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -35,12 +35,12 @@ from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.salvage.places import find_places
 from etcdpilot.libs.salvage.results import Salvage, Unsalvageable
-from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
+from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.samples import counterparts_in, have_diverged, newest_writes
 from etcdpilot.libs.snapshot.tables import read_progress
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, VolumeIsEmpty
 from etcdpilot.model.etcd.revisions import RevisionFloor
-from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.copies import CopyKind, DataCopy, compare
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.sources import best_source, rivals_of, stored_losses
 from etcdpilot.model.reports.starts import DataReport
@@ -48,11 +48,15 @@ from etcdpilot.model.reports.survivors import Survivor, loses_least, losses, may
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.old_logs import LogEnd, OldLogs
 from etcdpilot.model.state.restore_record import RestoreSource
+from etcdpilot.model.units import plural
 from etcdpilot.observing import restore_source
 from etcdpilot.observing.clock import Clock
 from etcdpilot.observing.starts.data_copies import (
     copy_of_data,
     end_of_log,
+    entries_of_copy,
+    report_of_copy,
+    v2_keys_of_copy,
 )
 from etcdpilot.observing.starts.failed_starts import damage_of
 from etcdpilot.state.directory import StateFolder
@@ -102,6 +106,7 @@ class SurvivorCollector:
     old: OldCluster = OldCluster()
     base: BackupInput | None = None
     named: str | None = None
+    find_stored: Callable[[], Awaitable[StoredCopies]] | None = None
     stored: StoredCopies = field(default_factory=StoredCopies)
     backups: list[Survivor] = field(default_factory=list)  # the stored copies that were read
     is_split: bool = False  # the user has chosen one of several histories
@@ -112,6 +117,8 @@ class SurvivorCollector:
     logs: dict[str, LogEnd] = field(default_factory=dict)
     logs_left_out: dict[str, LogEnd] = field(default_factory=dict)
     incomplete: dict[str, Path] = field(default_factory=dict)  # the copies that a base may help
+    reports: dict[str, tuple[Path, DataReport]] = field(default_factory=dict)  # of the copies
+    v2_keys: dict[str, int] = field(default_factory=dict)
     given_up: dict[Path, Survivor] = field(default_factory=dict)  # by where each will be saved
     copies: AsyncExitStack = field(default_factory=AsyncExitStack)
 
@@ -125,6 +132,7 @@ class SurvivorCollector:
                 yield doing
             async for doing in self.read_stored():
                 yield doing
+            await asyncio.to_thread(self.compare_logs)
             await asyncio.to_thread(self.compare_keys)
         for name in self.left_out:
             yield f"reading the log of {name}, which is left out"
@@ -149,7 +157,7 @@ class SurvivorCollector:
             self.uncopied |= {name: error} if isinstance(error, HostFailed) else {}
             yield f"the copied data of {name} cannot be used: {error.what}"
         if is_complete and name in self.incomplete:
-            await asyncio.to_thread(shutil.rmtree, self.incomplete.pop(name))
+            await asyncio.to_thread(shutil.rmtree, self.incomplete.pop(name) / "member/snap", True)
         elif not is_complete and name in self.running and name in self.logs:
             yield f"taking a snapshot of {name}, which is running"
             try:
@@ -183,30 +191,32 @@ class SurvivorCollector:
                 yield doing
 
     async def read_stored(self) -> AsyncIterator[str]:
-        """Read the stored copies of the members' lineage, until no gap is left."""
-        ids = {self.old.id, *(each.copy.cluster_id for each in self.found)} - {""}
-        await self.list_stored(ids)
+        """Read the stored copies of the members' lineage, until one fits and no gap is left."""
+        if self.find_stored is not None:
+            yield "looking for backups"
+            self.stored = await self.find_stored()
         if (base := self.base) is not None:
-            await self.stored.add_file(base.name, lambda: nullcontext(base), ids)
+            await self.stored.add_file(base.name, lambda: nullcontext(base))
             async for doing in self.try_base(base, tuple(self.incomplete)):
                 yield doing
         member = best_source([x for x in self.found if x.name == self.named] or self.found, ())
         ranked = self.stored.ranked(member.copy.cluster_id if member else self.old.id)
-        for copy in ranked[:MOST_OPENED]:
+        sound = member.source.revision if member and not self.has_gaps else 0
+        useful = (x for x in ranked if x.kind is CopyKind.BACKUP or (x.revision or 0) > sound)
+        for copy in [each for each in useful if each.name in self.stored.openers][:MOST_OPENED]:
             yield f"reading {copy.name}"
             with self.stored.examining(copy.name):
-                backup = await self.opened(copy)
-                file = BackupInput(Path(backup.source.path), copy.name)
-                async for doing in self.try_base(file, tuple(self.incomplete)):
-                    yield doing
+                backup = await self.opened(copy, member)
+                fits = member is None or search(backup, member) is not Relation.DIFFERS
+                if copy.kind is CopyKind.BACKUP:
+                    file = BackupInput(Path(backup.source.path), copy.name)
+                    async for doing in self.try_base(file, tuple(self.incomplete)):
+                        yield doing
                 self.backups.append(backup)
-                if not self.has_gaps:
+                if (fits or backup.source.revision <= sound) and not self.has_gaps:
                     return
 
-    async def list_stored(self, cluster_ids: set[str]) -> None:
-        await self.stored.add_stores(self.wanted, self.state.root)
-
-    async def opened(self, copy: DataCopy) -> Survivor:
+    async def opened(self, copy: DataCopy, member: Survivor | None) -> Survivor:
         """Verify a stored copy, and keep it beside those of the members."""
         async with self.stored.openers[copy.name]() as file:
             terms = replace(TERMS, manifest=file.manifest, without_checksum=not file.manifest)
@@ -217,6 +227,8 @@ class SurvivorCollector:
         with BoltFile.open(path) as database:
             progress, writes = read_progress(database), newest_writes(database)
         term, index = progress.term, progress.consistent_index
+        if copy.kind is CopyKind.RECORDING and member:  # each revision has taken an entry
+            term, index = member.term, member.index + source.revision - member.source.revision
         source, copy = replace(source, path=str(path)), replace(copy, revision=source.revision)
         note = " ".join(file.notes)
         return Survivor(copy.name, False, term, index, source, note, copy=copy, writes=writes)
@@ -236,6 +248,15 @@ class SurvivorCollector:
             place = self.place_of(name)
             if self.offer(replace(survivor, source=replace(survivor.source, path=str(place)))):
                 rename_durably(trial, place)
+
+    def compare_logs(self) -> None:
+        """Look up the last committed entries of each member in the WALs of the others."""
+        anchors = {at for each in self.found for at in each.copy.log.anchors}
+        for at, each in enumerate(self.found):
+            if each.name in self.reports and (wanted := anchors - each.copy.log.marks.keys()):
+                older = entries_of_copy(self.reports[each.name][0], each.copy.member_id, wanted)
+                log = replace(each.copy.log, marks={**older.marks, **each.copy.log.marks})
+                self.found[at] = replace(each, copy=replace(each.copy, log=log))
 
     def compare_keys(self) -> None:
         """Look for the newest writes of each copy in the others."""
@@ -268,7 +289,7 @@ class SurvivorCollector:
         return [best, *others] if best and others else []
 
     def keep_only(self, history: tuple[str, ...]) -> Survivor:
-        """Give up the data of all other members. Return the best of these."""
+        """Give up the data of all other members. A backup that has their writes is not used."""
         kept = [each for each in self.found if each.name in history]
         member = best_source(kept, ())
         assert member is not None
@@ -278,7 +299,10 @@ class SurvivorCollector:
             self.given_up[self.state.root / "set-aside" / file] = each
         self.is_split = True
         self.logs = {name: log for name, log in self.logs.items() if name in history}
-        return member
+        apart = [x.copy for x in others if compare(member.copy, x.copy) is Relation.DIFFERS]
+        own = (x for x in self.backups if compare(x.copy, member.copy) is Relation.CONTAINS)
+        backups = [x for x in own if all(compare(x.copy, y) is Relation.DIFFERS for y in apart)]
+        return best_source(kept, backups) or member
 
     def written_logs(self) -> dict[str, LogEnd]:
         """Leave out the members without a write, whose terms mean nothing."""
@@ -295,6 +319,14 @@ class SurvivorCollector:
         stored = (replace(x, samples=read.get(x.name, {})) for x in stored)
         uncovered = [each for each in stored if (each.revision or 0) > covered]
         return list(stored_losses(chosen, self.found, uncovered))
+
+    def v2_losses(self, member: str) -> list[str]:
+        """No snapshot has v2 keys. For a backup, count those of the member that has most."""
+        most = max(self.v2_keys, key=self.v2_keys.__getitem__, default="")
+        name = member if member in self.v2_keys else most
+        if count := self.v2_keys.get(name):
+            return [f"{name} has {plural(count, 'v2 key')}, and the new data has none."]
+        return []
 
     def save_given_up(self) -> None:
         for path, survivor in self.given_up.items():
@@ -334,8 +366,7 @@ class SurvivorCollector:
         note = "Its files could not be used completely, so this is its snapshot."
         source = await self.source_of(name, path)
         survivor = Survivor(name, True, progress.term, progress.consistent_index, source, note)
-        copy = DataCopy(name, self.old.id, revision=source.revision)
-        return replace(survivor, copy=copy, writes=writes)
+        return self.described(replace(survivor, writes=writes))
 
     async def from_copy(self, name: str) -> Survivor:
         driver, folder = self.driver(name), recovery_folder(self.state) / name
@@ -344,6 +375,8 @@ class SurvivorCollector:
         data = await self.copies.enter_async_context(copy_of_data(driver, folder))
         log = self.logs[name] = await asyncio.to_thread(log_end, data / "member" / "wal")
         self.incomplete[name] = data
+        self.reports[name] = data, await asyncio.to_thread(report_of_copy, data)
+        self.v2_keys[name] = await asyncio.to_thread(v2_keys_of_copy, data)
         try:
             result, survivor = await self.salvaged(name, self.place_of(name), None)
         except ClusterFailed as error:
@@ -403,16 +436,22 @@ class SurvivorCollector:
             is_committed=not result.uncommitted,
         )
         # Only committed writes count: those of a deposed leader were replaced by others.
-        is_committed = survivor.is_exact and survivor.is_committed
-        if is_committed or name not in self.damage:
-            sampled = out if is_committed else data / "member/snap/db"
-            with suppress(Corrupt, OSError), BoltFile.open(sampled) as database:
-                survivor = replace(survivor, writes=newest_writes(database))
-        report = DataReport(
-            revision=survivor.source.revision, unapplied=0 if survivor.is_exact else None
-        )
-        cluster_id = as_hex(result.cluster_id) if result.cluster_id else self.old.id
-        return result, replace(survivor, copy=DataCopy(name, cluster_id).with_files(report))
+        writes = self.reports[name][1].writes if name not in self.damage else ()
+        if survivor.is_exact and survivor.is_committed:
+            with BoltFile.open(out) as database:
+                writes = newest_writes(database)
+        return result, self.described(replace(survivor, writes=writes))
+
+    def described(self, survivor: Survivor) -> Survivor:
+        """Add what its files show. A salvage may reach further than etcd can read them."""
+        name, revision = survivor.name, survivor.source.revision
+        report = self.reports[name][1] if name in self.reports else DataReport()
+        log = replace(report.log, last=max(report.log.last, survivor.index))
+        log = replace(log, term=max(log.term, survivor.term))
+        report = replace(report, log=log, revision=revision, unapplied=0)
+        report = replace(report, has_v2_keys=bool(self.v2_keys.get(name)))
+        copy = DataCopy(name, report.cluster_id or self.old.id).with_files(report)
+        return replace(survivor, copy=copy)
 
     async def source_of(self, name: str, path: Path) -> RestoreSource:
         return await asyncio.to_thread(

@@ -3,16 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.option_edits import restart_with
+from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.hosts.foreign_member import ForeignMember
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.model.advice import Remedy
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.context.external import open_members
 from etcdpilot.workflows.repair.rebuild import Rebuild
 
 SEPARATE = ("CLU-001", "CLU-002")
@@ -40,6 +48,16 @@ def rebuild_of(installed: Sequence[InstalledMember]) -> Rebuild | None:
         return None
     data = {x.name: MemberData(x.machine.run, question_about(x), x.safe_place) for x in installed}
     return Rebuild(data, EngineSupervisor(members))
+
+
+async def regained_quorum(config: ClientConfig, earlier: Diagnosis) -> bool:
+    """Tell whether a cluster that had no quorum serves now."""
+    if not earlier.quorum.holds:
+        with suppress(EtcdpilotError):
+            async with open_members(config) as (_, connection):
+                members = (await look_at_members(connection, effort=Effort.NONE)).members
+                return any(isinstance(each.read, Known) for each in members)
+    return False
 
 
 def larger_quota(evidence: ClusterEvidence) -> Remedy:

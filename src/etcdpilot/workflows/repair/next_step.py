@@ -15,7 +15,6 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.edits import SpecEdit, spec_edits
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.member_refs import retired
 from etcdpilot.model.next_step import (
     DISCARDING,
     ON_NEW_MEMBERS,
@@ -39,9 +38,9 @@ from etcdpilot.state.runs import runs
 from etcdpilot.state.shared_problems import not_shared_yet
 from etcdpilot.workflows.change.open_operations import binding_operations
 from etcdpilot.workflows.change.plan_loop import require_no_refusals
-from etcdpilot.workflows.change.planning_input import listed_member_ids
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.repair.backups import recovery_on_old_host, with_best_backup
 from etcdpilot.workflows.repair.candidates import (
     Situation,
     keeps_cluster,
@@ -61,8 +60,13 @@ async def next_step(
     context: ClusterContext,
     diagnosis: Diagnosis,
     tried: Collection[Command] = (),
+    *,
+    has_backup: bool = False,
 ) -> NextStep | None:
-    """Return None if nothing needs a repair. The commands in `tried` have not helped."""
+    """Return None if nothing needs a repair. The commands in `tried` have not helped.
+
+    `has_backup`: the user has named a file to restore.
+    """
     if not diagnosis.is_bad:
         return None
     unmounted = unmounted_under_member(diagnosis)
@@ -84,7 +88,7 @@ async def next_step(
         return ManualTask(cause, obstacle)
     are_all_gone = inputs.wanted.names <= set(situation.gone) and not situation.members.quorum.holds
     if are_all_gone and desired.exists:
-        remedy = recovery_on_old_host(inputs) or Remedy(ON_NEW_MEMBERS)
+        remedy = await recovery_on_old_host(context, inputs) or Remedy(ON_NEW_MEMBERS)
         return question_about_all_hosts(situation, ManualTask(cause, remedy))
     tried = (*tried, *failed_for_good(context, inputs))
     choice = Choice(situation, Trials(cluster, context, inputs, situation.damaged), tried)
@@ -95,6 +99,7 @@ async def next_step(
         step = await choice.best_of(situation.last_resorts(), asks_at_once=True) or step
     chosen = in_words_of_cause(step) if step else choice.blocked_recovery() or choice.task()
     chosen = await probed(situation.mount_before(chosen) or chosen, situation.gone, context)
+    chosen = chosen if has_backup else await with_best_backup(chosen, context, inputs)
     stops = situation.stops_of_returned()
     if not stops or isinstance(chosen, Repair):
         return chosen
@@ -146,23 +151,6 @@ def in_words_of_cause(step: Repair | Question) -> Repair | Question:
     if isinstance(step, Question):
         return replace(step, wording=remedy)
     return replace(step, remedy=remedy)
-
-
-def recovery_on_old_host(inputs: PlanningInput) -> Remedy | None:
-    """Prefer the data that an unfinished move has left on the old host to a backup."""
-    for member in inputs.wanted.members:
-        old = retired(member.name)
-        if (host := inputs.observed.reachable.get(old)) and host.data.has_member:
-            new_id = dict(listed_member_ids(inputs)).get(member.name)
-            return Remedy(
-                f"The old host of {member.name} has the data up to its move.",
-                SpecEdit("host", inputs.wanted.machine(old).host, member.name),
-                SpecEdit("retire", new_id, member.name),
-                Command("recover quorum").option(
-                    "--lost", *sorted(inputs.wanted.names - {member.name})
-                ),
-            )
-    return None
 
 
 def question_about_all_hosts(situation: Situation, task: ManualTask) -> Question:

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 
 from etcdpilot.backups.plain_snapshot import BackupInput
-from etcdpilot.backups.verification import snapshot_at
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.libs.salvage.results import Salvage
@@ -20,6 +19,7 @@ from etcdpilot.model.spec.external import external_cluster
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.workflows.backup.stored_copies import StoredCopies
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
 
 
@@ -30,7 +30,7 @@ class Remains(SurvivorCollector):
         spec = external_cluster("etcd", ClientAccess(()), (RosterEntry("etcd", (), ()),))
         access = (spec, hosts_of(spec), None, StateFolder(work))
         super().__init__((), tuple(members), *access, SystemClock(), RevisionFloor())
-        self.members = members
+        self.members, self.find_stored = members, self.own_snapshots
         self.results: dict[str, Salvage] = {}
 
     def driver(self, name: str) -> MemberData:
@@ -53,13 +53,17 @@ class Remains(SurvivorCollector):
         seen = await examine(member.run_script, member.place, with_data=False)
         return self.results[name], replace(survivor, running=bool(seen.runs))
 
-    async def list_stored(self, cluster_ids: set[str]) -> None:
-        """List the snapshots that k3s and RKE2 have saved beside the data on this machine."""
-        for place in (each.place for each in self.members.values() if not each.place.host):
-            for path in sorted(Path(place.data).parent.glob("snapshots/*")):
-                if place.data.endswith("/db/etcd"):
-                    opener = partial(snapshot_at, path, str(path))
-                    await self.stored.add_file(str(path), opener, cluster_ids)
+    async def own_snapshots(self) -> StoredCopies:
+        """List those that k3s and RKE2 have saved beside the data."""
+        ids = {report.cluster_id for _, report in self.reports.values()} - {""}
+        stored = StoredCopies(tuple(sorted(ids)))
+        for member in self.members.values():
+            place = member.place
+            usual = place.data.endswith("/db/etcd") and f"{posixpath.dirname(place.data)}/snapshots"
+            for folder in dict.fromkeys((usual, place.options.get("etcd-snapshot-dir"))):
+                if folder:
+                    await stored.add_folder(member.run_script, folder, place.host)
+        return stored
 
     def entry_of(
         self, member: MemberData, stored: tuple[StoredMember, ...], *, is_alone: bool

@@ -17,7 +17,7 @@ from tests.simulation.world.kubernetes.objects import (
     merged,
     selects,
 )
-from tests.simulation.world.raft_files import keep_copy, listing
+from tests.simulation.world.raft_files import keep_copy, listing, note_copy
 from tests.simulation.world.salvage import DAMAGED
 from tests.simulation.world.time import VirtualLoop
 
@@ -169,6 +169,7 @@ class MemoryKube:
                 return ExecOutcome(0, " ".join(f"member/snap/{x}" for x in names).encode(), b"")
             case ("cat", path):  # the database contains the whole log
                 if path.endswith("/db"):
+                    note_copy(sandbox.volume.data)
                     await stdout(self.world.database(sandbox.volume.data.store, "survivor"))
             case (_, "check", "v2store", *_):
                 pass

@@ -1,0 +1,79 @@
+"""Makes the last resorts of a repair name the stored copy that they would use."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.edits import SpecEdit
+from etcdpilot.model.member_refs import retired
+from etcdpilot.model.next_step import ManualTask, NextStep, Question, Repair
+from etcdpilot.model.plans.plans import PlanningInput
+from etcdpilot.model.sentences import listed
+from etcdpilot.workflows.change.planning_input import listed_member_ids
+from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+LATEST = ("restore", "latest")
+
+
+async def with_best_backup(
+    question: NextStep, context: ClusterContext, inputs: PlanningInput
+) -> NextStep:
+    """Offer no backup that does not exist, and not `latest` if another copy goes further."""
+    from etcdpilot.workflows.backup.stored_copies import stored_copies
+
+    if not isinstance(question, Question):
+        return question
+    *others, answer = question.answers
+    if not (isinstance(answer, Repair) and answer.command and answer.command.words[:2] == LATEST):
+        return question
+    stored = await stored_copies(context, inputs.observed.reachable)
+    best = next(iter(stored.ranked(inputs.recorded.cluster_id)), None)
+    repair = Command("repair --accept-data-loss").option(
+        "--lost", *answer.command.values_of("--lost")
+    )
+    unread = Remedy(*(f"Not examined: {name}. {why}" for name, why in stored.unexamined.items()))
+    if not (stored.copies or stored.unexamined):
+        what = (
+            f"No member has usable data, and there is no backup in {listed(tuple(stored.places))}."
+        )
+        way = Remedy(what, "If you have a snapshot elsewhere:", repair.plus("--backup FILE"))
+        task = ManualTask(answer.cause, way)
+        return replace(question, answers=(*others, task), wording="") if others else task
+    if best is not None and best.name not in stored.in_stores:
+        what = f"Restore {best.name}, at revision {best.revision}. Later writes are lost:"
+        answer = replace(answer, remedy=Remedy("Yes: " * bool(others) + what, repair))
+    elif not unread:
+        return question
+    answer = replace(answer, remedy=Remedy(unread, answer.remedy))
+    return replace(question, answers=(*others, answer), wording="")
+
+
+async def recovery_on_old_host(context: ClusterContext, inputs: PlanningInput) -> Remedy | None:
+    """Go back to a host that an unfinished move has left, with the best copy of the data."""
+    from etcdpilot.workflows.backup.stored_copies import stored_copies
+
+    for member in inputs.wanted.members:
+        old = retired(member.name)
+        if not ((host := inputs.observed.reachable.get(old)) and host.data.has_member):
+            continue
+        stored = await stored_copies(context, inputs.observed.reachable)
+        what = f"The old host of {member.name} has the data up to its move."
+        command = Command("recover quorum")
+        if host.data.cluster_id in inputs.recorded.former_ids:
+            what = f"The old host of {member.name} has only data from before a restore."
+            command = (
+                Command(words=LATEST)
+                if stored.in_stores
+                else command.option("--member", member.name)
+            )
+        elif best := next(iter(stored.ranked(inputs.recorded.cluster_id)), None):
+            what += f" If {best.name} goes further, at revision {best.revision}, that is used."
+        new_id = dict(listed_member_ids(inputs)).get(member.name)
+        return Remedy(
+            what,
+            SpecEdit("host", inputs.wanted.machine(old).host, member.name),
+            SpecEdit("retire", new_id, member.name),
+            command.option("--lost", *sorted(inputs.wanted.names - {member.name})),
+        )
+    return None
