@@ -14,7 +14,7 @@ class Consent:
     keeps: tuple[str, ...] = ()  # the members of the history that stays; others may be given up
     # The copies that a question has named, with their revisions. None if an option gave the answer.
     shown: tuple[tuple[str, int | None], ...] | None = None
-    skips_copies: bool = False  # a member may start although there is no room for a copy
+    accepts_loss: bool = False  # members may start without room for a copy, or behind their backup
 
     def covers(self, revisions: Mapping[str, int | None]) -> bool:
         """Tell whether these copies have no write beyond those that the person was told of."""

@@ -97,6 +97,23 @@ def test_a_majority_that_returns_from_older_disks_is_not_judged_by_its_revision(
     assert "--member etcd-1" in cluster.run("repair", "--yes", code=3).err
 
 
+@only_long
+def test_a_cluster_that_is_behind_its_backup_starts_only_with_consent(cluster):
+    members, image = cluster.state / "members", cluster.path / "image"
+    cluster.run("down", "--yes")
+    shutil.copytree(members, image, symlinks=True)
+    cluster.run("up")
+    cluster.run("kv", "put", "later", "write")
+    cluster.run("backup", "save")
+    cluster.run("down", "--yes")
+    shutil.rmtree(members)
+    image.rename(members)
+    assert "--accept-data-loss" in cluster.run("up", code=3).err
+    advice = re.search(r"etcdpilot (restore .*)", cluster.run("repair", "--yes", code=3).err)
+    cluster.run(*advice[1].split(), "--yes")
+    assert value_at(cluster, 0, "later") == b"write"
+
+
 def spoil_value(cluster, name):
     with (cluster.state / "members" / name / "data/member/snap/db").open("r+b") as file:
         until(lambda: file.seek(0) == 0 and b"from the beginning" in file.read())

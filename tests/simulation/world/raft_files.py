@@ -55,6 +55,7 @@ def report_of(data):
     store = data.store
     newest = sorted(store.keys.values(), key=lambda each: -each.mod_revision)[:SAMPLES]
     database = {
+        "applied": store.index,
         "revision": store.revision,
         "keys": len(store.keys),
         "writes": tuple(digested(KeyValue(**each._asdict())) for each in newest),

@@ -188,6 +188,23 @@ def test_one_member_with_a_later_term_makes_two_histories():
     assert len(checks.open_choice(Stakes(starting=frozenset("ac")), copies)) == 2
 
 
+@pytest.mark.parametrize(
+    ("highest", "cluster_id", "is_newer"),
+    [
+        ((5, 5, 9), "c1", True),
+        ((5, 9, 9), "c1", False),
+        ((5, None, 9), "c1", False),
+        ((5, 5, 5), "c2", False),
+    ],
+)
+def test_a_backup_is_ahead_only_of_a_quorum_that_cannot_reach_it(highest, cluster_id, is_newer):
+    backup = DataCopy("backup", cluster_id, revision=9, kind=CopyKind.BACKUP)
+    copies = [
+        member(x, "pq", highest_revision=most) for x, most in zip("abc", highest, strict=True)
+    ]
+    assert (checks.newer_than_quorum([backup], copies) is backup) is is_newer
+
+
 def test_a_member_that_was_filled_from_another_is_no_vote():
     hashes = {x: HashOfPresentKeys(value, 5) for x, value in zip("abc", (1, 1, 2), strict=True)}
     assert next(differences(hashes)).outliers == ("c",)

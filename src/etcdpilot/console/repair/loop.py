@@ -402,7 +402,7 @@ class RepairLoop:
         return replace(change, limit=limit, consent=consent, effort=Effort.COMPLETE)
 
     def consent_for(self, repair: Repair) -> Consent:
-        return replace(repair.consent, skips_copies=(ACCEPT_LOSS,) in self.answers)
+        return replace(repair.consent, accepts_loss=(ACCEPT_LOSS,) in self.answers)
 
     def only_cure(self, repair: Repair, command: Command) -> OnlyCure:
         if self.backup and command.words[:2] == ("restore", "latest"):

@@ -46,6 +46,7 @@ class DataCopy:
     kind: CopyKind = CopyKind.MEMBER
     log: RaftLog = NO_LOG
     runs: bool = False
+    highest_revision: int | None = None  # that a stopped member can reach with its WAL
     is_damaged: bool = False
     has_no_write: bool = False
     is_settled: bool = False  # a restore has kept its writes, or had the consent to give them up
@@ -74,6 +75,7 @@ class DataCopy:
             revision=data.revision or self.revision,
             keys=len(data.unapplied_keys) if data.keys == 0 else data.keys,
             log=data.log,
+            highest_revision=data.revision and data.revision + max(0, data.log.last - data.applied),
             is_damaged=bool(data.damage),
             has_no_write=data.has_no_write,
         )

@@ -57,7 +57,12 @@ def losses(
             "outdated, or may have been deleted."
         )
     for name, log in logs.items():
-        if log.goes_beyond(chosen):
+        if log.goes_beyond(chosen) and log.index <= chosen.index:
+            yield (
+                f"The WAL of {name} has entries of a later term than the data of {chosen.name}: it went on from an "
+                "older state, and any writes since then are missing."
+            )
+        elif log.goes_beyond(chosen):
             count = log.index - chosen.index
             lost = f"{count} entries" if count > 1 else "its last entries"
             yield (

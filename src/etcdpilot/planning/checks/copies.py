@@ -114,6 +114,19 @@ def endangered(stakes: Stakes, copies: Sequence[DataCopy]) -> list[DataCopy]:
     return [each for each in started if any(map(each.may_share_lineage, serving))]
 
 
+def newer_than_quorum(stored: Sequence[DataCopy], copies: Sequence[DataCopy]) -> DataCopy | None:
+    """Return the first stored copy with writes that a quorum of the members lacks.
+
+    Started, they would hand out its revisions again, and their backups would displace it.
+    """
+    for backup in stored:
+        own = (x for x in copies if x.cluster_id == backup.cluster_id and x.log.last)
+        behind = [x for x in own if 0 < (x.highest_revision or 0) < (backup.revision or 0)]
+        if any(2 * len(behind) > len(each.voter_ids) > 0 for each in behind):
+            return backup
+    return None
+
+
 def open_choice(stakes: Stakes, copies: Sequence[DataCopy]) -> list[History]:
     """Return the histories between which the plan would choose, or nothing if it chooses none."""
     if endangered(stakes, copies):
@@ -185,7 +198,7 @@ def with_copies_kept(
             x.place.data,
             x.place.wal,
             NOT_COMPARED,
-            consent.skips_copies,
+            consent.accepts_loss,
         )
         for x in doubtful
         if x.place is not None

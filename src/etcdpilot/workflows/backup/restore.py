@@ -40,7 +40,6 @@ from etcdpilot.state.restores import (
 from etcdpilot.workflows.backup import restore_plans
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.backup.revisions import present_floor
-from etcdpilot.workflows.backup.stored_copies import stored_copies
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.gate import evidence_for_plan
@@ -57,6 +56,7 @@ from etcdpilot.workflows.change.returned_members import include_returned_hosts
 from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.stored_copies import stored_copies
 
 
 @dataclass(frozen=True, slots=True)

@@ -62,7 +62,7 @@ from etcdpilot.observing.starts.failed_starts import damage_of
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.places import RECOVERY
 from etcdpilot.state.restores import keep_fetched, recovery_folder
-from etcdpilot.workflows.backup.stored_copies import StoredCopies
+from etcdpilot.workflows.context.stored_copies import StoredCopies
 
 TERMS = restore_source.Terms(of_another=True)  # it comes from the member itself
 MOST_OPENED = 4  # stored copies, if the first ones do not help

@@ -23,6 +23,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import Plan, Refusal
+from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.histories import History
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.correction_steps import RecordCorrections
@@ -43,6 +44,8 @@ if TYPE_CHECKING:
     from etcdpilot.model.state.installed import InstalledMember
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
+STORE_SECONDS = 5.0  # a store that does not answer must not prolong an outage
+
 
 async def through_gate(
     plan: Plan, context: ClusterContext, consent: Consent, effort: Effort
@@ -52,8 +55,6 @@ async def through_gate(
     `effort`: for comparing the members before one of them is copied.
     """
     stakes = checks.stakes_of(plan, context.done)
-    if context.wanted.has_hosts and len(plan.start.names) < 2:  # no leader could overwrite it
-        stakes = replace(stakes, starting=frozenset())
     if not context.wanted.abilities.has_shell and context.wanted.has_hosts:
         stakes = replace(stakes, starting=await scaled_down(stakes.starting, context))
     if plan.refusals or not stakes.is_any:
@@ -73,10 +74,14 @@ async def through_gate(
     if given_up is None or not consent.covers({x.name: x.revision for x in given_up}):
         return replace(plan, refusals=(choice_refusal(histories, stakes, evidence),))
 
+    if stakes.starting and not consent.accepts_loss:
+        plan = await with_backups_compared(plan, context, copies)
     if stakes.filled:
         plan = with_difference_settled(plan, stakes, evidence)
     with_data = stakes.set_aside if evidence.managed else stakes.set_aside | stakes.removed
     plan = replace(plan, warnings=(*plan.warnings, *checks.uncompared(with_data, copies)))
+    if context.wanted.has_hosts and len(plan.start.names) < 2:
+        return plan  # no leader could overwrite its only member
     return checks.with_copies_kept(plan, stakes, copies, consent)
 
 
@@ -93,6 +98,35 @@ def choice_refusal(
         *(giving_up(each, evidence) for each in leaving),
     )
     return Refusal(split.what, split.why, remedy, split.rule, facts={"topic": Topic.HISTORY.value})
+
+
+async def with_backups_compared(
+    plan: Plan, context: ClusterContext, copies: Sequence[DataCopy]
+) -> Plan:
+    """Refuse to start a cluster whose disks are older than its own backup."""
+    if not context.wanted.has_hosts or any(each.leader for each in copies):
+        return plan
+    from etcdpilot.workflows.context.stored_copies import stored_copies
+
+    stored = await stored_copies(context, (), STORE_SECONDS)
+    newer = checks.newer_than_quorum(stored.ranked(context.identity.cluster_id), copies)
+    if newer is None:
+        unread = (
+            f"The members were not compared with {x}. {why}" for x, why in stored.unexamined.items()
+        )
+        return replace(plan, warnings=(*plan.warnings, *unread))
+    is_recorded = newer.kind is CopyKind.RECORDING
+    remedy = Remedy(
+        "To get these writes back:",
+        Command("restore --at latest") if is_recorded else Command("restore {}", newer.name),
+        "To start the members without them:",
+        Command("repair --accept-data-loss"),
+    )
+    ends = ", ".join(f"{each.name} {each.revision}" for each in copies if each.revision)
+    what = f"The data of the members is older than {newer.name}, at revision {newer.revision}."
+    why = f"Their disks may have been reset to a snapshot. Their revisions: {ends}."
+    refusal = Refusal(what, why, remedy, "REF-043", facts={"topic": Topic.DATA_LOSS.value})
+    return replace(plan, refusals=(refusal,))
 
 
 def with_difference_settled(plan: Plan, stakes: Stakes, evidence: ClusterEvidence) -> Plan:

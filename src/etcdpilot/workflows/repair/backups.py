@@ -20,7 +20,7 @@ async def with_best_backup(
     question: NextStep, context: ClusterContext, inputs: PlanningInput
 ) -> NextStep:
     """Offer no backup that does not exist, and not `latest` if another copy goes further."""
-    from etcdpilot.workflows.backup.stored_copies import stored_copies
+    from etcdpilot.workflows.context.stored_copies import stored_copies
 
     if not isinstance(question, Question):
         return question
@@ -51,7 +51,7 @@ async def with_best_backup(
 
 async def recovery_on_old_host(context: ClusterContext, inputs: PlanningInput) -> Remedy | None:
     """Go back to a host that an unfinished move has left, with the best copy of the data."""
-    from etcdpilot.workflows.backup.stored_copies import stored_copies
+    from etcdpilot.workflows.context.stored_copies import stored_copies
 
     for member in inputs.wanted.members:
         old = retired(member.name)

@@ -19,8 +19,8 @@ from etcdpilot.model.spec.external import external_cluster
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows.backup.stored_copies import StoredCopies
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
+from etcdpilot.workflows.context.stored_copies import StoredCopies
 
 
 class Remains(SurvivorCollector):

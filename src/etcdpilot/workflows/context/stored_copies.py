@@ -127,13 +127,15 @@ class StoredCopies:
             self.add(RECORDED, cluster_id, end.revision, partial(rebuilt, chains, end))
 
 
-async def stored_copies(context: ClusterContext, hosts: Iterable[str]) -> StoredCopies:
+async def stored_copies(
+    context: ClusterContext, hosts: Iterable[str], seconds: float = LISTING_SECONDS
+) -> StoredCopies:
     """List those of a cluster with a cluster file. `hosts`: the members whose hosts answer."""
     wanted, state = context.wanted, context.state
     former = (each.cluster_id for each in reversed(state.read(FORMER)))
     stored = StoredCopies(tuple(filter(None, (context.identity.cluster_id, *former))))
     with stored.examining("the backup store"):
-        async with asyncio.timeout(LISTING_SECONDS):
+        async with asyncio.timeout(seconds):
             await stored.add_stores(context)
     noted, listed = state.read(RECORDING), stored.copies.get(RECORDED)
     if noted.revision > ((listed and listed.revision) or 0):
