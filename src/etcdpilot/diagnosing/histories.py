@@ -22,6 +22,7 @@ from etcdpilot.model.reports.histories import (
     histories_of,
     names_in,
     summary_of,
+    worth_offering,
 )
 
 # These findings take the members for one cluster.
@@ -144,7 +145,7 @@ def split_finding(histories: Sequence[History], evidence: ClusterEvidence) -> Fi
         "Each may have keys that the others lack, also if their IDs are equal. etcd cannot merge them.",
         Remedy(
             "If one is an unrelated cluster, only correct the endpoints. Otherwise stop the clients, and choose one.",
-            *(keeping(each, histories, evidence) for each in histories),
+            *(keeping(each, histories, evidence) for each in worth_offering(histories)),
         ),
     )
 
@@ -154,7 +155,7 @@ def ways_to_choose(histories: Sequence[History], evidence: ClusterEvidence) -> R
         return Remedy(
             "Choose the data to keep. This shows the steps for each choice:", Command("doctor")
         )
-    return Remedy(*(way_to_keep(each, histories) for each in histories))
+    return Remedy(*(way_to_keep(each, histories) for each in worth_offering(histories)))
 
 
 def way_to_keep(kept: History, histories: Sequence[History]) -> Remedy:

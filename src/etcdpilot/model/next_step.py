@@ -58,6 +58,7 @@ class Repair:
     command: Command | None = None
     loses: str = ""
     consent: Consent = NO_CONSENT  # what this answer allows the command to give up
+    is_offered: bool = True  # otherwise only its option gives this answer
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,8 +82,12 @@ class Question:
     caution: str = ""  # what could not be checked; also shown if an option gives the answer
 
     @property
+    def offered(self) -> list[Repair | ManualTask]:
+        return [x for x in self.answers if not isinstance(x, Repair) or x.is_offered]
+
+    @property
     def remedy(self) -> Remedy:
-        answers = Remedy(*(each.remedy for each in self.answers))
+        answers = Remedy(*(each.remedy for each in self.offered))
         return Remedy(self.text, self.wording or answers)
 
 

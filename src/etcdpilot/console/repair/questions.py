@@ -60,6 +60,8 @@ def answer_to(question: Question, given: Collection[Option], again: Command | No
         missing = [word for each in options if each not in given for word in each]
         if isinstance(answer, Repair) and options and not missing:
             return replace(answer, consent=replace(answer.consent, shown=None))
+        if answer not in question.offered:
+            continue
         if again and missing:
             consent = "If so:" if answer.remedy.edits else ""
             ways.append(Remedy(label_of(answer), consent, again.plus("{}", missing)))
@@ -83,9 +85,9 @@ def label_of(answer: Repair | ManualTask) -> Remedy:
 
 
 def ask_on_terminal(question: Question) -> Repair:
-    repairs = [each for each in question.answers if isinstance(each, Repair)]
+    repairs = [each for each in question.offered if isinstance(each, Repair)]
     click.echo(wrapped("? ", question.text, err=True), err=True)
-    for answer in question.answers:
+    for answer in question.offered:
         is_numbered = isinstance(answer, Repair) and len(repairs) > 1
         start = f"  {repairs.index(answer) + 1}. " if is_numbered else "  "  # type: ignore[arg-type]
         click.echo(wrapped(start, answer.remedy, err=True), err=True)

@@ -55,6 +55,11 @@ def has_all_writes(history: History, histories: Sequence[History]) -> bool:
     return all(history[0].name in each.found_in and not each.leader for each in others)
 
 
+def worth_offering(histories: Sequence[History]) -> Sequence[History]:
+    """Offer no history that is only an older state of the first."""
+    return histories[:1] if has_all_writes(histories[0], histories) else histories
+
+
 def with_writes(copies: Sequence[DataCopy]) -> tuple[DataCopy, ...]:
     """Leave out the silent members that are not known to have a write which anybody could miss."""
     known = (each for each in copies if each.url or each.revision or each.log.committed)

@@ -11,7 +11,7 @@ from etcdpilot.model.consent import Consent
 from etcdpilot.model.next_step import ManualTask, Question, Repair, Topic
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.reports.histories import History, summary_of
+from etcdpilot.model.reports.histories import History, summary_of, worth_offering
 from etcdpilot.workflows.repair.candidates import Situation
 
 ABOUT_HISTORIES = ("CLU-001", "CLU-002", "DATA-002")
@@ -43,7 +43,10 @@ def question_about_histories(
         consent = Consent(tuple(each.name for each in kept), shown)
         if is_empty and not situation.gone:
             return Repair(cause, way_to_keep(kept, histories), command, consent=consent)
-        answers.append(Repair(cause, way_to_keep(kept, histories), command, LOSS, consent))
+        is_offered = kept in worth_offering(histories)
+        answers.append(
+            Repair(cause, way_to_keep(kept, histories), command, LOSS, consent, is_offered)
+        )
     text = "\n".join(("Which data is the right one?", *map(summary_of, histories)))
     return Question(cause, Topic.HISTORY, text, tuple(answers), cause.remedy)
 
