@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.diagnosing.data import differences_in
@@ -64,7 +65,8 @@ def with_histories(found: list[Finding], evidence: ClusterEvidence) -> list[Find
         split = replace(split, remedy=Remedy(split.remedy, edits=unwritten_strays(histories)))
     wait = f"First choose the data to keep: {split.rule}."
     rest = (each for each in found if each.rule not in MISLED)
-    return [split, *(replace(each, remedy=wait) if chooses(each) else each for each in rest)]
+    is_withheld = partial(chooses, by_hand_too=in_containers(evidence))
+    return [split, *(replace(each, remedy=wait) if is_withheld(each) else each for each in rest)]
 
 
 def unwritten_strays(histories: Sequence[History]) -> Iterator[Rejoin]:
@@ -100,8 +102,20 @@ def without_choosing_starts(found: list[Finding], evidence: ClusterEvidence) -> 
             yield finding
 
 
-def chooses(finding: Finding) -> bool:
-    verbs = (each.verb for each in Remedy(finding.remedy).commands)
+def in_containers(evidence: ClusterEvidence) -> bool:
+    """Tell whether `repair` can rebuild the members in their containers."""
+    engines = [each.engine for each in evidence.installed if not each.is_data_guessed]
+    return len(evidence.installed) > 1 and sum(bool(x and x.is_lasting) for x in engines) == len(
+        evidence.installed
+    )
+
+
+def chooses(finding: Finding, *, by_hand_too: bool) -> bool:
+    """`by_hand_too`: advice to recreate a container would start it."""
+    commands = Remedy(finding.remedy).commands
+    if by_hand_too and any(not each.ours for each in commands) and not member_edits(finding.remedy):
+        return True
+    verbs = (each.verb for each in commands)
     return finding.rule == "CLU-004" or any(each.startswith(CHOOSING) for each in verbs)
 
 
@@ -182,7 +196,8 @@ def sides_of(evidence: ClusterEvidence) -> list[History]:
 def keeping(kept: History, histories: Sequence[History], evidence: ClusterEvidence) -> Remedy:
     others = [copy for each in histories if each is not kept for copy in each]
     title = title_for(kept, histories)
-    if any(each.kind is CopyKind.RETURNED for each in (*kept, *others)):
+    has_returned = any(each.kind is CopyKind.RETURNED for each in (*kept, *others))
+    if has_returned or in_containers(evidence):
         return way_to_keep(kept, histories)
     refusals = evidence.desired.plan.refusals if evidence.desired else ()
     can_replace = kept[0].leader and all(each.code != "CLU-002" for each in refusals)

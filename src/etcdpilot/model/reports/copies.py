@@ -175,7 +175,8 @@ def before_election(copy: DataCopy, copies: Sequence[DataCopy]) -> DataCopy:
     are_all_compared = len(related.found_in) + len(lacking) == len(peers)
     is_safe = are_all_compared and (copy.runs or doubtful_voters <= voters // 2)
     fate = Relation.CONTAINS if is_safe else Relation.UNKNOWN
-    return replace(copy, found_in=related.found_in, fate=fate)
+    salvageable = with_relations(copy, [x for x in unable if x.may_share_lineage(copy)])
+    return replace(copy, found_in=related.found_in | salvageable.found_in, fate=fate)
 
 
 def may_vote_with(peer: DataCopy, copy: DataCopy) -> bool:

@@ -283,7 +283,8 @@ async def sides_among(
     returned = with_former_id(inputs)
     if not (named or inputs.entries or returned):
         return []
-    reachable = frozenset(context.wanted.names & inputs.observed.reachable.keys()).union(returned)
+    members = context.wanted.names | inputs.observed.membership.voters
+    reachable = frozenset(members & inputs.observed.reachable.keys()).union(returned)
     effort = Effort.COMPLETE if named else Effort.NONE
     in_volumes = reachable if named and not context.wanted.abilities.has_shell else frozenset()
     stakes = Stakes(starting=in_volumes, set_aside=reachable)

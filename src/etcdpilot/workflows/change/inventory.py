@@ -44,7 +44,7 @@ def is_in_doubt(evidence: ClusterEvidence) -> bool:
     differ = any(different_data(evidence)) or any(different_revisions(evidence))
     has_files = any(not failed_member(each, evidence).works for each in evidence.starts)
     is_split = len(histories_of(answering_copies(evidence))) > 1
-    return differ or has_files or is_split or bool(evidence.returned)
+    return differ or has_files or is_split or bool(evidence.returned or leaving_voters(evidence))
 
 
 async def with_copies(
@@ -57,9 +57,17 @@ async def with_copies(
     """Add the copies that matter to a diagnosis."""
     inventory = Inventory(evidence, connection, context, reads_volumes)
     silent = (each for each in evidence.starts if not failed_member(each, evidence).works)
-    returned = inventory.places_of(each.name for each in evidence.returned)
-    copies = await inventory.take([*silent, *map(unread, returned)])
+    names = dict.fromkeys((*(each.name for each in evidence.returned), *leaving_voters(evidence)))
+    copies = await inventory.take([*silent, *map(unread, inventory.places_of(names))])
     return replace(evidence, copies=contested(copies))
+
+
+def leaving_voters(evidence: ClusterEvidence) -> list[str]:
+    """Name the silent voters that the cluster file no longer has. No rule reads their data."""
+    leaving = evidence.wanted.former_names if evidence.wanted else ()
+    examined = {each.asked.name for each in evidence.starts}
+    silent = (x for x in evidence.members if x.is_voter and not standing(x, evidence).works)
+    return [each.name for each in silent if each.name in leaving and each.name not in examined]
 
 
 def unread(place: StartQuestion) -> StartEvidence:

@@ -38,6 +38,7 @@ from etcdpilot.model.steps.steps import RestartMember, StartMembers, StopMembers
 from etcdpilot.observing.starts.log_endings import log_report
 from etcdpilot.planning.checks import data
 from etcdpilot.planning.checks.scattered import moved_members, new_address_refusals
+from etcdpilot.planning.commands.space import disarm_steps
 from etcdpilot.planning.commands.up import is_housekeeping
 from etcdpilot.planning.converge.returned import returned_names
 from etcdpilot.platforms.registry import platform_of
@@ -110,6 +111,8 @@ class Situation:
                 yield operation.command
         if self.moved:
             return
+        if any(disarm_steps(self.inputs)):
+            yield Command("apply")  # with a larger quota, before freeing space hides the alarm
         commands = [x for each in self.faults for x in Remedy(each.remedy).commands[:1]]
         if not all(map(self.votes, self.inputs.wanted.names | self.members.voters)):
             commands += [Command("apply"), Command("up")]
