@@ -70,10 +70,9 @@ async def save_snapshot(step: SaveSnapshot, context: StepContext) -> None:
     if stores:
         saved = await with_copy(saved, wanted, context.state, store, context.open_store)
     made = saved.manifest
-    note_backup(
-        context.state,
-        LastBackup(made.name, saved.where, made.revision, made.taken_at, context.clock.now()),
-    )
+    now, cluster_id = context.clock.now(), as_hex(made.cluster_id or 0)
+    found = LastBackup(made.name, saved.where, made.revision, made.taken_at, now, cluster_id)
+    note_backup(context.state, found)
     for warning in saved.warnings:
         context.tell(warning)
 

@@ -114,6 +114,25 @@ def test_a_cluster_that_is_behind_its_backup_starts_only_with_consent(cluster):
     assert value_at(cluster, 0, "later") == b"write"
 
 
+@only_long
+def test_doctor_tells_that_a_running_cluster_is_behind_its_backup(cluster):
+    members, image = cluster.state / "members", cluster.path / "image"
+    cluster.run("down", "--yes")
+    shutil.copytree(members, image, symlinks=True)
+    cluster.run("up")
+    cluster.run("kv", "put", "later", "write")
+    cluster.run("backup", "save")
+    assert "BAK-016" not in cluster.run("doctor").out
+    cluster.run("down", "--yes")
+    shutil.rmtree(members)
+    image.rename(members)
+    cluster.run("repair", "--yes", "--accept-data-loss")
+    advice = re.search(r"BAK-016.*?etcdpilot (restore [^\n]*)", cluster.run("doctor").out, re.S)
+    cluster.run(*advice[1].split(), "--yes")
+    assert value_at(cluster, 0, "later") == b"write"
+    assert "BAK-016" not in cluster.run("doctor").out
+
+
 def spoil_value(cluster, name):
     with (cluster.state / "members" / name / "data/member/snap/db").open("r+b") as file:
         until(lambda: file.seek(0) == 0 and b"from the beginning" in file.read())

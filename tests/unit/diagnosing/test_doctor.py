@@ -37,7 +37,7 @@ from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.reports.health import Proof
 from etcdpilot.model.reports.peers import OpenConnections, PeerListener, SigningCa
 from etcdpilot.model.reports.stream import Recording, StreamGap
-from etcdpilot.model.spec.backups import LastCopy
+from etcdpilot.model.spec.backups import LastBackup, LastCopy
 from etcdpilot.model.state.auth_differences import OPEN, AuthDifferences
 from etcdpilot.model.state.entrances import Entrance, EntranceKind
 from etcdpilot.model.state.member_state import Port, Signs
@@ -59,6 +59,7 @@ from etcdpilot.workflows.doctor.diagnose import (
     with_recent_certificates,
 )
 from tests.unit.doctor_evidence import (
+    CLUSTER_ID,
     DAY,
     GIB,
     HOST,
@@ -87,6 +88,7 @@ RESTART = RestartMember("m2", "its options changed")
 ALL_DEAD = tuple(dead(number, entry=None) for number in (1, 2, 3))
 KNOWN = ("https://10.0.0.11:2379", "https://10.0.0.12:2379")
 TO_DO = {"steps": (PlannedStep(RESTART, Membership(), Membership()),)}
+LATER_BACKUP = LastBackup("c1/later", "s3://b/c1/later.db", 5001, NOW, NOW, f"{CLUSTER_ID:x}")
 Fault = tuple[ClusterEvidence, str, str]
 
 
@@ -558,6 +560,11 @@ FAULTS: dict[str, Fault] = {
         "BAK-011",
         "cluster",
     ),
+    "members whose disks are older than their backup": (
+        cluster_evidence(**desired(backups=Backups(LATER_BACKUP, None, None))),
+        "BAK-016",
+        "cluster",
+    ),
     "a recorder that has stopped": (
         cluster_evidence(**desired(backups=Backups(None, None, None, recording=Recording()))),
         "BAK-005",
@@ -750,6 +757,12 @@ def test_a_healthy_cluster_has_no_findings() -> None:
         deep,
     )
     assert tuple(gaps(cluster_evidence(**managed(2)))) == (deep,)
+
+
+@pytest.mark.parametrize("other", [{"revision": 5000}, {"cluster_id": "abc"}, {"cluster_id": "0"}])
+def test_a_backup_that_is_not_ahead_in_this_cluster_is_no_finding(other) -> None:
+    backups = Backups(replace(LATER_BACKUP, **other), None, None)
+    assert not diagnose(cluster_evidence(**desired(backups=backups)))
 
 
 def test_members_that_work_with_certificates_of_two_cas_are_not_reported() -> None:

@@ -52,6 +52,12 @@ STORE_CODES: dict[str, Explanation] = {
         "Whoever has forged it could read and write all keys of the restored cluster.",
         "If only your team can write to the store, add --trust-state-copy. For new CAs, add --without-state.",
     ),
+    "BAK-016": Explanation(
+        "The cluster is behind its own backup",
+        "Its revision is lower than that of the last backup which this machine has verified.",
+        "The members have started from older disks. Only backups have the writes in between.",
+        "Restore that backup. To go on without these writes, take a new one.",
+    ),
     "BAK-010": Explanation(
         "The store has backups of another cluster with this name",
         "The store has nothing of this cluster, or the state that tells which backups are its own is missing.",

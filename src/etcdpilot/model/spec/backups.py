@@ -114,6 +114,7 @@ class LastBackup:
     revision: int
     taken_at: datetime
     proved_at: datetime
+    cluster_id: str = "0"  # in hex; 0 if it is not known
 
 
 def duration_of(text: str) -> timedelta | None:

@@ -138,9 +138,8 @@ def with_signer(saved: Saved, wanted: ClusterSpec) -> Saved:
 
 def note_verified(root: Path, manifest: Manifest, where: str) -> None:
     """For `status`, which asks no store."""
-    found = LastBackup(
-        manifest.name, where, manifest.revision, manifest.taken_at, datetime.now(UTC)
-    )
+    now, cluster_id = datetime.now(UTC), as_hex(manifest.cluster_id or 0)
+    found = LastBackup(manifest.name, where, manifest.revision, manifest.taken_at, now, cluster_id)
     note_backup(StateFolder(root), found)
 
 

@@ -270,10 +270,12 @@ async def diagnose_cluster(
         with_provided,
         with_users_observed,
     )
+    from etcdpilot.workflows.change.status import known_backups
 
     if importing := context.state.read(IMPORTING):
         raise refusal_by(importing, context.wanted.name).error
     known = with_recent_certificates(earlier)
+    backups = known_backups(context)  # first, so that none is newer than the members' answers
     recorded = with_provided(context, remember(context.state, context.identity))
     files = all_files(context.wanted, recorded)
     schedules = kept_schedules(context.wanted, recorded)
@@ -313,6 +315,7 @@ async def diagnose_cluster(
         probes=tuple(x for name, each in texts.items() for x in probes_in(name, each)),
         desired=replace(
             desired_state(context, inputs),
+            backups=backups,
             auth=await compare_auth(context, inputs),
             outdated=outdated,
             stored_backups="" if inputs.has_formed else await stored_backups(context),
@@ -428,7 +431,6 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
     from etcdpilot.state.restores import begun
     from etcdpilot.state.runs import runs
     from etcdpilot.workflows.change.open_operations import binding_operations
-    from etcdpilot.workflows.change.status import known_backups
 
     unfinished = unfinished_step(context.state)
     run = next(runs(context.state.root, 1), None)
@@ -451,7 +453,6 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
         zones=tuple((member.name, member.zone) for member in context.wanted.members),
         lost=tuple(lost_data(inputs).items()) if inputs.has_formed else (),
         hardware=tuple(hardware_shortcomings(context.wanted, inputs.observed)),
-        backups=known_backups(context),
         needs_directory=has_own_directory(context.wanted),
         interrupted="" if is_changing else unfinished,
         is_changing=is_changing,
