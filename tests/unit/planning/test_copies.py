@@ -183,6 +183,15 @@ def test_a_damaged_member_is_not_outvoted_while_its_wal_has_the_only_copy():
     assert fates(member("a", "p"), member("b", "pq"), damaged)[2] is DIFFERS
 
 
+@pytest.mark.parametrize(
+    "obscure", [member("b", "pqs", term=3, is_damaged=True), DataCopy("b", "")]
+)
+def test_a_copy_that_cannot_be_compared_unites_no_histories(obscure):
+    copies = judged([member("a", "pqs", term=3), obscure, member("c", "pqr")])
+    histories = checks.open_choice(Stakes(starting=frozenset("abc")), copies)
+    assert [each[0].name for each in histories] == ["a", "c"]
+
+
 def test_one_member_with_a_later_term_makes_two_histories():
     copies = judged([member("a", "pq", term=3), member("c", "pqr")])
     assert len(checks.open_choice(Stakes(starting=frozenset("ac")), copies)) == 2

@@ -32,15 +32,21 @@ def lists_leader_of(copy: DataCopy, other: DataCopy) -> bool:
 
 def histories_of(copies: Sequence[DataCopy]) -> list[History]:
     """Group the copies. Those that most others agree with come first, so a member that only lacks
-    writes joins them, and makes no history of its own. One that loses nothing comes before all."""
+    writes joins them, and makes no history of its own. One that loses nothing comes before all.
 
-    def rank(copy: DataCopy) -> tuple[bool, bool, int, int]:
+    Nothing disagrees with a damaged or unread copy. So it comes last, or it would unite all others.
+    """
+
+    def rank(copy: DataCopy) -> tuple[int, ...]:
+        is_obscure = copy.is_damaged or not (copy.url or copy.log.last or copy.revision)
+        is_endangered = copy.fate is Relation.DIFFERS
         disagreeing = sum(is_apart(copy, each) or is_apart(each, copy) for each in copies)
-        return not copy.leader, copy.fate is Relation.DIFFERS, disagreeing, -(copy.revision or 0)
+        return not copy.leader, is_obscure, is_endangered, disagreeing, -(copy.revision or 0)
 
     groups: list[list[DataCopy]] = []
     for copy in sorted(copies, key=rank):
-        group = next((each for each in groups if not is_apart(copy, each[0])), None)
+        fitting = (each for each in groups if not is_apart(copy, each[0]))
+        group = min(fitting, key=lambda each: each[0].name not in copy.found_in, default=None)
         if group is None:
             groups.append([copy])
         else:
