@@ -133,6 +133,26 @@ def test_doctor_tells_that_a_running_cluster_is_behind_its_backup(cluster):
     assert "BAK-016" not in cluster.run("doctor").out
 
 
+@only_long
+@pytest.mark.parametrize("still_runs", [True, False])
+def test_an_interrupted_restore_has_no_consent_for_later_writes(cluster, still_runs):
+    cluster.run("backup", "save", "old.db")
+    cluster.run_and_kill("after:5", "restore", "old.db", "--yes")
+    for home in (cluster.state / "members").iterdir():
+        subprocess.run(["sh", "-c", 'sh "$0" >/dev/null 2>&1 &', home / "run"], check=True)
+    put = ("ctl", "--", "--endpoints", url_of(cluster, 0), "put", "later", "write")
+    until(lambda: cluster.run(*put, code=None).code == 0)
+    for name in () if still_runs else ("etcd-0", *LOST):
+        cluster.kill(name)
+    question = cluster.run("repair", "--yes", code=3).err
+    assert "--accept-data-loss" in question
+    for name in ("etcd-0", *LOST) if still_runs else ():
+        cluster.kill(name)
+    cluster.run(*re.search(r"etcdpilot (recover data .*)", question)[1].split())
+    cluster.run(*re.search(r"etcdpilot (restore .*)", question)[1].split(), "--yes")
+    assert value_at(cluster, 0, "later") == b"write"
+
+
 def spoil_value(cluster, name):
     with (cluster.state / "members" / name / "data/member/snap/db").open("r+b") as file:
         until(lambda: file.seek(0) == 0 and b"from the beginning" in file.read())

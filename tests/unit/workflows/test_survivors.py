@@ -1,7 +1,19 @@
-"""Which members a recovery counts as damaged."""
+"""Which members a recovery counts as damaged, and whether a backup has their writes."""
 
+from dataclasses import replace
+
+import pytest
+
+from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.events import record_name, record_value
+from etcdpilot.libs.snapshot.samples import newest_writes
+from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.model.etcd.revisions import RevisionFloor
-from etcdpilot.workflows.backup.survivors import SurvivorCollector
+from etcdpilot.model.reports.copies import CopyKind
+from etcdpilot.model.reports.raft_logs import Relation
+from etcdpilot.workflows.backup.survivors import SurvivorCollector, search
+from tests.unit.model.test_sources import survivor
 
 
 def test_a_damaged_copy_of_a_running_member_does_not_make_it_damaged() -> None:
@@ -9,3 +21,35 @@ def test_a_damaged_copy_of_a_running_member_does_not_make_it_damaged() -> None:
     for name in "ab":
         found.note_damage(name, ("a page is torn",))
     assert list(found.damage) == ["b"]
+
+
+def with_changes(path, changes, users=1, **evidence):
+    """A small letter puts a key, and a capital one deletes it."""
+    records = (
+        (
+            record_name(at, 0, is_deletion=letter.isupper()),
+            record_value(KeyValue(letter.lower().encode(), b"", at, at, int(letter.islower()), 0)),
+        )
+        for at, letter in enumerate(changes, 2)
+    )
+    auth = [(b"authRevision", users.to_bytes(8))]
+    write_snapshot(path, {b"key": records, b"meta": [], b"auth": auth})
+    copy = survivor(path.name, len(changes) + 1, **evidence)
+    with BoltFile.open(path) as database:
+        source = replace(copy.source, path=str(path))
+        return replace(copy, source=source, writes=newest_writes(database))
+
+
+@pytest.mark.parametrize(
+    ("changes", "users", "relation"),
+    [
+        ("ab", 1, Relation.CONTAINS),
+        ("abA", 1, Relation.CONTAINS),
+        ("abB", 1, Relation.DIFFERS),
+        ("abx", 1, Relation.DIFFERS),
+        ("ab", 2, Relation.DIFFERS),
+    ],
+)
+def test_deletes_and_users_count_like_puts(tmp_path, changes, users, relation):
+    backup = with_changes(tmp_path / "backup", "abAcd", kind=CopyKind.BACKUP)
+    assert search(backup, with_changes(tmp_path / "member", changes, users)) is relation

@@ -12,7 +12,7 @@ from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.events import record_name
 from etcdpilot.libs.snapshot.mvcc import live_names, newest_record, read_revisions, records
-from etcdpilot.libs.snapshot.records import is_tombstone, key_value
+from etcdpilot.libs.snapshot.records import is_tombstone, key_of, key_value, revision_of
 
 SAMPLES = 8
 UNAPPLIED_ENTRIES = 16  # the sample of a WAL: the first entries that its database lacks
@@ -47,6 +47,24 @@ def counterparts_in(
         if is_kept or (reads_all and live().get(write.key, name) < name):
             pairs.append((write, theirs))
     return pairs
+
+
+def has_last_change(database: BoltFile, other: BoltFile) -> bool | None:
+    """Tell whether it has the last revision of `other`, which may be a delete that no sample shows.
+
+    Return None if a compaction hides that. The record that a restore leaves does not count.
+    """
+    last = newest_record(other)
+    if last < read_revisions(other).current:
+        return None
+    recent = records(other, last - SEARCHED_REVISIONS)
+    for name, value in deque((each for each in recent if key_of(each[1])), 1):
+        revision = revision_of(name)[0]
+        if (name, value) in records(database, revision - 1, revision):
+            return True
+        if is_tombstone(name) and revision > read_revisions(database).compacted:
+            return False
+    return None
 
 
 def have_diverged(pairs: Sequence[tuple[KeyValue, KeyValue | None]]) -> bool:

@@ -207,6 +207,7 @@ class DataReport:
     revision: int | None = None  # None unless its database is sound
     keys: int | None = None
     writes: tuple[KeyValue, ...] = ()  # its newest ones, with digests as values
+    ends_with_keys: bool = False  # its log is known to have committed nothing else after those
     unapplied_keys: tuple[bytes, ...] = ()  # of the next committed puts, which only its WAL has
     unapplied: int | None = 0  # writes in its WAL that its database lacks; None if they are many
     has_v2_keys: bool = False  # only looked for in data without v3 keys

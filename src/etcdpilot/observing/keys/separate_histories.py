@@ -93,8 +93,8 @@ async def search_writes(member: CoreClient, data: DataReport) -> Relation:
     # Clients write some values again and again, such as the name of their leader, and would write
     # them into any history. So only the same write at the same revision is a proof.
     is_found = bool(pairs) and pairs[0][1] == data.writes[0]
-    is_newest = bool(data.writes) and data.writes[0].mod_revision == data.revision
-    return Relation.CONTAINS if is_found and is_newest else Relation.UNKNOWN
+    is_last = is_found and data.ends_with_keys and data.writes[0].mod_revision == data.revision
+    return Relation.CONTAINS if is_last else Relation.UNKNOWN
 
 
 async def never_had(member: CoreClient, keys: Sequence[bytes], revisions: range) -> bool:
@@ -164,8 +164,10 @@ async def counterparts(
     for write in writes:
         present = await member.kv.get(write.key, timeout=DECIDING_SECONDS)
         if present is not None and digested(present).value == write.value:
-            if present.version == 1 or present.mod_revision == write.mod_revision:
-                pairs.append((write, write))  # a member that skipped writes has other revisions
+            # At another revision it shows nothing: the member may have skipped writes, or a client
+            # may have written the same again.
+            if present.mod_revision == write.mod_revision:
+                pairs.append((write, write))
             continue
         try:
             theirs = await member.kv.get(

@@ -21,14 +21,12 @@ from etcdpilot.hosts.data import INDEXED, indexes
 from etcdpilot.hosts.failed_start_scripts import BLOCK
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.replay.machine import UnknownRequest, parts_of, request_in
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt, NoMetaPage
 from etcdpilot.libs.snapshot.mvcc import KEYS, live_count, read_revisions
 from etcdpilot.libs.snapshot.records import fields
 from etcdpilot.libs.snapshot.samples import UNAPPLIED_ENTRIES, newest_writes
 from etcdpilot.libs.snapshot.table_values import AppliedProgress, StoredMember
 from etcdpilot.libs.snapshot.tables import read_tables
-from etcdpilot.libs.wal.entries import RaftEntry
 from etcdpilot.libs.wal.frames import is_torn, last_entry_after, number, numbers_and_texts
 from etcdpilot.libs.wal.head import HEAD, owner
 from etcdpilot.libs.wal.summary import EntryMark, WalSummary, read_log
@@ -36,6 +34,7 @@ from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.reports.raft_logs import RaftLog
 from etcdpilot.model.reports.starts import Damage, DataReport, ListedFile, StartFault, StartQuestion
 from etcdpilot.model.units import size
+from etcdpilot.observing.starts.log_requests import ends_with_keys, is_of_start, writes_in
 from etcdpilot.observing.starts.stored_members import logged_members
 
 # Takes a path, an offset and a length, both multiples of BLOCK. Raises OSError.
@@ -46,8 +45,6 @@ SMALL_DATABASE = 16 << 20  # the same for a member that shows no sign of damage
 LARGEST_FILE = 128 << 20  # etcd begins a new WAL file after 64 MB
 MOST_WAL_FILES = 6  # etcd keeps five
 ADD_VOTER, REMOVE = 0, 1  # types of raft's ConfChange
-WRITES = ("put", "delete_range", "txn", "lease_revoke")  # each makes at most one revision
-OF_START = ("", "cluster_version", "member_attributes")
 V2_KEY = re.compile(rb'\x1a.{1,2}/1/|"Path":"/1/', re.DOTALL)  # in a request, or in a .snap file
 
 
@@ -99,11 +96,14 @@ class WalReading:
         term = max((log.position for log in self.files), default=(0, 0))[0]
         committed = max((applied, *(log.committed for log in self.files)))
         was_filled = any(log.was_filled for log in self.files)
-        small = {at: data for log in self.files for at, data in log.small.items()}
-        written = max(self.last, applied)
+        small, written = self.small_entries, max(self.last, applied)
         while written in small and is_of_start(small[written]):
             written -= 1
         return RaftLog(term, max(self.last, applied), committed, marks, was_filled, written)
+
+    @property
+    def small_entries(self) -> dict[int, bytes]:
+        return {at: data for log in self.files for at, data in log.small.items()}
 
     @property
     def unbroken_from(self) -> int:
@@ -166,7 +166,7 @@ def data_report(
     if is_changing:
         damage = [] if wal.damage or database.damage or is_behind else damage
     log = wal.raft_log(0 if database.damage else database.applied)
-    writes = [each for file in wal.files for each in writes_in(file)]
+    writes = [each for file in wal.files for each in writes_in(file.requests)]
     committed = (keys for index, keys in writes if index <= log.committed)
     has_v2_keys = wal.has_v2_keys or bool(V2_KEY.search(start.v2_store or b""))
     return DataReport(
@@ -184,6 +184,7 @@ def data_report(
         revision=database.revision,
         keys=database.keys,
         writes=database.writes,
+        ends_with_keys=ends_with_keys(wal.small_entries, log.committed, database.applied),
         unapplied_keys=tuple({key for keys in committed for key in keys}),
         unapplied=len(writes) if wal.last < unapplied.stop else None,
         has_v2_keys=has_v2_keys,
@@ -271,28 +272,6 @@ def read_wal(
             found.damage = f"is damaged: the record at byte {log.end} of {name_of(file)} is invalid"
         del content  # before the next file is read
     return found
-
-
-def is_of_start(data: bytes) -> bool:
-    """Tell whether members write this entry by themselves: after an election, or to publish their
-    names and releases. Before 3.6, they use the v2 store for that."""
-    try:
-        kind, request, _ = request_in(RaftEntry(0, 0, False, data))
-    except UnknownRequest:
-        return False
-    return request.path.startswith(b"/0/") if kind == "v2" else kind in OF_START
-
-
-def writes_in(log: WalSummary) -> Iterator[tuple[int, tuple[bytes, ...]]]:
-    """Yield the index of each write, and the keys that it puts in any branch of a transaction."""
-    for index, data in sorted(log.requests.items()):
-        try:
-            kind, request, _ = request_in(RaftEntry(index, 0, False, data))
-            if kind in WRITES:
-                parts = parts_of(kind, request)
-                yield index, tuple(each.key for _, verb, each in parts if verb == "put")
-        except UnknownRequest:
-            yield index, ()
 
 
 def written_part(file: ListedFile, read: ReadPiece) -> bytes:

@@ -406,6 +406,7 @@ def warnings(inputs: RestoreInput) -> Iterator[Advice]:
     yield from source.accepted_loss
     if inputs.begun and source.old_logs is None:
         yield from returned_warnings(inputs)
+        yield from old_cluster_warnings(inputs)
     yield from auth_warnings(inputs)
     if not any(moved_members(inputs)):  # these have brought their data along
         yield from earlier_host_warnings(inputs.wanted)
@@ -425,6 +426,14 @@ def warnings(inputs: RestoreInput) -> Iterator[Advice]:
                 "quota-backend-bytes if the members raise NOSPACE"
             )
             return
+
+
+def old_cluster_warnings(inputs: RestoreInput) -> Iterator[str]:
+    restore = inputs.restore
+    running = (name for name, host in inputs.observed.reachable.items() if host.is_up)
+    old = tuple(x for x in running if x in restore.members and not inputs.has_restored_data(x))
+    if old and not restore.started:
+        yield f"The old cluster runs again on {listed(old)}: its newer writes are lost."
 
 
 def lost_member_warnings(inputs: RestoreInput) -> Iterator[Advice]:

@@ -36,8 +36,13 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.salvage.places import find_places
 from etcdpilot.libs.salvage.results import Salvage, Unsalvageable
 from etcdpilot.libs.snapshot.bbolt import BoltFile
-from etcdpilot.libs.snapshot.samples import counterparts_in, have_diverged, newest_writes
-from etcdpilot.libs.snapshot.tables import read_progress
+from etcdpilot.libs.snapshot.samples import (
+    counterparts_in,
+    has_last_change,
+    have_diverged,
+    newest_writes,
+)
+from etcdpilot.libs.snapshot.tables import read_progress, read_tables
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, VolumeIsEmpty
 from etcdpilot.model.etcd.revisions import RevisionFloor
 from etcdpilot.model.reports.copies import CopyKind, DataCopy, compare
@@ -460,12 +465,23 @@ class SurvivorCollector:
 
 
 def search(kept: Survivor, other: Survivor) -> Relation:
-    """Look for the newest writes of `other`. Data with gaps cannot show that one is missing."""
-    if not (other.writes and kept.is_exact) or kept.lost:
+    """Look for the newest writes of `other`. Data with gaps cannot show that one is missing.
+
+    Users and roles have no revision of the keys, and recorded changes may lack their last edits.
+    """
+    if not kept.is_exact or kept.lost:
         return Relation.UNKNOWN
-    with BoltFile.open(Path(kept.source.path)) as database:
-        pairs = counterparts_in(database, other.writes, reads_all=not kept.copy.kind.has_log)
-    if have_diverged(pairs):
+    is_stored, has_last = not kept.copy.kind.has_log, None
+    with (
+        BoltFile.open(Path(kept.source.path)) as database,
+        BoltFile.open(Path(other.source.path)) as own,
+    ):
+        pairs = counterparts_in(database, other.writes, reads_all=is_stored)
+        is_found = bool(pairs) and pairs[0][1] == other.writes[0]
+        if other.is_exact and other.is_committed:
+            has_last = has_last_change(database, own)
+            is_found = has_last is True
+        users, own_users = (max(1, read_tables(x).auth_revision) for x in (database, own))
+    if have_diverged(pairs) or has_last is False or (is_stored and users < own_users):
         return Relation.DIFFERS
-    is_found = bool(pairs) and pairs[0][1] == other.writes[0]
     return Relation.CONTAINS if is_found else Relation.UNKNOWN

@@ -23,6 +23,7 @@ from etcdpilot.model.next_step import (
 )
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.reports.certificate_rows import is_blocking
+from etcdpilot.model.reports.copies import CopyKind
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.room import COMPACT_ALL, DELETE_HISTORY
 from etcdpilot.model.reports.starts import StartFault
@@ -64,6 +65,7 @@ class Situation:
     ) -> None:
         self.inputs = inputs
         self.operations = operations
+        self.old_copies = [x for x in diagnosis.evidence.copies if x.kind is CopyKind.RETURNED]
         self.faults = [each for each in diagnosis.findings if each.severity.is_bad]
         self.failed = [x for x in failed_members(diagnosis.evidence) if x.faults]
         self.members = inputs.observed.membership
@@ -212,7 +214,7 @@ class Situation:
         """Return an accepted command as a repair, or as the answer to a question."""
         cause = self.cause_of(command)
         if not edits and any(command == each.command for each in self.operations):
-            return Repair(cause, Remedy("Finish what was interrupted:", command), command)
+            return self.finishing(cause, command)
         loses = NEW_CA if "--new-ca" in command.words else LOSSES.get(command.verb, "")
         if self.moved >= self.members.voters and command.verb == "recover quorum":
             loses = ""  # it has the logs of all members
@@ -249,6 +251,28 @@ class Situation:
             text = "No smaller repair is possible now. Do you accept this one?"
             return Question(cause, Topic.CONSENT, text, (repair,))
         return repair
+
+    def finishing(self, cause: Finding, command: Command) -> Repair | Question:
+        """A restore has no consent for what the old cluster has accepted after its interruption.
+        A recovery takes the data again by itself."""
+        restore = next(each.restore for each in self.operations if each.command == command)
+        later = []
+        if restore is not None and not (restore.started or restore.source.old_logs):
+            seen = restore.source.seen
+            later = [x for x in self.old_copies if x.runs or (x.revision or 0) > seen]
+        if not later:
+            return Repair(cause, Remedy("Finish what was interrupted:", command), command)
+        newest = max(later, key=lambda each: each.revision or 0)
+        keeping = Remedy(
+            f"To keep them, stop the members, save the data of {newest.name} on its host, and restore that:",
+            Command("recover data {} --out later.db", newest.place.data if newest.place else "DIR"),
+            Command("restore later.db"),
+        )
+        finish = Repair(cause, Remedy("To give them up:", command), command, LOSSES["restore"])
+        text = (
+            "The old cluster may have accepted writes after the restore began. Do you give them up?"
+        )
+        return Question(cause, Topic.DATA_LOSS, text, (ManualTask(cause, keeping), finish))
 
     def question_about_hosts(self, gone: tuple[str, ...], step: Repair | ManualTask) -> Question:
         machine = self.inputs.wanted.abilities.machine

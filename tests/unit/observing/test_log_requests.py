@@ -1,0 +1,38 @@
+"""When the newest keys of a member stand for its whole log."""
+
+import pytest
+
+from etcdpilot.libs.messages import MESSAGES
+from etcdpilot.observing.starts.log_requests import ends_with_keys, writes_in
+
+
+def request(**fields):
+    return MESSAGES["Request"](**fields).SerializeToString()
+
+
+PUT, DELETE = request(put={"key": b"k"}), request(delete={"key": b"k"})
+USER, LEASE = request(user_add={"name": b"u"}), request(lease_grant={"id": 7, "ttl": 9})
+READ, ELECTION = request(auth_status={"name": b"x"}), b""
+
+
+@pytest.mark.parametrize(
+    ("entries", "applied", "expected"),
+    [
+        ((PUT, READ, ELECTION), 1, True),
+        ((LEASE, PUT), 2, True),
+        ((PUT, LEASE, READ), 3, False),
+        ((PUT, USER), 2, False),
+        ((USER, PUT), 2, False),
+        ((PUT, DELETE), 1, False),
+    ],
+)
+def test_only_applied_writes_of_keys_show_in_a_sample(entries, applied, expected):
+    assert ends_with_keys(dict(enumerate(entries, 1)), len(entries), applied) is expected
+
+
+def test_entries_that_are_not_committed_do_not_count():
+    assert ends_with_keys({1: PUT, 2: USER}, 1, 1)
+
+
+def test_a_delete_is_a_write():
+    assert list(writes_in({1: PUT, 2: READ, 3: DELETE})) == [(1, (b"k",)), (3, ())]
