@@ -107,8 +107,8 @@ spec:
                         maxItems: 0
                         nullable: true
                       tools-image:
-                        description: 'Any image with sh, cat and sleep, with which a recovery reads volumes. Members do not
-                          use it. Default: busybox:stable.'
+                        description: 'An image with sh and the tools of BusyBox or coreutils, with which volumes are read.
+                          Members do not use it. Default: busybox:stable.'
                         x-kubernetes-preserve-unknown-fields: true
                         maxProperties: 0
                         maxItems: 0
