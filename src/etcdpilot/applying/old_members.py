@@ -17,7 +17,7 @@ from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused, StalePla
 from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.model.state.old_logs import LogEnd
+from etcdpilot.model.state.old_logs import UNTIL_STOP, LogEnd
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.observing.members.member_status import ask
 from etcdpilot.observing.starts.data_copies import end_of_log
@@ -79,11 +79,12 @@ async def require_no_newer_writes(hosts: Hosts, restore: Restore, context: StepC
     if logs is None or any(may_have_run(host, restore) for host in hosts.values()):
         return
     ahead: dict[str, LogEnd] = {}
+    given_up = dict(logs.given_up)
     for name, host in hosts.items():
         is_source = (
             name in logs.history if logs.history else host.data.cluster_id == logs.cluster_id
         )
-        shown = dict(logs.given_up).get(name)
+        shown = given_up.get(name)
         if (
             not ((is_source or shown) and host.data.has_member)
             or host.data.cluster_id == restore.cluster_id
@@ -95,10 +96,14 @@ async def require_no_newer_writes(hosts: Hosts, restore: Restore, context: StepC
             if name in dict(logs.seen):
                 raise
             continue  # the user has left it out, or has accepted that it cannot be read
-        if log.goes_beyond(shown) if shown else logs.is_overtaken_by(log):
+        if shown == UNTIL_STOP:
+            given_up[name] = log
+        elif log.goes_beyond(shown) if shown else logs.is_overtaken_by(log):
             ahead[name] = log
+    now = replace(logs, given_up=tuple(given_up.items()), ahead=tuple(ahead.items()) or logs.ahead)
+    if now != logs:
+        note_restore(context.state, restore.with_logs(now))
     if ahead:
-        note_restore(context.state, restore.with_logs(replace(logs, ahead=tuple(ahead.items()))))
         raise outdated(
             f"There are newer writes on {listed(tuple(ahead))} than in {restore.source.name}."
         )

@@ -50,7 +50,8 @@ def moving(engine: Engine) -> Remedy:
     copy = Command.shell("mkdir -m 700 {} && {} {} {}", home, program, verb, name)
     for each in engine.unkept:
         if verb == "pause":
-            copy = copy.plus("&& cp -a {} {}", each.on_host, home)
+            target = f"{home}/{posixpath.basename(each.path)}"
+            copy = copy.plus("&& cp -a {} {}", each.on_host, target)
         else:
             copy = copy.plus("&& {} cp {}:{} -", program, name, each.path)
             copy = copy.plus("| tar -x --numeric-owner -C {}", home)

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from etcdpilot.diagnosing.containers import moving
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.this_machine import LocalMachine
@@ -142,6 +143,14 @@ async def test_data_without_a_lasting_volume_comes_first_and_no_advice_deletes_i
 
     assert first.rule == "DATA-022"
     assert not forbidden & {w for x in others for c in Remedy(x.remedy).commands for w in c.words}
+
+
+def test_a_volume_that_a_stop_deletes_is_copied_to_the_path_that_is_mounted_then():
+    anonymous = NAMED | {"Name": "a" * 64}
+    (member,) = found("etcd", "--data-dir=/d", AutoRemove=True, source=anonymous)
+    advice = moving(replace(member.engine, is_up=True))
+    words = advice.commands[0].words
+    assert f"{words[words.index('cp') + 3]}:/d" in str(advice)
 
 
 def test_clients_proxies_and_pods_are_no_members():

@@ -78,6 +78,12 @@ def test_a_quorum_has_the_writes_of_a_stopped_member_only_with_evidence(stopped,
     assert fates(serving("a", "pqrs", first=2), stopped)[1] is fate
 
 
+def test_rejected_puts_in_a_wal_count_only_if_the_logs_cannot_be_compared():
+    stopped = member("c", "pq", lack_its_puts=frozenset("a"))
+    assert fates(serving("a", "pqr"), stopped)[1] is CONTAINS
+    assert fates(serving("a", "pqr", first=3), stopped)[1] is DIFFERS
+
+
 def test_members_that_are_only_behind_may_start():
     assert fates(member("a", "p"), member("b", "pqr"), member("c", "pqr")) == [CONTAINS] * 3
 

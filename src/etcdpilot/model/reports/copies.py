@@ -52,6 +52,7 @@ class DataCopy:
     is_settled: bool = False  # a restore has kept its writes, or had the consent to give them up
     # What a search for its newest keys has shown, by the name of the copy that was searched.
     samples: Mapping[str, Relation] = field(default_factory=dict)
+    lack_its_puts: frozenset[str] = frozenset()  # those that never had the next keys of its WAL
     # The results of `judged`.
     missing_in: frozenset[str] = frozenset()  # the members that lack writes of it
     found_in: frozenset[str] = frozenset()  # the members that have all of them
@@ -100,7 +101,10 @@ def compare(kept: DataCopy, other: DataCopy) -> Relation:
     evidence = {by_keys, by_log(kept, other), by_revision(kept, other)}
     if Relation.DIFFERS in evidence:
         return Relation.DIFFERS
-    return Relation.CONTAINS if Relation.CONTAINS in evidence else Relation.UNKNOWN
+    if Relation.CONTAINS in evidence:
+        return Relation.CONTAINS
+    # A WAL also has the puts that etcd has rejected, so this counts only without other evidence.
+    return Relation.DIFFERS if kept.name in other.lack_its_puts else Relation.UNKNOWN
 
 
 def may_set_aside(copy: DataCopy, serving: Sequence[DataCopy]) -> bool:

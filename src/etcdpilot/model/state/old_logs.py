@@ -30,6 +30,9 @@ class LogEnd:
         return self.index > data.index
 
 
+UNTIL_STOP = LogEnd()  # an option gives up whatever a member accepts until this run stops it
+
+
 @dataclass(frozen=True, slots=True)
 class OldLogs:
     """The data of a recovery is up to date while no log goes beyond all of `seen`."""
@@ -40,7 +43,7 @@ class OldLogs:
     seen: tuple[tuple[str, LogEnd], ...]  # by member, all logs that could be read
     ahead: tuple[tuple[str, LogEnd], ...] = ()  # those that went further at a later look
     history: tuple[str, ...] = ()  # of separate clusters: the members of the one that was chosen
-    given_up: tuple[tuple[str, LogEnd], ...] = ()  # the others, if consent ends with these logs
+    given_up: tuple[tuple[str, LogEnd], ...] = ()  # the others: consent ends with these logs
 
     def ends_with_quorum_of(self, cluster_id: str) -> bool:
         """Tell whether the recovery is needless once this cluster has a quorum."""

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from itertools import product
+from itertools import compress, product
 
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Compacted
@@ -40,7 +40,8 @@ async def with_samples(
             serving[copy.name], serving[name], data.revision
         ):
             samples[name] = Relation.DIFFERS
-    return replace(copy, samples=samples)
+    lacking = await asyncio.gather(*(never_had(serving[name], data) for name in others))
+    return replace(copy, samples=samples, lack_its_puts=frozenset(compress(others, lacking)))
 
 
 async def log_served_by(member: CoreClient) -> RaftLog:
@@ -82,9 +83,6 @@ async def search_writes(member: CoreClient, data: DataReport) -> Relation:
         status = await member.maintenance.status(timeout=DECIDING_SECONDS)
         if data.revision > status.revision:
             return Relation.DIFFERS
-        next_revisions = range(data.revision + 1, status.revision + 1)[:UNAPPLIED_ENTRIES]
-        if await never_had(member, data.unapplied_keys, next_revisions):
-            return Relation.DIFFERS
         pairs = await counterparts(member, data.writes)
     except ClusterFailed:
         return Relation.UNKNOWN
@@ -97,14 +95,18 @@ async def search_writes(member: CoreClient, data: DataReport) -> Relation:
     return Relation.CONTAINS if is_last else Relation.UNKNOWN
 
 
-async def never_had(member: CoreClient, keys: Sequence[bytes], revisions: range) -> bool:
-    """Tell whether it has none of the keys, now or at these revisions. One key is enough for a
-    shared history, because a WAL also has the requests that etcd rejected."""
-    with suppress(Compacted):
-        for revision, key in product((0, *revisions), keys):
+async def never_had(member: CoreClient, data: DataReport) -> bool:
+    """Tell whether it has none of the keys that only the WAL of `data` puts, now or at the next
+    revisions. One key is enough for a shared history."""
+    if not (data.unapplied_keys and data.revision):
+        return False
+    with suppress(Compacted, ClusterFailed):
+        status = await member.maintenance.status(timeout=DECIDING_SECONDS)
+        revisions = range(data.revision + 1, status.revision + 1)[:UNAPPLIED_ENTRIES]
+        for revision, key in product((0, *revisions), data.unapplied_keys):
             if await member.kv.get(key, revision=revision, timeout=DECIDING_SECONDS):
                 return False
-        return bool(keys)
+        return True
     return False
 
 

@@ -21,7 +21,7 @@ from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.reports.copies import CopyKind
 from etcdpilot.model.reports.histories import History, contested
 from etcdpilot.model.reports.survivors import RECOVERIES, Survivor
-from etcdpilot.model.state.old_logs import OldLogs
+from etcdpilot.model.state.old_logs import UNTIL_STOP, OldLogs
 from etcdpilot.model.state.restore_record import Restore, RestoreSource
 from etcdpilot.observing.members.users import ask_whether_enabled
 from etcdpilot.observing.restore_source import Terms, judged_source
@@ -242,8 +242,9 @@ class QuorumRecovery:
         lost = restore_plans.accepted_loss(gathering, chosen, named, self.options, newer)
         old_id = logs.cluster_id if logs else context.identity.cluster_id
         old_logs = replace(gathering.old_logs(old_id, chosen), history=history)
-        if history and self.consent.shown is not None:
-            shown = tuple(each for each in all_logs.items() if each[0] not in history)
+        if history:
+            ends = dict.fromkeys(all_logs, UNTIL_STOP) if self.consent.shown is None else all_logs
+            shown = tuple(each for each in ends.items() if each[0] not in history)
             old_logs = replace(old_logs, given_up=shown)
         return replace(chosen.source, accepted_loss=lost, old_logs=old_logs)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import replace
+from datetime import timedelta
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
@@ -30,6 +31,7 @@ from etcdpilot.workflows.change.open_operations import (
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 
 # plans that are made when the cluster keeps changing, for example because members are starting
+FRESH = timedelta(seconds=3)
 ATTEMPTS = 5
 ATTEMPTS_PER_MEMBER = 2  # one with a fatal configuration ends and starts until it is corrected
 
@@ -64,8 +66,7 @@ async def follow_plans(
     agreed: Plan | None = None
     attempts = ATTEMPTS + ATTEMPTS_PER_MEMBER * len(context.wanted.members)
     for attempt in range(1, attempts + 1):
-        plan = await plan_if_allowed(context, change)
-        agreed = await get_agreement(stage, plan, agreed, edits=edits)
+        plan, agreed = await agreed_plan(stage, agreed, edits=edits)
         if first is None:
             first = plan
             await after_agreement(plan)
@@ -83,6 +84,28 @@ async def follow_plans(
     assert first is not None
     close_described(context, change.command, plan)
     return first, plan
+
+
+async def agreed_plan(stage: Stage, agreed: Plan | None, *, edits: bool) -> tuple[Plan, Plan]:
+    """Return the next plan, and the last one that the user has agreed to.
+
+    A comparison of the copies does not outlast a question that was left waiting.
+    """
+    context = stage.context
+    for _ in range(ATTEMPTS):
+        plan = await plan_if_allowed(context, stage.change)
+        asked_at = context.clock.now()
+        agreed = await get_agreement(stage, plan, agreed, edits=edits)
+        if context.clock.now() - asked_at < FRESH or not has_stakes(plan, context):
+            break
+    assert agreed is not None
+    return plan, agreed
+
+
+def has_stakes(plan: Plan, context: ClusterContext) -> bool:
+    from etcdpilot.planning.checks.copies import stakes_of
+
+    return stakes_of(plan, context.done).is_any
 
 
 async def plan_if_allowed(

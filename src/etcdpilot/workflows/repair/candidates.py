@@ -254,12 +254,14 @@ class Situation:
 
     def finishing(self, cause: Finding, command: Command) -> Repair | Question:
         """A restore has no consent for what the old cluster has accepted after its interruption.
-        A recovery takes the data again by itself."""
+        A recovery compares the logs by itself, but only after it has stopped their members."""
         restore = next(each.restore for each in self.operations if each.command == command)
         later = []
-        if restore is not None and not (restore.started or restore.source.old_logs):
-            seen = restore.source.seen
+        if restore is not None and not restore.started:
+            seen, logs = restore.source.seen, restore.source.old_logs
             later = [x for x in self.old_copies if x.runs or (x.revision or 0) > seen]
+            if logs is not None:
+                later = [x for x in later if x.runs and x.name in dict(logs.given_up)]
         if not later:
             return Repair(cause, Remedy("Finish what was interrupted:", command), command)
         newest = max(later, key=lambda each: each.revision or 0)
