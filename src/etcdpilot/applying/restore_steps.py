@@ -120,6 +120,8 @@ async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: Ste
         hosts = await look_again(restore, context)
         require_none_returned(with_old_data(hosts, restore, context), step.stopping)
         refuse_strays(listening, restore, context)
+    if step.stopping and restore.source.old_logs is None:
+        restore = await with_last_term(restore, context)
     await stop_leader_last(step.stopping, context)
     await require_gone(step.stopping, restore, context)
     hosts = await look_again(restore, context)
@@ -134,6 +136,14 @@ async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: Ste
     note_revision(context.state, restore)
     context.switch_to_restored_cluster(restore)
     context.connection.former_ids = former_ids(context.state)
+
+
+async def with_last_term(restore: Restore, context: StepContext) -> Restore:
+    """Record it, because a later term shows that the old cluster has run again."""
+    statuses = (await ask(context.connection)).answers.values()
+    restore = replace(restore, last_term=max((each.raft_term for each in statuses), default=0))
+    note_restore(context.state, restore)
+    return restore
 
 
 async def disable(

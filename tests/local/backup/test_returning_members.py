@@ -58,13 +58,14 @@ def let_the_old_cluster_write(cluster: Restoring, scheme: str = "https") -> None
     until(lambda: cluster.run("ctl", "--", old, "put", "old", "1", code=None).code == 0, 60)
 
 
-def finding(cluster: Restoring) -> dict[str, str]:
+def finding(cluster: Restoring, *, has_written: bool = False) -> dict[str, str]:
     findings = cluster.run("doctor", "-o", "json", code=1).document["findings"]
-    assert not {"CLU-001", "CLU-009", "I1"} & {each["rule"] for each in findings}
+    rules = {each["rule"] for each in findings}
+    assert not {"CLU-009", "I1"} & rules and ("CLU-001" in rules) is has_written
     return next(each for each in findings if each["rule"] == "CLU-027")
 
 
-def test_an_old_majority_is_reported_and_apply_stops_it(cluster: Restoring) -> None:
+def test_an_old_majority_is_reported_and_stopped_only_with_consent(cluster: Restoring) -> None:
     with while_the_majority_is_away(up(cluster, NEWEST)):
         cluster.run("recover", "quorum", *WITHOUT)
         put(cluster, "new")
@@ -76,12 +77,13 @@ def test_an_old_majority_is_reported_and_apply_stops_it(cluster: Restoring) -> N
     assert cluster.states() == {"etcd-0": "voting", "etcd-1": "absent", "etcd-2": "absent"}
     for command in (("status",), ("upkeep", "run", "--only", "doctor")):
         said = " ".join(cluster.run(*command, code=1).out.split())
-        assert "etcd-1 and etcd-2 are back" in said and "etcdpilot apply" in said, said
-    assert finding(cluster)["severity"] == "critical"
+        assert "etcd-1 and etcd-2 are back" in said and "repair --member etcd-0" in said, said
+    assert finding(cluster, has_written=True)["severity"] == "critical"
     assert "from etcd-0" in cluster.run("backup", "save").out
     assert all("old" not in keys(cluster) for _ in range(3))
 
-    planned = " ".join(cluster.run("apply", "--yes").out.split())
+    assert "repair --member etcd-0" in cluster.run("apply", "--yes", code=3).err
+    planned = " ".join(cluster.run("repair", "--yes", "--member", "etcd-0").out.split())
     assert "only in the data that is renamed" in planned
     require_healthy(cluster)
     assert "new" in keys(cluster) and "old" not in keys(cluster)
@@ -115,8 +117,11 @@ def test_member_replace_stops_old_members_of_a_cluster_with_passwords(
         cluster.run("recover", "quorum", *WITHOUT)
     if back == LOST:
         let_the_old_cluster_write(cluster, "http")
-    else:
-        boot(cluster, *back)
+        assert "--member etcd-0" in cluster.run("member", "replace", "etcd-1", "--yes", code=3).err
+        cluster.run("repair", "--yes", "--member", "etcd-0")
+        require_healthy(cluster)
+        return
+    boot(cluster, *back)
     assert "etcdpilot apply" in cluster.run("status", code=1).out
     assert "etcdpilot apply" in finding(cluster)["remedy"]
     cluster.run("member", "replace", "etcd-1", "--yes")

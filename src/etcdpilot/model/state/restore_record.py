@@ -133,6 +133,7 @@ class Restore:
     done: bool = False
     kept: tuple[tuple[str, str], ...] = ()  # by member, where its data from before is now
     v2_before: str = ""  # path of an export of the v2 keys that the old cluster had at its end
+    last_term: int = 0  # of the old cluster, right before its stop; 0 if no member has answered
 
     @property
     def members(self) -> tuple[str, ...]:

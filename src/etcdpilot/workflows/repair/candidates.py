@@ -258,10 +258,11 @@ class Situation:
         restore = next(each.restore for each in self.operations if each.command == command)
         later = []
         if restore is not None and not restore.started:
-            seen, logs = restore.source.seen, restore.source.old_logs
-            later = [x for x in self.old_copies if x.runs or (x.revision or 0) > seen]
-            if logs is not None:
-                later = [x for x in later if x.runs and x.name in dict(logs.given_up)]
+            logs = restore.source.old_logs
+            up = {name for name, host in self.inputs.observed.reachable.items() if host.is_up}
+            up &= dict(logs.given_up).keys() if logs else up
+            term = restore.last_term
+            later = [x for x in self.old_copies if x.name in up or 0 < term < x.log.term]
         if not later:
             return Repair(cause, Remedy("Finish what was interrupted:", command), command)
         newest = max(later, key=lambda each: each.revision or 0)
