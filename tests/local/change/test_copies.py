@@ -153,6 +153,26 @@ def test_an_interrupted_restore_has_no_consent_for_later_writes(cluster, still_r
     assert value_at(cluster, 0, "later") == b"write"
 
 
+@only_long
+def test_the_only_copy_is_not_removed_because_the_cluster_file_lacks_it(cluster):
+    members, images = cluster.state / "members", cluster.path / "images"
+    cluster.run("down", "--yes")
+    shutil.copytree(members, images, symlinks=True)
+    cluster.run("up")
+    cluster.run("kv", "put", "later", "write")
+    cluster.run("down", "--yes")
+    for name in LOST:
+        shutil.rmtree(members / name)
+        (images / name).rename(members / name)
+        subprocess.run(
+            ["sh", "-c", 'sh "$0" >/dev/null 2>&1 &', members / name / "run"], check=True
+        )
+    until(lambda: cluster.run("kv", "get", "kept", code=None).code == 0)
+    cluster.name_members(1, 2)
+    said = cluster.run("apply", "--allow-removal", "etcd-0", "--yes", code=3).err
+    assert "CLU-002" in said and "--member etcd-0" in said
+
+
 def spoil_value(cluster, name):
     with (cluster.state / "members" / name / "data/member/snap/db").open("r+b") as file:
         until(lambda: file.seek(0) == 0 and b"from the beginning" in file.read())
