@@ -7,7 +7,7 @@ import pytest
 from etcdpilot.libs.wal.summary import EntryMark
 from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.etcd.answers import MemberEntry
-from etcdpilot.model.etcd.comparison import HashOfPresentKeys, differences
+from etcdpilot.model.etcd.comparison import HashOfPresentKeys, LastRevision, differences
 from etcdpilot.model.plans.plans import Plan, PlannedStep
 from etcdpilot.model.reports.copies import CopyKind, DataCopy, judged, may_set_aside
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation
@@ -218,6 +218,11 @@ def test_a_backup_is_ahead_only_of_a_quorum_that_cannot_reach_it(highest, cluste
         member(x, "pq", highest_revision=most) for x, most in zip("abc", highest, strict=True)
     ]
     assert (checks.newer_than_quorum([backup], copies) is backup) is is_newer
+
+
+def test_a_difference_has_no_empty_side():
+    (difference,) = differences({"a": LastRevision(3, 5), "b": LastRevision(4, 5)})
+    assert difference.sides == (("a", "b"),)
 
 
 def test_a_member_that_was_filled_from_another_is_no_vote():

@@ -96,7 +96,9 @@ class WritesAreMissing:
 
     @property
     def sides(self) -> tuple[tuple[str, ...], ...]:
-        return self.complete, tuple(name for name, _ in self.reached)
+        """The member with the newest revision may have stopped answering."""
+        behind = tuple(name for name, _ in self.reached)
+        return (self.complete, behind) if self.complete else (behind,)
 
     @property
     def text(self) -> str:
