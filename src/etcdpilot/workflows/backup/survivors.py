@@ -469,9 +469,9 @@ def search(kept: Survivor, other: Survivor) -> Relation:
 
     Users and roles have no revision of the keys, and recorded changes may lack their last edits.
     """
-    if not kept.is_exact or kept.lost:
-        return Relation.UNKNOWN
     is_stored, has_last = not kept.copy.kind.has_log, None
+    if not ((other.writes or is_stored) and kept.is_exact) or kept.lost:
+        return Relation.UNKNOWN
     with (
         BoltFile.open(Path(kept.source.path)) as database,
         BoltFile.open(Path(other.source.path)) as own,
