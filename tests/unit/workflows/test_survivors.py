@@ -1,7 +1,5 @@
 """Which members a recovery counts as damaged, and whether a backup has their writes."""
 
-from dataclasses import replace
-
 import pytest
 
 from etcdpilot.libs.key_value import KeyValue
@@ -10,10 +8,11 @@ from etcdpilot.libs.snapshot.events import record_name, record_value
 from etcdpilot.libs.snapshot.samples import newest_writes
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.model.etcd.revisions import RevisionFloor
-from etcdpilot.model.reports.copies import CopyKind
+from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
+from etcdpilot.model.reports.survivors import Survivor
+from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.workflows.backup.survivors import SurvivorCollector, search
-from tests.unit.model.test_sources import survivor
 
 
 def test_a_damaged_copy_of_a_running_member_does_not_make_it_damaged() -> None:
@@ -34,10 +33,12 @@ def with_changes(path, changes, users=1, **evidence):
     )
     auth = [(b"authRevision", users.to_bytes(8))]
     write_snapshot(path, {b"key": records, b"meta": [], b"auth": auth})
-    copy = survivor(path.name, len(changes) + 1, **evidence)
+    revision = len(changes) + 1
+    source = RestoreSource(str(path), path.name, 0, "", revision, None)
+    copy = DataCopy(path.name, "c1", revision=revision, **evidence)
     with BoltFile.open(path) as database:
-        source = replace(copy.source, path=str(path))
-        return replace(copy, source=source, writes=newest_writes(database))
+        writes = newest_writes(database)
+    return Survivor(path.name, False, 2, revision, source, copy=copy, writes=writes)
 
 
 @pytest.mark.parametrize(
