@@ -210,12 +210,13 @@ def test_forged_manifests_are_refused_and_make_prune_delete_nothing(site: Site) 
     later = replace(manifest, taken_at=datetime.now(UTC), revision=manifest.revision + 1)
     stranger = Sealing((), SigningKey(*new_signing_key(), later.taken_at))
     plain = replace(later, signature=None, encryption=None, size=manifest.stored_size)
+    # The oldest date is first: a later name that `verify` has noted would stay `latest`.
     for forged, cause in (
+        (replace(plain, taken_at=manifest.taken_at), "not signed, although"),
         (later, "changed after it was signed"),
         (replace(later, signature=None), "signature of its manifest was removed"),
         (signed(later, stranger), "signed by a key that is not in"),
         (plain, "not signed, although"),
-        (replace(plain, taken_at=manifest.taken_at), "not signed, although"),
     ):
         store = site.place / "store"
         shutil.copy(file, store / forged.snapshot_name)
