@@ -72,7 +72,7 @@ def test_the_advised_restore_brings_back_the_cas(begin, variant):
     ca = protect(user)
     lose_site(user)
     for command in ("doctor", "repair"):
-        assert "restore latest --decrypt-with FILE" in user.type(command).text, user.transcript[-1]
+        assert "etcdpilot restore latest" in user.type(command).text, user.transcript[-1]
     restore(user, ca)
     assert user.type("apply").code == 0, user.transcript[-1]
     assert why_unhealthy(user) == ""

@@ -132,7 +132,9 @@ async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: Ste
     await require_no_newer_writes(hosts, restore, context)
     identity = context.state.identity()
     if identity is not None and identity.formed and identity.token != restore.token:
-        note_former(context.state, identity, context.clock.now().isoformat())
+        now, revision = context.clock.now(), restore.stored_revision or restore.source.revision
+        may_run = restore.is_elsewhere and not old
+        note_former(context.state, identity, now.isoformat(), revision, may_run=may_run)
     note_revision(context.state, restore)
     context.switch_to_restored_cluster(restore)
     context.connection.former_ids = former_ids(context.state)

@@ -3,8 +3,8 @@ written last: a snapshot without one is incomplete, and is ignored.
 
 prod/20260131T235959Z-1234-0a1b2c3d.db
 prod/20260131T235959Z-1234-0a1b2c3d.json
-prod/20260131T235959Z-1234-0a1b2c3d.v0000-4e5f6a7b.state   the state, for the recovery key;
-    with a number and the start of its SHA-256. Earlier releases wrote only `.state`
+prod/20260131T235959Z-1234-0a1b2c3d.v0000-4e5f6a7b.LABEL.state   the state, for the recovery key;
+    with a number, the start of its SHA-256 and its label, which earlier releases leave out
 prod/20260131T235959Z-1234-0a1b2c3d.damaged   a check has found the backup damaged
 prod/20260131T235959Z-1234-0a1b2c3d.lost   the user has accepted that
 prod/20260131T235959Z-1234-0a1b2c3d.v2.jsonl   an export of the v2 keys, if that API is on
@@ -22,7 +22,7 @@ import shutil
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from etcdpilot.backups.interface import (
@@ -39,6 +39,7 @@ from etcdpilot.backups.lineage import Attribution, Lineage, timeline_of
 from etcdpilot.backups.signatures import authenticity_of
 from etcdpilot.backups.staged_backup import draft_in
 from etcdpilot.files.atomic_writes import writing
+from etcdpilot.libs.snapshot.origins import StateLabel
 from etcdpilot.libs.snapshot.values import (
     ENCRYPTED_FORMAT,
     SEALED,
@@ -49,13 +50,16 @@ from etcdpilot.libs.snapshot.values import (
     stamp,
 )
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.etcd.revisions import BUMP
 from etcdpilot.model.sentences import quoted
 from etcdpilot.state.last_backup import noted_backups
+from etcdpilot.state.records import ACCEPTED_LOSSES
 
 READ_AT_ONCE = 8
 DAMAGED, GIVEN_UP = ".damaged", ".lost"
 BACKUP_NAME = re.compile(r"[^/]+/(\d{8}T\d{6}Z)-(\d+)-[0-9a-f]{8}")
 INCOMPLETE = Fault(FaultKind.TRUNCATED, "its snapshot is missing or incomplete")
+HOST_SKEW = timedelta(minutes=5)  # between the timers of members, which run at the same time
 SNAPSHOT_ENDINGS = (".db", f".db{SEALED}")
 
 
@@ -75,6 +79,7 @@ class StoredBackups:
     attribution: Attribution = field(default_factory=Attribution)
     files: frozenset[str] = frozenset()
     by_store: Mapping[SnapshotStore, StoredBackups] = field(default_factory=dict)
+    given_up: frozenset[str] = frozenset()  # lost backups without a manifest
 
     @property
     def sound(self) -> list[Manifest]:
@@ -92,12 +97,38 @@ class StoredBackups:
     @property
     def latest(self) -> str | None:
         """Name the newest backup, even if it is unusable: to pass it over would silently give older
-        data. Dates in the future come from a wrong clock."""
-        now = stamp(datetime.now(UTC))
-        names = (*(each.name for each in reversed(self.own)), *self.damage)
-        parts = filter(None, map(BACKUP_NAME.fullmatch, names))
-        newest = max(parts, key=lambda part: (part[1] <= now, part[1], int(part[2])), default=None)
-        return newest[0] if newest else None
+        data."""
+        own = self.own
+        unknown = self.damage.keys() - {each.name for each in own} - self.given_up
+        newer = [each for each in unknown if may_be_newer(each, own)]
+        return max(newer, default=own[-1].name if own else None)
+
+    @property
+    def dated_after_latest(self) -> Manifest | None:
+        """Return a backup whose date contradicts its revision. Either a clock was wrong, or the
+        cluster has lost data and kept its ID. Only a date in the future tells which."""
+        if not (own := self.own):
+            return None
+        newest, now = own[-1], datetime.now(UTC)
+        later = [
+            each
+            for each in own
+            if timeline_of(each) == timeline_of(newest) and each.revision < newest.revision
+            if newest.taken_at + newest.duration < each.taken_at <= now
+            if not each.is_collected or each.taken_at - newest.taken_at > HOST_SKEW
+        ]
+        return later[-1] if later else None
+
+    @property
+    def state_copies(self) -> dict[str, StateLabel | None]:
+        """Return the copies of the state beside this cluster's backups, from old to new. Those
+        that a clone has put there are left out."""
+        places = {each.name: at for at, each in enumerate(self.own)}
+        places |= {name: -1 for name in self.damage if name not in places}
+        names = (x for x in self.files if x.endswith(".state") and backup_of(x) in places)
+        ordered = sorted(names, key=lambda name: (places[backup_of(name)], name))
+        labels = {name: StateLabel.in_name(name) for name in ordered}
+        return {x: y for x, y in labels.items() if not y or self.attribution.selects(y.timeline)}
 
     def manifest(self, name: str) -> Manifest | None:
         return next((each for each in self.manifests if each.name == name), None)
@@ -106,9 +137,24 @@ class StoredBackups:
         """Tell whether a restore has ended this timeline, by the state or else by later backups."""
         if timeline in (known := self.attribution.own.timelines):
             return known[timeline] is not None
-        lineage = self.attribution.lineage_of(timeline)
-        related = [timeline_of(each) for each in self.manifests if each.lineage == lineage]
-        return bool(related) and related[-1] != timeline
+        tree = self.attribution.tree
+        return any(timeline in tree.replaced_by(each) for each in tree.reach)
+
+
+def backup_of(file: str) -> str:
+    named = BACKUP_NAME.match(file)
+    return named[0] if named else ""
+
+
+def may_be_newer(name: str, own: Sequence[Manifest]) -> bool:
+    """Judge a backup without a manifest by its name, which does not tell its timeline."""
+    parts = BACKUP_NAME.fullmatch(name)
+    if not parts or not own:
+        return bool(parts)
+    date, ahead = parts[1], int(parts[2]) - own[-1].revision
+    is_later = (date, ahead) > (stamp(own[-1].taken_at), 0)
+    is_past = date <= stamp(datetime.now(UTC))
+    return 0 < ahead < BUMP // 2 or (is_later and (is_past or ahead > 0))
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,8 +213,8 @@ def _judged(listings: Sequence[StoreListing]) -> StoredBackups:
     unreadable = {name: why for name, why in read.items() if isinstance(why, str)}
     damage = {x: Fault(FaultKind.UNREADABLE, f"its manifest: {y}") for x, y in unreadable.items()}
     manifests = [each for each in read.values() if isinstance(each, Manifest)]
-    manifests.sort(key=lambda manifest: (manifest.taken_at, manifest.revision))
     attribution = Attribution.of(Lineage.of(keyring.state), manifests)
+    manifests.sort(key=attribution.tree.order)
     whole, halved, untrusted, foreign = [], [], [], []
     for manifest in manifests:
         holders = [each for each in listings if each.has_snapshot(manifest)]
@@ -187,8 +233,9 @@ def _judged(listings: Sequence[StoreListing]) -> StoredBackups:
     bare = sorted(x for x in files if x.endswith(SNAPSHOT_ENDINGS) and stem_of(x) not in read)
     # Only the state can tell a lost backup from one that was interrupted, or never taken.
     for name in () if attribution.requested else (first.noted | last.noted) - read.keys():
-        if not whole or name > whole[-1].name or name in map(stem_of, bare):
+        if may_be_newer(name, whole) or name in map(stem_of, bare):
             damage[name] = Fault(FaultKind.MISSING, "its manifest is not in the store")
+    accepted = keyring.state.read(ACCEPTED_LOSSES) if keyring.state else ()
     return StoredBackups(
         tuple(whole),
         tuple(bare),
@@ -200,6 +247,7 @@ def _judged(listings: Sequence[StoreListing]) -> StoredBackups:
         tuple(manifests),
         attribution,
         files,
+        given_up=frozenset(x for x in damage for url in accepted if url.endswith(f"/{x}")),
     )
 
 
@@ -324,6 +372,7 @@ def manifest_bytes(manifest: Manifest) -> bytes:
 def _drafts_with_room(store: SnapshotStore, size: int) -> Path | None:
     """In the store if possible, because /tmp is often too small for a snapshot."""
     with suppress(StoreFailed, OSError):  # this user may only be able to read the store
+        store.guard.require_not_rehearsing(store)
         if (drafts := store.drafts()) and shutil.disk_usage(drafts).free > size:
             return drafts if os.access(drafts, os.W_OK) else None
     return None

@@ -59,12 +59,15 @@ class DirectoryStore(SnapshotStore):
         return self.root / DRAFTS
 
     async def put(self, name: str, content: bytes) -> None:
+        await self.guard.require_present(self, writes=True)
         await asyncio.to_thread(self._put, require_name(name), io.BytesIO(content))
 
     async def put_file(self, name: str, path: Path) -> None:
+        await self.guard.require_present(self, writes=True)
         await asyncio.to_thread(self._put_file, require_name(name), path)
 
     async def replace(self, name: str, content: bytes) -> None:
+        await self.guard.require_present(self, writes=True)
         await asyncio.to_thread(self._replace, require_name(name), content)
 
     async def get(self, name: str) -> AsyncIterator[bytes]:
@@ -78,6 +81,7 @@ class DirectoryStore(SnapshotStore):
         return await asyncio.to_thread(self._list, prefix)
 
     async def delete(self, name: str) -> None:
+        await self.guard.require_present(self, writes=True)
         path = self._place(name)
         with self._failures(f"delete {name}"):
             with _locked(path, shared=False) as is_free:
@@ -99,7 +103,9 @@ class DirectoryStore(SnapshotStore):
         return Protection()
 
     async def require_usable(self) -> None:
+        await self.guard.require_present(self, writes=True)
         self.drafts()
+        await self.guard.remember(self)
 
     def _place(self, name: str) -> Path:
         return self.root / require_name(name)

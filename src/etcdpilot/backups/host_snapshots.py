@@ -5,17 +5,17 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from etcdpilot.backups.catalogue import keep_backup
 from etcdpilot.backups.interface import SnapshotStore
-from etcdpilot.backups.lineage import Lineage
 from etcdpilot.backups.member_comparison import compared_with
 from etcdpilot.backups.save import Saved, count_offline
 from etcdpilot.backups.source import ANSWER_SECONDS
 from etcdpilot.backups.staged_backup import drafts_in
+from etcdpilot.backups.state_labels import with_origin
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.interface import Host
 from etcdpilot.hosts.snapshots import Listed, Receiver
@@ -121,6 +121,7 @@ async def collect_one(
     Its keys are compared with those of the member, unless it is from before a restore
     (`is_present`).
     """
+    await store.require_usable()
     with drafts_in(store.drafts(), store.keyring.sealing()) as drafts:
         draft = drafts.plain
         received = Receiver(draft.descriptor)
@@ -149,8 +150,8 @@ async def collect_one(
             )
         manifest = await manifest_of(found, verdict, draft.path, connection, cluster, cluster_id)
         await asyncio.to_thread(drafts.encrypt)
-        lineage = Lineage.of(store.keyring.state).name_for(cluster_id) if cluster_id else ""
-        manifest, _ = drafts.finished(replace(manifest, lineage=lineage))
+        manifest = with_origin(manifest, store.keyring) if cluster_id else manifest
+        manifest, _ = drafts.finished(manifest)
         fresh = await keep_backup(store, manifest, drafts.stored.path)
     where = f"{store.url}/{manifest.snapshot_name}"
     return Saved(manifest, where, verdict.notes, fresh, keys_compared=verdict.keys_compared)

@@ -61,12 +61,26 @@ class AlreadyThere(NamedRefusal):
     code = "REF-046"
 
 
+class StoreGuard:
+    """Decides whether a store may be used. This one, for a store without a cluster, allows all."""
+
+    def require_not_rehearsing(self, store: SnapshotStore) -> None:
+        """Raise StoreFailed if the cluster may only read it."""
+
+    async def require_present(self, store: SnapshotStore, *, writes: bool) -> None:
+        """Raise StoreFailed if it is not the store that the cluster knows."""
+
+    async def remember(self, store: SnapshotStore) -> None:
+        """Give it an identity if it has none, and note that."""
+
+
 class SnapshotStore(Protocol):
     """Every call may raise StoreFailed. Names look like
     `prod/20260131T235959Z-1234-0a1b2c3d.db`."""
 
     keyring: Keyring  # for the backups in it; the store itself only moves bytes
     pair: StorePair | None = None  # if readers of backups also use a second store
+    guard: StoreGuard = StoreGuard()
 
     @property
     def url(self) -> str:
@@ -204,13 +218,16 @@ def require_name(name: str) -> str:
 
 
 async def files_in(store: SnapshotStore, prefix: str) -> tuple[StoredFile, ...]:
-    """List files. A directory that does not exist yet has none."""
+    """List files. A directory that does not exist yet has none, unlike one that has vanished."""
     try:
-        return await store.list(prefix)
+        files = await store.list(prefix)
     except NoBucket:
         raise
     except NotThere:
-        return ()
+        files = ()
+    if not files:
+        await store.guard.require_present(store, writes=False)
+    return files
 
 
 async def read_all(store: SnapshotStore, name: str, most: int = 1 << 20) -> bytes:

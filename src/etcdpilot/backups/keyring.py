@@ -47,10 +47,12 @@ class Keyring:
 
     settings: BackupKeys = field(default_factory=BackupKeys)
     state: StateFolder | None = None
+    recovery_key: str = ""
 
     @classmethod
     def of(cls, wanted: ClusterSpec, state: StateFolder) -> Keyring:
-        return cls(wanted.backup.keys if wanted.backup else BackupKeys(), state)
+        backup = wanted.backup
+        return cls(backup.keys, state, backup.recovery_key) if backup else cls(state=state)
 
     def signing_key(self) -> SigningKey | None:
         return self.state.read(BACKUP_SIGNING) if self.state else None
@@ -101,11 +103,12 @@ class Keyring:
 
 
 def read_identities(files: tuple[str, ...]) -> list[AgeIdentity]:
-    found: list[AgeIdentity] = []
-    for path in map(Path, files):
-        read = read_text if os.path.isfile(path) else _read_once  # noqa: PTH113
-        found += _parse_identities(str(path), read(path, DECRYPTION_KEY))
-    return found
+    return [key for each in files for key in _parse_identities(each, key_text(Path(each)))]
+
+
+def key_text(path: Path) -> str:
+    read = read_text if os.path.isfile(path) else _read_once  # noqa: PTH113
+    return read(path, DECRYPTION_KEY)
 
 
 def _parse_identities(name: str, text: str) -> list[AgeIdentity]:

@@ -7,22 +7,27 @@ ID, so the names of their lineages and timelines end with `-` and a random suffi
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from datetime import datetime
 from itertools import pairwise
 
+from etcdpilot.backups.timelines import Ancestors, Timelines
+from etcdpilot.backups.timelines import timeline_of as timeline_of
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.libs.snapshot.origins import TimelineEnd
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import NamedRefusal, SpecError
 from etcdpilot.model.etcd.revisions import BUMP
+from etcdpilot.model.units import time_text
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import FORMER, LINEAGE_SUFFIX, SAVED_CLUSTER
 
-# What this command reads in place of its own backups: a lineage, a timeline, or ANOTHER_CLUSTER.
+# What this command reads in place of its own backups: ANOTHER_CLUSTER, a lineage by its name or by
+# any of its timelines, or one history of a fork as LINEAGE/TIMELINE.
 REQUESTED: ContextVar[str] = ContextVar("requested_lineage", default="")
 ANOTHER_CLUSTER = "another"
 
@@ -36,9 +41,9 @@ class UnclearLineage(NamedRefusal):
 
 @dataclass(frozen=True, slots=True)
 class Lineage:
-    """`timelines`: when each has ended, the oldest first. Empty if the state knows no cluster."""
+    """`timelines`: how each has ended, the oldest first. Empty if the state knows no cluster."""
 
-    timelines: Mapping[str, datetime | None] = field(default_factory=dict)
+    timelines: Mapping[str, TimelineEnd | None] = field(default_factory=dict)
     suffix: str = ""
 
     @classmethod
@@ -52,8 +57,25 @@ class Lineage:
             saved = state.read(SAVED_CLUSTER)
             return cls({saved: None} if saved else {})
         suffix = state.read(LINEAGE_SUFFIX)
-        ended = {x.cluster_id + suffix: datetime.fromisoformat(x.until) for x in state.read(FORMER)}
-        return cls({**ended, identity.cluster_id + suffix: None}, suffix)
+        ends = tuple(
+            TimelineEnd(
+                x.cluster_id + suffix, datetime.fromisoformat(x.until), x.revision, x.may_run
+            )
+            for x in state.read(FORMER)
+        )
+        return cls.up_to(identity.cluster_id + suffix, ends, suffix)
+
+    @classmethod
+    def up_to(cls, head: str, ends: Ancestors, suffix: str = "") -> Lineage:
+        return cls({**{each.timeline: each for each in ends}, head: None}, suffix)
+
+    @property
+    def head(self) -> str:
+        return next((name for name, end in self.timelines.items() if end is None), "")
+
+    @property
+    def ends(self) -> Ancestors:
+        return tuple(filter(None, self.timelines.values()))
 
     def timeline(self, cluster_id: int | None) -> str:
         return as_hex(cluster_id or 0) + self.suffix
@@ -64,19 +86,14 @@ class Lineage:
         is_own = timeline in self.timelines or as_hex(cluster_id or 0) in later_ids
         return next(iter(self.timelines), timeline) if is_own else timeline
 
-    def includes(self, timeline: str, at: datetime | None) -> bool:
+    def includes(self, timeline: str, revision: int, at: datetime | None) -> bool:
         """A timeline that goes on after its end is another cluster's: this one was restored
         elsewhere, with a copy of the state."""
         end = self.timelines.get(timeline)
-        return timeline in self.timelines and (end is None or at is None or at <= end)
+        return timeline in self.timelines and not (end and at and end.is_passed_by(revision, at))
 
     def owns(self, manifest: Manifest) -> bool:
-        return self.includes(timeline_of(manifest), manifest.taken_at)
-
-
-def timeline_of(manifest: Manifest) -> str:
-    _, dash, suffix = manifest.lineage.partition("-")
-    return as_hex(manifest.cluster_id or 0) + dash + suffix
+        return self.includes(timeline_of(manifest), manifest.revision, manifest.taken_at)
 
 
 def request_running_cluster(state: StateFolder | None, cluster_id: int) -> None:
@@ -94,6 +111,7 @@ class Attribution:
     own: Lineage = field(default_factory=Lineage)
     lineages: Mapping[str, str] = field(default_factory=dict)
     requested: str = ""
+    tree: Timelines = field(default_factory=Timelines)
 
     @classmethod
     def of(cls, own: Lineage, manifests: Collection[Manifest]) -> Attribution:
@@ -111,7 +129,10 @@ class Attribution:
         requested = REQUESTED.get()
         if requested == ANOTHER_CLUSTER and all(map(own.owns, manifests)):
             requested = ""
-        return cls(own, lineages, requested)
+        tree = Timelines.of(manifests)
+        for at, timeline in enumerate(own.timelines):
+            tree = tree.with_history(timeline, own.ends[:at])
+        return cls(own, lineages, requested, tree.with_guesses(by_time, lineages))
 
     @property
     def is_certain(self) -> bool:
@@ -121,30 +142,91 @@ class Attribution:
     def lineage_of(self, timeline: str) -> str:
         return self.lineages.get(timeline, timeline)
 
-    def selects(self, timeline: str, at: datetime | None) -> bool:
+    def history_of(self, head: str) -> Lineage:
+        return Lineage.up_to(head, self.tree.ancestors.get(head, ()))
+
+    def selects(self, timeline: str, revision: int = 0, at: datetime | None = None) -> bool:
         if not self.is_certain:
-            return not self.own.includes(timeline, at)
+            return not self.own.includes(timeline, revision, at)
+        if head := self.requested.partition("/")[2]:
+            return self.history_of(head).includes(timeline, revision, at)
         if self.requested:
             return self.lineage_of(timeline) == self.lineage_of(self.requested)
-        return self.own.includes(timeline, at)
+        return self.own.includes(timeline, revision, at)
 
     def selects_backup(self, manifest: Manifest) -> bool:
-        return self.selects(timeline_of(manifest), manifest.taken_at)
+        return self.selects(timeline_of(manifest), manifest.revision, manifest.taken_at)
 
-    def later_timelines(self, manifests: Collection[Manifest]) -> set[str]:
-        """Return the timelines from restores after this copy of the state was made. One that runs
-        beside ours is a clone."""
+    @property
+    def heads(self) -> list[str]:
+        """Name the last timeline of each history that is selected."""
+        if head := self.requested.partition("/")[2] if self.requested else self.own.head:
+            return [head]
+        return self.tree.heads(list(filter(self.selects, self.tree.reach)))
+
+    @property
+    def shared_timelines(self) -> set[str]:
+        """Name those in which nothing may be deleted, because another cluster may need them."""
+        heads = self.heads
+        return self.tree.shared_with_others(heads[0]) if len(heads) == 1 else set(self.tree.reach)
+
+    @property
+    def relatives(self) -> set[str]:
+        """Name the timelines of this lineage that the state does not know."""
         name = next(iter(self.own.timelines), None)
-        newest = max((each.taken_at for each in manifests if self.own.owns(each)), default=None)
-        related = {timeline_of(each) for each in manifests if each.lineage == name}
-        parallel = {timeline_of(each) for each in manifests if newest and each.taken_at < newest}
-        return related - parallel - self.own.timelines.keys()
+        related = {each for each, lineage in self.lineages.items() if lineage == name}
+        return related - self.own.timelines.keys()
+
+    @property
+    def later_timelines(self) -> set[str]:
+        """Name the timelines that have replaced ours since this copy of the state was made."""
+        return {each for each in self.relatives if self.own.head in self.tree.replaced_by(each)}
+
+    @property
+    def rivals(self) -> list[str]:
+        """Name the heads of the histories that went on beside that of the state."""
+        if self.requested:
+            return []
+        continued = {end.timeline for end in self.own.ends if self.tree.went_on(end)}
+        return self.tree.heads(self.relatives | continued)
+
+    def option_for(self, head: str) -> str:
+        """Return the value of --lineage that selects only this history."""
+        return f"{self.lineage_of(next(iter(self.history_of(head).timelines)))}/{head}"
+
+    def require_one_history(self, heads: Sequence[str], again: Command | None = None) -> None:
+        """Refuse to choose between the sides of a fork. `again` repeats the command."""
+        if len(heads) < 2:
+            return
+        choices: list[str | Command] = []
+        for head in heads:
+            option = self.option_for(head)
+            choices.append(self.description_of(head))
+            choices.append(
+                again.option("--lineage", option) if again else f"    --lineage {option}"
+            )
+        raise UnclearLineage(
+            "The store has separate histories of this cluster. Nothing was changed.",
+            why="It was restored on other hosts, as for staging, while the first cluster may have gone on.",
+            remedy=Remedy(*choices),
+        ).with_facts(topic="history", lineages=list(map(self.option_for, heads)))
+
+    def description_of(self, head: str) -> str:
+        reach, ends = self.tree.reach.get(head), self.tree.ancestors.get(head, ())
+        forks = [each for each in ends if each.may_run or self.tree.went_on(each)]
+        what = "The original"
+        if ends:
+            place = " on other hosts" if forks else ""
+            what = f"The cluster that was restored{place} at {time_text((forks or ends)[-1].at)}"
+        whose = ", which this state manages" if head == self.own.head else ""
+        data = f"revision {reach.revision} of {time_text(reach.at)}" if reach else "no backup yet"
+        return f"{what}{whose}, with {data}:"
 
     def require_newest_timeline(self, manifests: Collection[Manifest]) -> None:
         """Refuse `latest` if the lineage was restored after this copy of the state was made."""
         if self.requested or not any(map(self.own.owns, manifests)):
             return
-        if self.later_timelines(manifests):
+        if self.later_timelines:
             name = next(iter(self.own.timelines))
             raise UnclearLineage(
                 "The store has newer backups, from a restore that this state does not know. Nothing was changed.",

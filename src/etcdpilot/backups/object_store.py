@@ -123,6 +123,7 @@ class ObjectStore(SnapshotStore):
 
     async def put(self, name: str, content: bytes) -> None:
         """Without conditional writes, both of two writers at the same moment may succeed."""
+        await self.guard.require_present(self, writes=True)
         async with self._failures(f"write {require_name(name)}"):
             await self._require_new(name)  # some stores ignore the condition
             if self.writes_conditionally:
@@ -136,6 +137,7 @@ class ObjectStore(SnapshotStore):
             await self._put(name, content, "overwrite")
 
     async def put_file(self, name: str, path: Path) -> None:
+        await self.guard.require_present(self, writes=True)
         async with self._failures(f"write {require_name(name)}"):
             await self._require_new(name)
             try:
@@ -148,6 +150,7 @@ class ObjectStore(SnapshotStore):
                     await self._upload(SLOW_PART_WITHIN, name, path, SLOW_PART_BYTES, 1)
 
     async def replace(self, name: str, content: bytes) -> None:
+        await self.guard.require_present(self, writes=True)
         async with self._failures(f"write {require_name(name)}"):
             await self._put(name, content, "overwrite")
 
@@ -240,6 +243,7 @@ class ObjectStore(SnapshotStore):
         return tuple(sorted(matching, key=lambda each: each.name))
 
     async def delete(self, name: str) -> None:
+        await self.guard.require_present(self, writes=True)
         async with self._failures(f"delete {require_name(name)}"):
             # Deleting a missing file is not an error in S3.
             await self._obstore.head_async(self._store, name)
@@ -259,8 +263,10 @@ class ObjectStore(SnapshotStore):
         return Protection(lock, keeps_versions=True)
 
     async def require_usable(self) -> None:
+        await self.guard.require_present(self, writes=True)
         async with self._failures("list the files"):
             await self._look(self._store)
+        await self.guard.remember(self)
 
     async def require_credentials(self) -> None:
         """SpecError if there are no keys, and no role gives any."""

@@ -13,10 +13,10 @@ from etcdpilot.backups.catalogue import keep_backup, manifest_bytes, manifest_pa
 from etcdpilot.backups.directory import give_name
 from etcdpilot.backups.interface import AlreadyThere, SnapshotStore
 from etcdpilot.backups.keyring import Keyring
-from etcdpilot.backups.lineage import Lineage
 from etcdpilot.backups.member_comparison import compared_with
 from etcdpilot.backups.source import ANSWER_SECONDS
 from etcdpilot.backups.staged_backup import Drafts, drafts_in, not_written
+from etcdpilot.backups.state_labels import with_origin
 from etcdpilot.backups.v2_keys import V2Exporter, no_v2_export
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.files.atomic_writes import write_private
@@ -68,9 +68,8 @@ async def save_to_store(
         manifest, verdict = await _take(connection, member, cluster, drafts, clock)
         export = await v2(manifest)
         outdated = await outdated_check if outdated_check else None
-        later_ids = outdated.cluster_ids if outdated else ()  # this state may have missed a restore
-        lineage = Lineage.of(store.keyring.state).name_for(manifest.cluster_id, later_ids)
-        manifest = replace(manifest, scheduled=scheduled, v2=export.copy, lineage=lineage)
+        manifest = with_origin(manifest, store.keyring, outdated.cluster_ids if outdated else None)
+        manifest = replace(manifest, scheduled=scheduled, v2=export.copy)
         manifest, v2_file = drafts.finished(manifest, export.content)
         fresh = await keep_backup(store, manifest, drafts.stored.path, v2_file)
     where = f"{store.url}/{manifest.snapshot_name}"

@@ -18,6 +18,7 @@ from etcdpilot.backups.catalogue import (
 from etcdpilot.backups.interface import AlreadyThere, NotThere, SnapshotStore, StoreFailed, read_all
 from etcdpilot.backups.object_store import ObjectStore
 from etcdpilot.backups.save import Saved
+from etcdpilot.backups.timelines import Timelines
 from etcdpilot.backups.verification import backups, is_as_saved, stored_file
 from etcdpilot.files.user_files import digest_of
 from etcdpilot.libs.snapshot.values import Manifest
@@ -40,15 +41,11 @@ def lacking(
     first. Older ones may have been deleted there on purpose. Once backups are encrypted, no plain
     one is copied."""
     there = {each.name for each in second}
-    since = max((each.taken_at for each in second if each.taken_at <= new.taken_at), default=None)
-    missed = [
-        each
-        for each in first
-        if since is not None
-        and since < each.taken_at <= new.taken_at
-        and each.name != new.name
-        and (each.encryption is not None or new.encryption is None)
-    ]
+    stored = {each.name: each for each in (*second, *first, new)}.values()
+    ordered = sorted(stored, key=Timelines.of(stored).order)
+    earlier = ordered[: ordered.index(new)]
+    since = max((at for at, x in enumerate(earlier) if x.name in there), default=len(earlier))
+    missed = [x for x in earlier[since:] if x.encryption is not None or new.encryption is None]
     return tuple(each for each in (*missed, new) if each.name not in there)
 
 

@@ -19,6 +19,7 @@ from etcdpilot.files.scratch import PREFIX, scratch_folder
 from etcdpilot.files.write_behind import FlushedFile
 from etcdpilot.libs.snapshot.arrival import Arrival
 from etcdpilot.libs.snapshot.values import ENCRYPTED_FORMAT, Encryption, Manifest
+from etcdpilot.model.advice import mention
 from etcdpilot.model.errors import HostFailed
 
 PIECE = 1 << 20
@@ -116,6 +117,8 @@ def not_written(draft: Path, error: OSError) -> HostFailed:
     folder, temporary = draft.parent, Path(tempfile.gettempdir())
     if temporary == folder or folder.parent.name.startswith(PREFIX):
         folder, what_helps = temporary, f"{what_helps} or set TMPDIR to another one"
+    elif full:
+        what_helps += f", such as with {mention('backup prune')}"
     return HostFailed(
         "this machine",
         f"The snapshot could not be written to {folder}.",

@@ -47,9 +47,10 @@ from etcdpilot.libs.snapshot.bbolt import PAGE_SIZES
 from etcdpilot.libs.snapshot.values import Expected, Fault, FaultKind, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import EtcdpilotError, SpecError
+from etcdpilot.model.errors import EtcdpilotError, NamedRefusal, SpecError
 from etcdpilot.model.inputs import BACKUP_MANIFEST
 from etcdpilot.model.sentences import quoted
+from etcdpilot.model.units import plural, time_text
 
 ABANDONED = "It is from before a restore, and may have changes that this restore has undone."
 WITHOUT_CHECKSUM = (
@@ -119,7 +120,7 @@ async def snapshot_named(
     word: str, store: SnapshotStore, cluster: str, *, is_latest: bool = False
 ) -> AsyncIterator[BackupInput]:
     """A backup in the store, as a plain file on this machine. `word`: its name, or `latest`.
-    `is_latest`: it was chosen for its date, and not by the user."""
+    `is_latest`: it was chosen as the newest, and not by the user."""
     name, stored = await backup_named(word, store, cluster)
     pair, is_named = StorePair.of(store), word != "latest" and not is_latest
     async with AsyncExitStack() as stack:
@@ -269,8 +270,7 @@ async def backup_named(word: str, store: SnapshotStore, cluster: str) -> tuple[s
             raise await _no_such_backup(name, store, cluster)
         return name, stored
     stored = await backups(store, cluster)
-    require_own(stored)
-    stored.attribution.require_newest_timeline(stored.manifests)
+    require_clear_order(stored)
     if stored.latest is None:
         raise NoBackup(
             f"There is no backup of {cluster} in {store.url}.",
@@ -278,6 +278,35 @@ async def backup_named(word: str, store: SnapshotStore, cluster: str) -> tuple[s
             remedy=Remedy("To create one:", Command("backup save")),
         )
     return stored.latest, stored
+
+
+class UnclearLatest(NamedRefusal):
+    """`latest` would pass over data that is newer, or may be."""
+
+    code = "BAK-017"
+    promise = code
+
+
+def require_clear_order(stored: StoredBackups, restore: Command | None = None) -> None:
+    """Refuse unless one backup is the newest. `restore` is given if that is the user's command."""
+    require_own(stored)
+    stored.attribution.require_newest_timeline(stored.manifests)
+    stored.attribution.require_one_history(stored.attribution.heads, restore)
+    if other := stored.dated_after_latest:
+        choices = (
+            Remedy(snapshot_text(x), restore.plus("{}", x.name) if restore else f"    {x.name}")
+            for x in (stored.own[-1], other)
+        )
+        raise UnclearLatest(
+            "The backup with the highest revision is not the one with the latest date. Nothing was changed.",
+            why="If a clock was wrong, name the first. If the cluster had lost its data in between, the second is newer.",
+            remedy=Remedy(*choices),
+        ).with_facts(topic="history")
+
+
+def snapshot_text(manifest: Manifest) -> str:
+    keys, when = plural(manifest.keys, "key"), time_text(manifest.taken_at)
+    return f"The snapshot with {keys} at revision {manifest.revision}, of {when}:"
 
 
 def require_own(stored: StoredBackups) -> None:

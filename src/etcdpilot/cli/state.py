@@ -184,6 +184,7 @@ def take_over(
     from etcdpilot.workflows.context.store_survey import survey_stores
     from etcdpilot.workflows.state import take_over as workflow
     from etcdpilot.workflows.state.state_copies import recovery_key
+    from etcdpilot.workflows.state.stored_states import StateRequest
 
     if this_copy and (url or key):
         raise click.UsageError("--this-copy uses no backup, so it needs neither a store nor a key.")
@@ -197,7 +198,7 @@ def take_over(
         private = recovery_key(backup.recovery_key if backup else "", key, passphrase)
         again = Command("state take-over", again=True).option("--decrypt-with", key)
         decide = partial(believes, is_trusted=trust_state_copy)
-        request = workflow.StateRequest(private, again.option("--store", url), decide, say)
+        request = StateRequest((private,), again.option("--store", url), decide, say)
         survey = asyncio.run(
             survey_stores(where.chosen.wanted, where.chosen.state, url, seconds=20)
         )

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from etcdpilot.backups.store_check import CheckedCopy
     from etcdpilot.libs.prefixes import PrefixSize
     from etcdpilot.libs.snapshot.bbolt import BoltFile
-    from etcdpilot.workflows.backup.backups import Pruned
+    from etcdpilot.workflows.backup.pruning import Pruned
 
 SIGNS = {
     ChangeKind.ADDED: "+",
@@ -131,7 +131,8 @@ def _damaged_copies(stored: StoredBackups) -> Iterator[dict[str, str]]:
 def _by_owner(stored: StoredBackups) -> dict[str, list[tuple[str, ...]]]:
     """Group the backups that are listed apart, under headings that say whose they are."""
     attribution = stored.attribution
-    later = attribution.later_timelines(stored.manifests)
+    sides = attribution.rivals if attribution.is_certain else attribution.heads
+    later = attribution.later_timelines
     groups: dict[str, list[tuple[str, ...]]] = {}
     for manifest in stored.foreign if attribution.is_certain else stored.backups:
         if attribution.own.owns(manifest):  # --lineage has selected another one
@@ -143,6 +144,9 @@ def _by_owner(stored: StoredBackups) -> dict[str, list[tuple[str, ...]]]:
                 "Another cluster with this name" if stored.foreign else "A cluster with this name"
             )
         heading = f"{owner}, lineage {_lineage(stored, manifest)}"
+        timeline = timeline_of(manifest)
+        if timeline in sides and attribution.tree.shared_with_others(timeline):
+            heading = f"Restored on other hosts, lineage {attribution.option_for(timeline)}"
         groups.setdefault(heading, []).append(_manifest_cells(manifest))
     return groups
 
@@ -178,7 +182,7 @@ def _manifest_cells(manifest: Manifest) -> tuple[str, ...]:
 
 
 def backups_document(stored: StoredBackups) -> dict[str, Any]:
-    complete = sorted((*stored.backups, *stored.foreign), key=lambda each: each.taken_at)
+    complete = sorted((*stored.backups, *stored.foreign), key=stored.attribution.tree.order)
     return {
         "backups": [{"name": manifest.name, **manifest.to_json()} for manifest in complete],
         "foreign": [{"name": x.name, "lineage": _lineage(stored, x)} for x in stored.foreign],

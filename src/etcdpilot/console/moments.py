@@ -12,7 +12,6 @@ import click
 from etcdpilot.console.cluster_selection import Callback
 from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.text import clean, columns, mark
-from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import PastMoment, moment_of
 from etcdpilot.model.units import time_text
@@ -79,19 +78,6 @@ def snapshot_or_moment(
     if moment is None:
         return finder.snapshot(word)
     return snapshot_of_moment(finder, moment, ignore_hash=ignore_hash)
-
-
-def later_recording(finder: Finder, found: BackupInput) -> Remedy | None:
-    """Advice for a restore from the newest snapshot, if the recorder has noted later writes."""
-    noted, manifest = chains_of(finder).witness, found.manifest
-    if noted is None or noted.until is None or manifest is None:
-        return None
-    if noted.until <= manifest.taken_at or noted.revision <= manifest.revision:
-        return None
-    return Remedy(
-        f"! Later changes are recorded, at least up to {time_text(noted.until)}. To restore them too:",
-        Command("restore --at latest"),
-    )
 
 
 @asynccontextmanager

@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import os
 import sys
-from contextlib import suppress
 from pathlib import Path
 
 import click
 
 from etcdpilot.console.dialog import ask
 from etcdpilot.console.text import wrapped
-from etcdpilot.files.user_files import read_text
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.inputs import DECRYPTION_KEY
 from etcdpilot.model.spec.cluster import ClusterSpec
 
 PASSPHRASE = "ETCDPILOT_PASSPHRASE"
@@ -31,25 +28,17 @@ def believes(doubt: str, *, is_trusted: bool) -> bool:
     return ask("Use its CAs and passwords anyway?")
 
 
-def given_recovery_key(wanted: ClusterSpec) -> str:
-    """Return the private key if the user has given it. The keys may be only for the backups."""
-    from etcdpilot.state.sealed_copy import is_for_age, needs_passphrase
+def given_keys(wanted: ClusterSpec) -> tuple[str, ...]:
+    """Return all private keys that the user has given. A copy may be for a former recovery key."""
+    from etcdpilot.backups.keyring import key_text
+    from etcdpilot.state.sealed_copy import needs_passphrase, private_key_for
     from etcdpilot.workflows.context.shared_places import key_files
-    from etcdpilot.workflows.state.state_copies import recovery_key
 
-    if wanted.backup is None or not (public := wanted.backup.recovery_key):
-        return ""
-    if needs_passphrase(public) and (PASSPHRASE in os.environ or sys.stdin.isatty()):
-        return recovery_key(public, None, passphrase)
-    for file in key_files():
-        with suppress(SpecError):
-            private = recovery_key(public, file, passphrase)
-            # The copies may be for an earlier recovery key.
-            texts = (read_text(Path(each), DECRYPTION_KEY) for each in key_files())
-            return "\n".join(texts) if is_for_age(public) else private
-    if key_files() and not wanted.backup.keys.encrypt_to and wanted.state is None:
-        recovery_key(public, key_files()[0], passphrase)  # it has no other use: raise its fault
-    return ""
+    keys = tuple(key_text(Path(each)) for each in key_files())
+    public = wanted.backup.recovery_key if wanted.backup else ""
+    if public and needs_passphrase(public) and (PASSPHRASE in os.environ or sys.stdin.isatty()):
+        keys += (private_key_for(public, passphrase()),)
+    return keys
 
 
 def passphrase(*, confirm: bool = False) -> str:

@@ -21,7 +21,7 @@ from etcdpilot.diagnosing.membership import obstacle
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.backups import repair_advice
+from etcdpilot.model.reports.backups import FORK_ADVICE, MISSING_STORE_ADVICE, repair_advice
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.steps.steps import StartMembers
 from etcdpilot.model.units import plural, time_text
@@ -160,6 +160,14 @@ def backups(evidence: ClusterEvidence) -> Iterator[Finding]:
             f"{purpose}: "
             + (Command("backup collect") if found.on_members else Command("backup save")),
         )
+    elif found.predates_restore:
+        yield Finding.warning(
+            "BAK-001",
+            CLUSTER,
+            "There is no backup since the cluster was restored.",
+            "The newest one may have changes that the restore has undone.",
+            "Take one now: " + Command("backup save"),
+        )
     for missing in found.missing_schedules:
         remedy = "Install it: " + missing.command
         yield Finding.warning("BAK-003", CLUSTER, missing.what, "", remedy)
@@ -191,6 +199,13 @@ def backup_stores(evidence: ClusterEvidence) -> Iterator[Finding]:
     found = evidence.desired.backups if evidence.desired else None
     if found is None:
         return
+    for url in found.missing_stores:
+        what, why = f"The backup store {url} is missing.", "No backup is saved or read there."
+        yield Finding.warning("BAK-019", CLUSTER, what, why, MISSING_STORE_ADVICE)
+    if found.may_be_fork:
+        what = "This cluster was restored on other hosts, and the old one may still run."
+        why = "Backups from before the restore do not expire, and a restore without the state asks which cluster you mean."
+        yield Finding("BAK-020", Severity.INFO, CLUSTER, what, why, FORK_ADVICE)
     if found.damage:
         what = "Backups or recorded changes are damaged or missing in a store."
         why = "\n".join(f"{where}: {fault}" for where, fault in found.damage[-5:])

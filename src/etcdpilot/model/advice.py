@@ -25,6 +25,7 @@ from etcdpilot.model.sentences import clean
 INDENT = "    "
 PLACEHOLDER = re.compile(r"[A-Z][A-Z0-9:-]+(\.crt)?…?|…")
 INTRODUCTION = re.compile(r" *(\d\. )?|.*: +")  # what a command without backticks follows
+MOMENTS = {"--at", "--revision"}  # `restore` takes one of them, or the name of a backup
 UNSELECTED = Selection()
 
 
@@ -148,6 +149,9 @@ class Command:
         leading, options = own[:first], own[first:]
         given: list[Word] = []
         if self.again and selection.verb == self.verb:
+            if self.verb == "restore" and (first > 1 or MOMENTS.intersection(options)):
+                others = tuple(each for each in selection.options if each[0] not in MOMENTS)
+                selection = replace(selection, arguments=(), options=others)
             leading += selection.arguments[first - len(self.verb.split()) :]
             given += selection.options_besides(options)
         # `up NAME` and `up --members 5` make another cluster.

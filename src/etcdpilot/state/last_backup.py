@@ -4,19 +4,28 @@ from __future__ import annotations
 
 from etcdpilot.model.spec.backups import LastBackup
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.records import DAMAGED_COPIES, LAST_BACKUP
+from etcdpilot.state.records import DAMAGED_COPIES, FORMER, LAST_BACKUP
 
 
 def note_backup(state: StateFolder, proved: LastBackup) -> None:
     """Note a verified backup, unless a newer one is noted. A date in the future, from a wrong
     clock, does not count."""
+    former = {each.cluster_id for each in state.read(FORMER)}
 
     def newest(before: LastBackup | None) -> LastBackup:
         if before is None or before.name == proved.name:
             return proved
+        if (before.cluster_id in former) != (proved.cluster_id in former):
+            return before if proved.cluster_id in former else proved
         return before if proved.taken_at < before.taken_at <= proved.proved_at else proved
 
     state.amend(LAST_BACKUP, newest)
+
+
+def predates_restore(state: StateFolder) -> bool:
+    """Tell whether the cluster was restored or recovered since its last backup."""
+    last = state.read(LAST_BACKUP)
+    return last is not None and any(x.cluster_id == last.cluster_id for x in state.read(FORMER))
 
 
 def forget_backup(state: StateFolder, name: str) -> None:

@@ -192,6 +192,10 @@ BACKUP_SIGNING = Record[SigningKey | None](
 # Tells clusters with an equal ID apart: see `backups/lineage.py`.
 LINEAGE_SUFFIX = Record("lineage.json", str, "", if_damaged=None)
 BACKUP_KEY = file_record("backup-key.txt")  # decrypts them; in the format of `age-keygen`
+# The URLs of the stores from which `restore --rehearse` has built this cluster. It only reads them.
+REHEARSAL = Record[tuple[str, ...]](
+    "rehearsal.json", tuple[str, ...], (), if_damaged=damaged_record
+)
 
 # ---- operations ----
 
@@ -222,6 +226,10 @@ DAMAGED_COPIES = Note[Mapping[str, str]]("damaged-copies.json", dict[str, str], 
 ACCEPTED_LOSSES = Note[tuple[str, ...]](
     "accepted-losses.json", tuple[str, ...], (), if_damaged=None
 )
+# The URLs of the files that identify the stores: see `backups/store_identity.py`.
+KNOWN_STORES = Note[tuple[str, ...]]("known-stores.json", tuple[str, ...], (), if_damaged=None)
+# The recovery key for which a change has last copied the state into the stores.
+COPIED_FOR = Note("copied-for.json", str, "", if_damaged=None)
 LAST_COPY = Note[LastCopy | None]("last-copy.json", LastCopy, None, if_damaged=None)
 # Times in seconds since 1970 and the bytes in use, oldest first.
 SIZES = Note[tuple[tuple[float, int], ...]](

@@ -68,13 +68,15 @@ def delete_copies(state: StateFolder) -> None:
     shutil.rmtree(state.root / RECOVERY, ignore_errors=True)
 
 
-def note_former(state: LockedState, identity: Identity, until: str) -> None:
+def note_former(
+    state: LockedState, identity: Identity, until: str, revision: int = 0, *, may_run: bool = False
+) -> None:
     """Recorded before the new identity replaces it. Can be repeated."""
     before = state.read(FORMER)
     if any(each.cluster_id == identity.cluster_id for each in before):
         return
-    former = (*before, Former(identity.cluster_id, token_hash(identity.token), until))
-    state.write(FORMER, former)
+    former = Former(identity.cluster_id, token_hash(identity.token), until, revision, may_run)
+    state.write(FORMER, (*before, former))
 
 
 def note_revision(state: LockedState, restore: Restore) -> None:

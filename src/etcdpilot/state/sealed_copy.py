@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 MAGIC = b"etcdpilot state for a key 1 "
 PURPOSE = "etcdpilot/state-copy/1"
 SALT, KEY = 16, 32
+PrivateKeys = tuple[str, ...]
 OTHER_KEY = "This key does not belong to the recovery key in the cluster file."
 
 
@@ -64,11 +65,7 @@ def needs_passphrase(public: str) -> bool:
 
 def private_key_for(public: str, given: str) -> str:
     """The private key: `given` itself, or derived if it is a passphrase. SpecError if it does not
-    belong to the public one."""
-    if is_for_age(public):
-        if not _opens(given, public):
-            raise SpecError(OTHER_KEY)
-        return given
+    belong to the public one, which is no key of age."""
     raw = base64.b64decode(public)
     if needs_passphrase(public):
         private, found = key_of_passphrase(given, raw[KEY:])
@@ -78,14 +75,6 @@ def private_key_for(public: str, given: str) -> str:
     if text_of(loaded(given).public_key().public_bytes_raw()) != public:
         raise SpecError(OTHER_KEY)
     return given
-
-
-def _opens(private: str, public: str) -> bool:
-    import pyrage
-
-    from etcdpilot.libs.envelope.keys import recipient_of
-
-    return _age_payload(pyrage.encrypt(b"", [recipient_of(public)]), private) is not None
 
 
 def _age_payload(copy: bytes, private: str) -> bytes | None:
@@ -118,12 +107,13 @@ def seal_state(state: StateFolder, public: str) -> bytes:
     return head + suite().encrypt(payload, key, info=head)
 
 
-def open_copy(copy: bytes, private: str, where: str) -> dict[str, bytes]:
-    """Names and contents; SpecError if the key does not open it, or if it was changed."""
-    return files_of(_payload(copy, private, where), where)
+def open_copy(copy: bytes, private: str | PrivateKeys, where: str) -> dict[str, bytes]:
+    """Names and contents; SpecError if no key opens it, or if it was changed."""
+    keys = (private,) if isinstance(private, str) else private
+    return files_of(_payload(copy, keys, where), where)
 
 
-def is_signed_copy(copy: bytes, private: str, signers: tuple[str, ...]) -> bool:
+def is_signed_copy(copy: bytes, private: PrivateKeys, signers: tuple[str, ...]) -> bool:
     with suppress(SpecError, ValueError, TypeError, RecursionError):
         document = dict(json.loads(_payload(copy, private, "")))
         signature = document.pop(SIGNATURE, "")
@@ -131,21 +121,19 @@ def is_signed_copy(copy: bytes, private: str, signers: tuple[str, ...]) -> bool:
     return False
 
 
-def _payload(copy: bytes, private: str, where: str) -> bytes:
+def _payload(copy: bytes, keys: PrivateKeys, where: str) -> bytes:
     from cryptography.exceptions import InvalidTag
 
-    if is_age(copy):
-        payload = _age_payload(copy, private)
-    else:
-        (head, _, sealed), payload = copy.partition(b"\n"), None
+    head, _, sealed = copy.partition(b"\n")
+    for private in keys:
+        if is_age(copy) and (payload := _age_payload(copy, private)):
+            return payload
         with suppress(InvalidTag, ValueError, SpecError):
-            payload = suite().decrypt(sealed, loaded(private), info=head + b"\n")
-    if payload is None:
-        raise SpecError(
-            f"The key does not decrypt {where}.",
-            why="It was encrypted for another recovery key, or the file was changed.",
-        )
-    return payload
+            return suite().decrypt(sealed, loaded(private.strip()), info=head + b"\n")
+    raise SpecError(
+        f"The key does not decrypt {where}.",
+        why="It was encrypted for another recovery key, or the file was changed.",
+    )
 
 
 def suite() -> Suite:

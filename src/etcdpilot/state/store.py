@@ -66,6 +66,7 @@ class RecordStore(Protocol):
 
 
 ELSEWHERE: dict[Path, RecordStore] = {}
+STAND_INS: dict[Path, RecordStore] = {}
 
 
 def keep_elsewhere(root: Path, store: RecordStore) -> None:
@@ -78,8 +79,19 @@ def keep_here(root: Path) -> None:
         ELSEWHERE.pop(root.resolve(), None)
 
 
+@contextmanager
+def standing_in(root: Path, contents: Mapping[str, bytes]) -> Iterator[None]:
+    """Let these records stand for those of `root`, which stay as they are, while the block runs."""
+    STAND_INS[root.resolve()] = RecordsInMemory(root, contents)
+    try:
+        yield
+    finally:
+        del STAND_INS[root.resolve()]
+
+
 def store_at(root: Path) -> RecordStore:
-    return (ELSEWHERE.get(root.resolve()) if ELSEWHERE else None) or RecordDirectory(root)
+    others = ELSEWHERE | STAND_INS
+    return (others.get(root.resolve()) if others else None) or RecordDirectory(root)
 
 
 class RecordDirectory:
@@ -193,6 +205,23 @@ class RecordDirectory:
                 why=f"{error.strerror}: {error.filename}",
                 remedy="Choose a directory that you can write to, with --dir (for up) or --state.",
             ) from error
+
+
+class RecordsInMemory(RecordDirectory):
+    """The records of a copy that is not imported. It is only read, and keeps no notes."""
+
+    def __init__(self, root: Path, contents: Mapping[str, bytes]) -> None:
+        self.root, self.places, self.contents = root, RecordPlaces(root), contents
+
+    def read(self, name: str) -> bytes | None:
+        return self.contents.get(name)
+
+    def names(self, folder: str) -> list[str]:
+        parts = (name.rpartition("/") for name in self.contents)
+        return sorted(name for parent, _, name in parts if parent == folder)
+
+    def update(self, name: str, change: Callable[[bytes | None], bytes | None]) -> None:
+        pass
 
 
 def is_file_of(handle: int, path: Path) -> bool:

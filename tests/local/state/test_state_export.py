@@ -17,7 +17,7 @@ from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.export import MAGIC, cipher, export_state, import_state, opened_export
 from etcdpilot.state.records import ADDRESSES, AUTHORITIES, CONTROLLER, IDENTITY, ISSUED, Identity
 from etcdpilot.state.restores import note_former
-from etcdpilot.workflows.state.take_over import newest_of_cluster, stored_copies
+from etcdpilot.workflows.state.stored_states import newest_of_cluster, stored_copies
 from tests.states import writing
 
 PROD = Identity("prod", "token", "ab", (("a", "01"),), formed=True)

@@ -39,7 +39,8 @@ from etcdpilot.model.reports.stream import Recording
 from etcdpilot.model.spec.backups import BackupKeys, StreamSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RECORDING, SAVED_CLUSTER
-from etcdpilot.workflows.backup.backups import prune, take_backup
+from etcdpilot.workflows.backup.backups import take_backup
+from etcdpilot.workflows.backup.pruning import prune
 from etcdpilot.workflows.context.cluster_context import open_external
 from tests.local.raw_etcd import Binaries, RawCluster, usual_binaries
 from tests.local.stream.helping import Recorded, eventually, recorded_cluster

@@ -14,7 +14,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
 from etcdpilot.state.records import BACKUP_SIGNING, CLIENT_CA, IDENTITY, Identity, SigningKey
 from etcdpilot.state.sealed_copy import new_key, seal_state
-from etcdpilot.workflows.state.take_over import StateRequest, believed_copy
+from etcdpilot.workflows.state.stored_states import StateRequest, believed_copy
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 PRIVATE, PUBLIC = new_key()
@@ -31,7 +31,7 @@ def copy_signed_by(signer, folder):
 
 def choose(copies, *, answer):
     told = []
-    request = StateRequest(PRIVATE, Command("restore latest"), lambda _: answer, told.append)
+    request = StateRequest((PRIVATE,), Command("restore latest"), lambda _: answer, told.append)
     return believed_copy(copies, (OURS.public,), request)[0], bool(told)
 
 

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
 
 from etcdpilot.backups.catalogue import StoredBackups
 from etcdpilot.backups.interface import FileLocked, InUse, NotThere
 from etcdpilot.backups.lineage import timeline_of
-from etcdpilot.backups.stream.chains import Chains
+from etcdpilot.backups.stream.chains import Chains, Stretch
 from etcdpilot.backups.stream.segments import segment_name
 from etcdpilot.backups.verification import is_as_saved
 from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.model.spec.backups import CLOCK_JUMP
 
 AT_ONCE = 16
 
@@ -31,25 +33,40 @@ class ChainPruning:
         return manifest.name in self.bases or timeline_of(manifest) in self.unclear
 
 
-async def expired_segments(chains: Chains, keep_since: datetime) -> ChainPruning:
-    """Find this cluster's stretches that end before that time. The newest one always stays, and
+def ages_of(stretches: Sequence[Stretch], now: datetime) -> dict[str, timedelta]:
+    """Return how long the recording went on after each stretch, by the name of its last segment.
+
+    This machine's clock can only make that shorter. A recorder's clock counts neither where it
+    runs backwards, nor where it jumps.
+    """
+    elapsed, ends = timedelta(0), {}
+    clock = min(stretches[0].since, now) if stretches else now
+    for stretch in stretches:
+        for time in (stretch.since, stretch.last.until):
+            step = max(min(time, now), clock) - clock
+            clock += step
+            elapsed += step if step <= CLOCK_JUMP else timedelta(0)
+        ends[stretch.last.name] = elapsed
+    return {name: elapsed - end for name, end in ends.items()}
+
+
+async def expired_segments(chains: Chains, keep: timedelta) -> ChainPruning:
+    """Find this cluster's stretches that are older than `keep`. The newest one always stays, and
     none goes unless one with an intact base stays."""
     stored, every = await chains.judged()
-    found = [each for each in every if each.is_selected(stored.attribution)]
+    shared = stored.attribution.shared_timelines
+    found = [x for x in every if x.is_selected(stored.attribution) and x.cluster_id not in shared]
     readable = [chain for chain in found if chain.stretches]
+    ages = ages_of([each for chain in readable for each in chain.stretches], datetime.now(UTC))
     names: list[str] = []
     bases: set[str] = set()
     for chain in readable:
         numbers = sorted(chains.sizes[chain.cluster_id])
-        kept = [each for each in chain.stretches if each.last.until >= keep_since]
+        kept = [each for each in chain.stretches if ages[each.last.name] <= keep]
         if chain is readable[-1] or chain.lost_end:
             kept.append(chain.stretches[-1])
-        if (
-            chain.problems
-            and kept
-            and kept[0].since >= keep_since
-            and kept[0] is chain.stretches[0]
-        ):
+        oldest = chain.stretches[0]
+        if chain.problems and ages[oldest.last.name] + (oldest.last.until - oldest.since) <= keep:
             first = 0  # the age of what lies before it is not known
         else:
             first = min((each.base.needs_from for each in kept), default=numbers[-1] + 1)

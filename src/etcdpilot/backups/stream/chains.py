@@ -11,7 +11,7 @@ import math
 from collections import defaultdict, deque
 from collections.abc import AsyncGenerator, Collection
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from itertools import islice
 
@@ -36,6 +36,7 @@ from etcdpilot.backups.stream.segments import (
     parsed,
     segment_name,
 )
+from etcdpilot.backups.timelines import Reach, Timelines
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import NamedRefusal
 from etcdpilot.model.reports.stream import Recording
@@ -100,8 +101,10 @@ class Chain:
         return any(each.until > time for each in ends)
 
     def is_selected(self, attribution: Attribution) -> bool:
-        based_at = self.stretches[-1].since if self.stretches else None
-        return attribution.selects(self.cluster_id, based_at)
+        if not self.stretches:
+            return attribution.selects(self.cluster_id)
+        last = self.stretches[-1]
+        return attribution.selects(self.cluster_id, last.base.revision, last.since)
 
 
 @dataclass
@@ -158,13 +161,19 @@ class Chains:
         stored = await self.backups()
         ids = {*self.sizes, *([self.witness.cluster_id] if self.witness else [])}
         chains = [await self._chain(each, stored) for each in sorted(ids)]
-        return stored, sorted(chains, key=self._end_of)
+        tree = stored.attribution.tree
+        for head in (each.stretches[-1].last for each in chains if each.stretches):
+            tree = tree.reaching(head.cluster_id, Reach(head.last, head.until))
+        stored = replace(stored, attribution=replace(stored.attribution, tree=tree))
+        return stored, sorted(chains, key=lambda each: self._order(each, tree))
 
-    def _end_of(self, chain: Chain) -> float:
-        """One that cannot be read counts as the newest, unless the recorder has noted another."""
-        if chain.stretches:
-            return chain.stretches[-1].last.until.timestamp()
-        return 0 if self.witness and self.witness.cluster_id != chain.cluster_id else math.inf
+    def _order(self, chain: Chain, tree: Timelines) -> tuple[float, float]:
+        """An unknown timeline counts as the newest, unless the recorder has noted another."""
+        end = chain.stretches[-1].last.until.timestamp() if chain.stretches else math.inf
+        if chain.cluster_id in tree.ancestors:
+            return tree.depth(chain.cluster_id), end
+        is_former = self.witness and self.witness.cluster_id != chain.cluster_id
+        return -1 if is_former else math.inf, end
 
     async def segment(self, cluster_id: str, number: int) -> Segment:
         """BrokenChain unless a store has it intact."""

@@ -7,10 +7,10 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
 from etcdpilot.backups.stream.chains import BrokenChain, Chain, Chains, Stretch, begins_anew
+from etcdpilot.backups.stream.newest import NewestData
 from etcdpilot.backups.stream.periods import periods_of
 from etcdpilot.backups.stream.segments import SegmentHead, TimeMark
 from etcdpilot.backups.verification import ABANDONED
-from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import PastMoment
@@ -51,6 +51,7 @@ async def locate(chains: Chains, moment: PastMoment) -> Located:
     found = [each for each in every if each.is_selected(stored.attribution)]
     timelines = [each.cluster_id for each in found]
     stored.attribution.require_one(timelines, (x.cluster_id for x in every))
+    stored.attribution.require_one_history(stored.attribution.heads)
     located: Located | None
     if moment.revision:
         located = at_revision(begun_by(found, moment.time), moment.revision)
@@ -64,12 +65,12 @@ async def locate(chains: Chains, moment: PastMoment) -> Located:
     last, notes = located.stretch.last, located.notes
     chains.require_signed(last)  # it names the base
     ended = stored.attribution.own.timelines.get(located.cluster_id)
-    if moment.time and ended and moment.time > max(ended, last.until):
+    if moment.time and ended and moment.time > max(ended.at, last.until):
         raise not_recorded(chains, found, moment)
     if stored.is_abandoned(located.cluster_id) or located.cluster_id != found[-1].cluster_id:
         notes += (f"! {ABANDONED} The cluster had the ID {last.cluster_id}.",)
     if moment.time is None and not moment.revision:
-        notes += later_than(last, stored.sound, chains.noted)
+        notes += later_than(last, NewestData.of(stored, found), chains.noted)
     return replace(located, notes=notes)
 
 
@@ -104,15 +105,13 @@ def at_end(chains: Sequence[Chain]) -> Located | None:
     )
 
 
-def later_than(
-    end: SegmentHead, stored: Sequence[Manifest], noted: Recording | None
-) -> tuple[str, ...]:
+def later_than(end: SegmentHead, newest: NewestData, noted: Recording | None) -> tuple[str, ...]:
     """Notes about data that is newer than the end of this recording."""
-    notes = [
-        f"! The snapshot {each.name} is newer: it has revision {each.revision}, of {time_text(each.taken_at)}."
-        for each in stored[-1:]
-        if each.taken_at > end.until and each.revision != end.last
-    ]
+    notes = []
+    if (snapshot := newest.snapshot) and newest.snapshot_is_newer:
+        notes.append(
+            f"! The snapshot {snapshot.name} is newer: it has revision {snapshot.revision}."
+        )
     if noted and noted.until and noted.until > end.until and noted.revision != end.last:
         notes.append(f"! {noted.store} has got later changes, up to revision {noted.revision}.")
     return tuple(notes)

@@ -36,13 +36,21 @@ if TYPE_CHECKING:
     is_flag=True,
     help="Save it as a schedule does: the cluster file's `keep` applies to it, and old backups are deleted afterwards.",
 )
+@click.option(
+    "--new-store", is_flag=True, help="A store is lost for good: begin a new one in its place."
+)
 def save(
-    call: Invocation, url: str | None, target: Path | None, member: str | None, scheduled: bool
+    call: Invocation,
+    url: str | None,
+    target: Path | None,
+    member: str | None,
+    scheduled: bool,
+    new_store: bool,
 ) -> None:
     """Take a backup from the healthiest member and verify it: checksum, structure, and the member's
     own hash of keys. If the database is above 32 MiB, a sample of keys is compared instead of the
     hash, which would delay writes."""
-    from etcdpilot.workflows.backup.backups import prune_store, take_backup
+    from etcdpilot.workflows.backup.backups import begin_new_stores, take_backup
 
     chosen = call.choose_cluster()
     place = target or store_for(chosen, call.file, call.state, url)
@@ -53,15 +61,20 @@ def save(
                 context, place, member or "", chosen.state, scheduled=scheduled
             )
 
-    saved = asyncio.run(take())
+    if new_store and not isinstance(place, Path):
+        asyncio.run(begin_new_stores(place))
+    where = None
+    if scheduled and chosen.state is not None and target is None:
+        from etcdpilot.workflows.backup.pruning import prune_store, with_room
+
+        where = find_where(call.file, call.state, url)
+        saved = asyncio.run(with_room(take, where.store, where.chosen.wanted, where.chosen.state))
+    else:
+        saved = asyncio.run(take())
     call.print_report(views.saved_document(saved), views.saved_text(saved))
     for warning in saved.warnings:
         click.echo(f"! {warning}", err=True)
-    if scheduled and chosen.state is not None and target is None:
-        where = find_where(call.file, call.state, url)
-        settings = where.chosen.wanted.backup
-        if settings is None or settings.keep is None:
-            return
+    if where and where.chosen.wanted.backup and where.chosen.wanted.backup.keep:
         pruned = asyncio.run(prune_store(where.chosen, where.store))
         if not call.wants_json:
             lines = views.gone_lines(pruned, "deleted")

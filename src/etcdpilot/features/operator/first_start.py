@@ -24,8 +24,8 @@ from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.context.named_secrets import keep_copy, read_secret
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.store_survey import survey_stores
-from etcdpilot.workflows.state.lost_site import is_site_lost, recover_state
-from etcdpilot.workflows.state.take_over import StateRequest
+from etcdpilot.workflows.state.lost_site import find_site_state, is_site_lost
+from etcdpilot.workflows.state.stored_states import StateRequest
 
 STORE_SECONDS = 60.0
 CHOICE = "To let the operator start it, set `spec.start.from` to `latest` or `empty`."
@@ -39,11 +39,11 @@ async def settle_first_start(report: ResourceReport, cluster: SelectedCluster) -
     survey = await survey_stores(cluster.wanted, cluster.state, seconds=STORE_SECONDS)
     if source := start.get("from"):
         report.write({"startedFrom": source})
-        words = "--at latest" if source == "latest" and survey.has_changes else source
+        words = " ".join(await survey.newest(STORE_SECONDS)) if source == "latest" else source
         await restore_first(report, cluster, start, words)
-    elif survey.advice:
+    elif survey.stores or survey.unknown:
         what = f"{cluster.wanted.name} is not created, because it may have backups."
-        raise Refused(what, remedy=Remedy(survey.advice, CHOICE), code="TOOL-004")
+        raise Refused(what, remedy=Remedy(await survey.advice(), CHOICE), code="TOOL-004")
 
 
 async def is_unbuilt(report: ResourceReport, state: StateFolder) -> bool:
@@ -75,9 +75,9 @@ async def restore_first(
             stack.callback(KEY_FILES.reset, KEY_FILES.set((str(file),)))
         if public and await is_site_lost(cluster):
             again = Command("restore {} --decrypt-with FILE", words.split())
-            private = private_key_for(public, key)
+            private = (key if is_for_age(public) else private_key_for(public, key),)
             request = StateRequest(private, again, lambda _: False, lambda x: log(str(x)), words)
-            await recover_state(cluster, request, None)
+            (await find_site_state(cluster, request, None)).install()
         before, snapshot = unfinished(StateFolder(cluster.state)), None
         if before is None or not before.started:
             source = source_of(read_request(f"restore {words}"), cluster)

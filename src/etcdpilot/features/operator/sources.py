@@ -12,12 +12,12 @@ from etcdpilot.backups.stream.point_in_time import rebuilt
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.features.operator.conditions import timestamp
 from etcdpilot.features.operator.requests import OperatorRequest
-from etcdpilot.model.advice import Advice, Command
+from etcdpilot.model.advice import Advice
 from etcdpilot.workflows.backup.restore import SnapshotFile, terms_for
+from etcdpilot.workflows.backup.restore_checks import require_newest
 from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.recorded_changes import chains_in
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
-from etcdpilot.workflows.state.lost_site import check_predecessor
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,19 +35,20 @@ async def source_of(
 ) -> AsyncIterator[RequestedSnapshot]:
     store, name = store_of(cluster.wanted, cluster.state), cluster.wanted.name
     moment, of_another = request.moment, request.has("--of-another-cluster")
+    chains = chains_in(store, name, cluster.state)
     async with AsyncExitStack() as stack:
         stack.callback(REQUESTED.reset, REQUESTED.set(ANOTHER_CLUSTER if of_another else ""))
         warnings: list[Advice] = []
         if "latest" in request.text.split():
-            again = Command.recorded(request.text)
-            await check_predecessor(cluster, None, warnings.append, again)
+            await require_newest(
+                chains, cluster.state, is_recorded=bool(moment), tell=warnings.append
+            )
         if moment is None:
             found = await stack.enter_async_context(snapshot_named(request.backup, store, name))
             assert found.manifest is not None
             pinned = replace(request, backup=found.manifest.name)
             warnings.append(f"All writes since {timestamp(found.manifest.taken_at)} are lost.")
         else:
-            chains = chains_in(store, name, cluster.state)
             located = await locate(chains, moment)
             building = rebuilt(chains, located, ignore_hash=request.has("--ignore-hash"))
             found = await stack.enter_async_context(building)

@@ -7,11 +7,12 @@ written last, so a snapshot without one is incomplete and not a backup."""
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field, replace
+from dataclasses import asdict, field, replace
 from datetime import UTC, datetime, timedelta
 from enum import Enum
 from typing import Any
 
+from etcdpilot.libs.snapshot.origins import StateLabel, TimelineEnd
 from etcdpilot.libs.values import dataclass
 
 MANIFEST_FORMAT = 1
@@ -139,6 +140,8 @@ class Manifest:
     encryption: Encryption | None = None
     signature: Signature | None = None
     lineage: str = ""  # the same before and after restores; earlier releases name none
+    restored_from: tuple[TimelineEnd, ...] = ()  # the earlier timelines, the oldest first
+    state: StateLabel | None = None
 
     @property
     def stored_size(self) -> int:
@@ -185,6 +188,7 @@ class Manifest:
     def to_json(self) -> dict[str, Any]:
         """One flat document; identities in hex, times in UTC, durations in seconds."""
         keys, signed = self.hash_of_keys, self.signature
+        ends = [asdict(x) | {"at": x.at.astimezone(UTC).isoformat()} for x in self.restored_from]
         return {
             "encryption": self.encryption and self.encryption.to_json(),
             "change_log": None,  # no changes are stored after it
@@ -207,6 +211,8 @@ class Manifest:
             "proved_at": self.proved_at and self.proved_at.astimezone(UTC).isoformat(),
             "scheduled": self.scheduled,
             **({"lineage": self.lineage} if self.lineage else {}),
+            **({"restored_from": ends} if ends else {}),
+            **({"state": asdict(self.state)} if self.state else {}),
             **({"v2": self.v2.to_json()} if self.v2 else {}),
             **({"signature": {"key": signed.key, "value": signed.value}} if signed else {}),
         }
@@ -262,6 +268,8 @@ class Manifest:
             scheduled=bool(fields.pop("scheduled", True)),
             v2=V2Copy.from_json(fields.pop("v2")) if "v2" in fields else None,
             lineage=_text(fields.pop("lineage", "")),
+            restored_from=tuple(map(_timeline_end, fields.pop("restored_from", ()))),
+            state=_state_label(fields.pop("state")) if "state" in fields else None,
             more={name: value for name, value in fields.items() if (name, value) not in UNUSED},
         )
 
@@ -386,6 +394,17 @@ def moment(text: object) -> datetime:
         return at.astimezone(UTC)
     except OverflowError as error:
         raise ValueError(f"the time {text!r} is out of range") from error
+
+
+def _timeline_end(fields: Any) -> TimelineEnd:
+    timeline, revision = _text(fields["timeline"]), _whole(fields["revision"])
+    return TimelineEnd(timeline, moment(fields["at"]), revision, fields["may_run"] is not False)
+
+
+def _state_label(fields: Any) -> StateLabel:
+    version = _whole(fields["generation"]), _whole(fields["rotation"])
+    digests = _text(fields["cas"]), _text(fields["recovery_key"])
+    return StateLabel(_text(fields["timeline"]), *version, *digests)
 
 
 def _whole(value: object) -> int:

@@ -9,6 +9,15 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.reports.stream import Recording
 from etcdpilot.model.spec.backups import LastBackup, LastCopy
 
+MISSING_STORE_ADVICE = Remedy(
+    "Mount it. If it is lost for good, begin a new one in its place:",
+    Command("backup save --new-store"),
+)
+FORK_ADVICE = Remedy(
+    "If it still runs, give this cluster another `backup.store`. If it is gone for good:",
+    Command("backup prune --old-cluster-ended --yes"),
+)
+
 
 @dataclass(frozen=True, slots=True)
 class MissingSchedule:
@@ -37,6 +46,9 @@ class Backups:
     recording: Recording | None = None  # None: the cluster file does not ask for `backup stream`
     by_operator: bool = False  # the operator for Kubernetes takes them, not a timer
     damage: tuple[tuple[str, str], ...] = ()  # the URL of each damaged copy, and what is wrong
+    missing_stores: tuple[str, ...] = ()  # their URLs; only `doctor` looks for them
+    predates_restore: bool = False  # the newest is from before the last restore or recovery
+    may_be_fork: bool = False  # the cluster from which this one was restored may still run
 
     @property
     def command(self) -> str:

@@ -30,6 +30,8 @@ UNIT_WORDS = {  # without the s of the plural, so that `s` itself is empty
     **dict.fromkeys(("second", "sec", ""), timedelta(seconds=1)),
 }
 PART = r"([0-9]{1,9}(?:\.[0-9]{1,9})?) ?([A-Za-z]+)"
+# A longer pause between backups may be a jump of the clock, so it makes nothing old.
+CLOCK_JUMP = timedelta(days=8)
 LONGEST = 100 * UNITS["y"]
 
 

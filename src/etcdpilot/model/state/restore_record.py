@@ -134,6 +134,8 @@ class Restore:
     kept: tuple[tuple[str, str], ...] = ()  # by member, where its data from before is now
     v2_before: str = ""  # path of an export of the v2 keys that the old cluster had at its end
     last_term: int = 0  # of the old cluster, right before its stop; 0 if no member has answered
+    stored_revision: int = 0  # the highest of the old cluster that the stores have
+    is_elsewhere: bool = False  # its hosts are not known to be those of the old cluster
 
     @property
     def members(self) -> tuple[str, ...]:
@@ -165,6 +167,8 @@ class Former:
     cluster_id: str  # hex
     token_hash: str
     until: str  # ISO 8601
+    revision: int = 0  # up to which the stores had its data then
+    may_run: bool = False  # the restore has not seen its hosts, so it may be a fork
 
 
 def identity_of(

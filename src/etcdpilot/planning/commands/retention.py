@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from itertools import pairwise
 
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
+from etcdpilot.model.spec.backups import CLOCK_JUMP
 
 Period = Callable[[datetime], object]
 
@@ -21,32 +22,31 @@ class Kept:
 
 
 def kept(
-    manifests: Iterable[Manifest], policy: RetentionPolicy, now: datetime, *, every: bool = False
+    oldest_first: Sequence[Manifest], policy: RetentionPolicy, now: datetime, *, every: bool = False
 ) -> tuple[Kept, ...]:
-    """The backups to keep, the newest first.
+    """Return the backups to keep, the newest first. They are given by timeline and revision.
 
     For each period (hour, day, ISO week, month, in UTC) the newest backup is kept. Periods without
     a backup do not count, so that old backups stay after a pause. The last backup that was tested
-    by a restore is always kept, and so are those with a date in the future, which come from a wrong
-    clock. The newest one that was collected from each member is kept too, because `backup collect`
-    fetches what is newer. The rules apply only to backups that a schedule has taken, unless
-    `every`.
+    by a restore is always kept. The newest one that was collected from each member is kept too,
+    because `backup collect` fetches what is newer. The rules apply only to backups that a schedule
+    has taken, unless `every`. A backup whose date cannot be right stays, and displaces no other.
     """
-    newest_first = sorted(
-        manifests, key=lambda manifest: (manifest.taken_at, manifest.revision), reverse=True
-    )
-    past = [manifest for manifest in newest_first if manifest.taken_at <= now]
+    newest_first, misdated = oldest_first[::-1], _misdated(oldest_first, now)
+    past = [manifest for manifest in newest_first if manifest.name not in misdated]
     reasons: dict[str, list[str]] = {manifest.name: [] for manifest in newest_first}
     for manifest in newest_first:
-        if manifest.taken_at > now:
-            reasons[manifest.name].append("dated in the future")
+        if manifest.name in misdated:
+            reasons[manifest.name].append(misdated[manifest.name])
         elif not every and not manifest.scheduled:
             reasons[manifest.name].append("not from a schedule")
     counted = [manifest for manifest in past if every or manifest.scheduled]
     for manifest in counted[: policy.last]:
         reasons[manifest.name].append("last")
+    has_jumped = len(counted) > 1 and counted[0].taken_at - counted[1].taken_at > CLOCK_JUMP
     for word, count, period in _rules(policy):
-        for manifest in _newest_of_each(counted, period)[:count]:
+        places = count + 1 if count and has_jumped else count
+        for manifest in _newest_of_each(counted, period)[:places]:
             reasons[manifest.name].append(word)
     if proved := _last_proved(past):
         reasons[proved.name].append("last tested restore")
@@ -56,6 +56,19 @@ def kept(
     return tuple(
         Kept(manifest, tuple(why)) for manifest in newest_first if (why := reasons[manifest.name])
     )
+
+
+def _misdated(oldest_first: Sequence[Manifest], now: datetime) -> dict[str, str]:
+    """Name the backups whose dates contradict their order or the clock, with the reason."""
+    misdated, latest = {}, datetime.min.replace(tzinfo=UTC)
+    for manifest in oldest_first:
+        if manifest.taken_at > now:
+            misdated[manifest.name] = "dated in the future"
+        elif manifest.taken_at < latest:
+            misdated[manifest.name] = "has a higher revision than a later one"
+        else:
+            latest = manifest.taken_at
+    return misdated
 
 
 def displacing(oldest_first: Sequence[Manifest], staying: Iterable[Kept]) -> list[Manifest]:

@@ -1,10 +1,9 @@
-"""Take backups, delete old ones, and restore one as a test."""
+"""Take backups, and restore one as a test."""
 
 from __future__ import annotations
 
 import asyncio
 import platform
-from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -13,48 +12,37 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.backups.catalogue import (
-    GIVEN_UP,
-    backups,
-    discard_backup,
     is_foreign,
-    mark_verdict,
     read_manifest,
 )
-from etcdpilot.backups.interface import FileLocked, InUse, Protection, SnapshotStore, StorePair
-from etcdpilot.backups.lineage import timeline_of
+from etcdpilot.backups.interface import SnapshotStore, StorePair
 from etcdpilot.backups.save import Saved, save_to_file, save_to_store
 from etcdpilot.backups.second_store import with_copy
 from etcdpilot.backups.source import choose_source
-from etcdpilot.backups.stream.chain_retention import delete_segments, expired_segments
 from etcdpilot.backups.v2_keys import v2_exporter
-from etcdpilot.backups.verification import is_as_saved
 from etcdpilot.etcd.v2_api import v2_store_of
 from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
-from etcdpilot.libs.values import dataclass
+from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import (
     Busy,
     EtcdpilotError,
     HostFailed,
-    Outdated,
     SpecError,
     unknown_member,
 )
 from etcdpilot.model.etcd.releases import OLDEST_LINE
 from etcdpilot.model.etcd.v2_api import REMOVED, V2Store
 from etcdpilot.model.etcd.versions import PATTERN, Version
-from etcdpilot.model.spec.backups import LastBackup, StreamSpec
+from etcdpilot.model.spec.backups import LastBackup
 from etcdpilot.model.spec.cluster import Automatic, ClusterSpec
 from etcdpilot.model.state.generations import Outdatedness
 from etcdpilot.model.state.restore_record import V2_ELSEWHERE, V2_IS_MISSING, V2_IS_NOT_SAVED
-from etcdpilot.planning.commands.retention import Kept, displacing, kept
 from etcdpilot.state.directory import StateFolder, state_home
-from etcdpilot.state.last_backup import forget_backup, note_backup, note_damage
+from etcdpilot.state.last_backup import note_backup, note_damage
 from etcdpilot.state.places import DRILL
 from etcdpilot.state.records import SAVED_CLUSTER
-from etcdpilot.state.restores import unfinished
 from etcdpilot.state.schedules import note_scheduled_run
 from etcdpilot.workflows.change.outdated_copies import HINT_SECONDS, find_outdatedness
 from etcdpilot.workflows.change.state_in_backups import keep_state_copy
@@ -62,19 +50,12 @@ from etcdpilot.workflows.context.backup_stores import (
     LOCAL_STORE,
     keyring_of,
     open_with_login,
-    store_of,
 )
 from etcdpilot.workflows.context.cluster_context import ClusterContext, keep_assumed, open_cluster
-from etcdpilot.workflows.context.recorded_changes import chains_in
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.backup.restore_plans import Drilled
-IN_USE, IS_DAMAGED = "in use", "damaged"
-UNATTRIBUTED = (
-    "Nothing is deleted, because this machine cannot tell which backups are of this cluster. "
-    "Take a backup here first, or add --lineage ID."
-)
 
 
 def is_first_store(store: SnapshotStore, wanted: ClusterSpec, root: Path) -> bool:
@@ -216,133 +197,6 @@ async def v2_left_out_of(chosen: SelectedCluster) -> tuple[str, ...]:
         return await v2_left_out(context)
 
 
-@dataclass(frozen=True, slots=True)
-class Pruned:
-    """`only_hidden`: the store keeps the deleted files as old versions. `copy`: the same for
-    the second store, whose URL is `url`."""
-
-    kept: tuple[Kept, ...]
-    gone: tuple[Manifest, ...]
-    only_hidden: bool = False
-    url: str = ""
-    copy: Pruned | None = None
-    warnings: tuple[str, ...] = ()
-    segments: int = 0  # of recorded changes, which are gone too
-    has_failed: bool = False
-
-    @property
-    def has_gone(self) -> bool:
-        return bool(self.gone or self.segments)
-
-
-async def prune(
-    store: SnapshotStore,
-    cluster: str,
-    policy: RetentionPolicy,
-    root: Path,
-    *,
-    delete: bool,
-    every: bool = False,
-    stream: StreamSpec | None = None,
-    copy_state: Callable[[SnapshotStore, Manifest], Awaitable[str]] | None = None,
-) -> Pruned:
-    """The backups that the policy keeps, and the others, which are deleted if `delete`. It applies
-    only to those that a schedule has taken, unless `every`. Those stay that a command reads, that
-    an interrupted restore or recorded changes need, or that the store has locked. Changes are
-    kept as long as `stream` says, and are deleted before the snapshots that they need."""
-    stored, now = await backups(store, cluster), datetime.now(UTC)
-    restore = unfinished(StateFolder(root))
-    lineages = {stored.attribution.lineage_of(timeline_of(each)) for each in stored.manifests}
-    if lineages and not stored.attribution.is_certain and (len(lineages) > 1 or not every):
-        return Pruned((), (), url=store.url, warnings=(UNATTRIBUTED,))
-    rules = partial(kept, policy=policy, now=now, every=every)
-    own = [x for x in stored.own if x in stored.backups or x.name in stored.damage]
-    staying = await kept_after_checks(store, own, stored.damage, rules, marks=delete)
-    states = {each for each in stored.files if each.endswith(".state")}
-    holder = next((x for x in reversed(own) if any(y.startswith(x.name) for y in states)), None)
-    kept_names = {each.manifest.name for each in staying}
-    if delete and copy_state and len(staying) < len(own) and not stored.attribution.requested:
-        with suppress(HostFailed):  # a full store must still be pruned
-            await copy_state(store, own[-1])  # the copy there may be damaged
-    gone, only_hidden, chains = [], False, chains_in(store, cluster, root)
-    expired = await expired_segments(chains, now - (stream or StreamSpec()).keep)
-    if delete and not await delete_segments(chains, expired.segments):
-        expired = replace(
-            await expired_segments(chains, datetime.min.replace(tzinfo=UTC)), segments=()
-        )
-    for name in (x.manifest.name for x in staying if delete and x.reasons == (IS_DAMAGED,)):
-        if name + GIVEN_UP not in stored.files and not stored.attribution.requested:
-            note_damage(StateFolder(root), {f"{store.url}/{name}": "it differs from its manifest"})
-    for manifest in (each for each in own if each.name not in kept_names):
-        is_there = manifest.snapshot_name in stored.files
-        protection = await store.protection(manifest.snapshot_name) if is_there else Protection()
-        is_needed = restore and not restore.started and restore.is_of(manifest.sha256)
-        reason = IN_USE if is_needed else protection.lock
-        reason = reason or ("recorded changes need it" if expired.needs(manifest) else "")
-        reason = reason or ("has the newest copy of the state" if manifest is holder else "")
-        if not every and is_ahead(manifest, own[-1]):
-            reason = reason or "has a higher revision than the newest"
-        if delete and not reason:
-            reason = await discard(store, manifest, root)
-        if reason:
-            staying.append(Kept(manifest, (reason,)))
-        else:
-            gone.append(manifest)
-            only_hidden |= protection.keeps_versions
-    staying.sort(key=lambda each: each.manifest.taken_at, reverse=True)
-    return Pruned(
-        tuple(staying), tuple(gone), only_hidden, store.url, segments=len(expired.segments)
-    )
-
-
-def is_ahead(manifest: Manifest, newest: Manifest) -> bool:
-    """An external cluster that is built again keeps its ID. Only its revision shows the loss."""
-    return manifest.cluster_id == newest.cluster_id and manifest.revision > newest.revision
-
-
-async def kept_after_checks(
-    store: SnapshotStore,
-    own: Sequence[Manifest],
-    damaged: Iterable[str],
-    rules: Callable[[Sequence[Manifest]], Sequence[Kept]],
-    *,
-    marks: bool,
-) -> list[Kept]:
-    """Apply the rules so that a backup goes only if the next one that stays was read, and is
-    intact. A damaged one fills no place, and stays as long as a sound one would."""
-    verdicts: dict[str, bool | None] = dict.fromkeys(damaged, False)
-    while True:
-        usable = [each for each in own if verdicts.get(each.name, True)]
-        staying = list(rules(usable))
-        unread = [x for x in displacing(own, staying) if x.name not in verdicts]
-        if not unread:
-            break
-        for manifest in unread:
-            verdicts[manifest.name] = await is_as_saved(store, manifest)
-            if marks and verdicts[manifest.name] is False and not is_foreign(store, manifest):
-                await mark_verdict(store, manifest.name, is_damaged=True)
-    due = {each.manifest.name for each in rules(own)}
-    for manifest in own:
-        verdict = verdicts.get(manifest.name, True)
-        is_displaced = bool(usable) and manifest.taken_at < usable[-1].taken_at
-        if not verdict and (manifest.name in due or not is_displaced):
-            staying.append(Kept(manifest, ("unreadable" if verdict is None else IS_DAMAGED,)))
-    return staying
-
-
-async def discard(store: SnapshotStore, manifest: Manifest, root: Path) -> str:
-    """Returns why the backup stays; empty if it was deleted."""
-    try:
-        await discard_backup(store, manifest.name)
-    except InUse:
-        return IN_USE
-    except FileLocked:
-        return "locked by the store"
-    forget_backup(StateFolder(root), manifest.name)
-    note_damage(StateFolder(root), {f"{store.url}/{manifest.name}": ""})
-    return ""
-
-
 async def restore_as_test(
     snapshot: Path,
     name: str,
@@ -406,61 +260,6 @@ async def etcd_of(wanted: ClusterSpec | None) -> str | None:
     return str(await provide(wanted.source, str(wanted.version), HERE) / "etcd")
 
 
-async def prune_store(
-    chosen: SelectedCluster,
-    store: SnapshotStore,
-    policy: RetentionPolicy | None = None,
-    *,
-    delete: bool = True,
-) -> Pruned:
-    """Without a `policy`, that of the cluster file applies, and only to backups that a schedule has
-    taken. Raises SpecError if there is none."""
-    settings = chosen.wanted.backup
-    wanted = policy or (settings.keep if settings is not None else None)
-    if wanted is None:
-        raise SpecError(
-            "Nothing was deleted, because no option or setting tells how many backups to keep.",
-            remedy=Remedy(
-                "Set `backup: {keep: {daily: 7}}` in the cluster file, or run for example:",
-                Command("backup prune --keep-last 7"),
-            ),
-        )
-    every = policy is not None
-    return await prune_both(store, chosen.wanted, wanted, chosen.state, delete=delete, every=every)
-
-
-async def prune_both(
-    store: SnapshotStore,
-    wanted: ClusterSpec,
-    policy: RetentionPolicy,
-    root: Path,
-    *,
-    delete: bool,
-    every: bool = False,
-) -> Pruned:
-    """With the first store, the second one is pruned too. Each is judged by the backups that it
-    has, so one that lags behind loses none that it needs. An outdated machine deletes nothing: if
-    the user has asked for `every` backup, that raises Outdated."""
-    if wanted.has_hosts and StateFolder(root).identity() is not None:
-        async with open_cluster(wanted, root) as context:
-            outdated = await outdated_settings(context)
-        if outdated and every:
-            raise Outdated(outdated.what, why=outdated.why, remedy=outdated.remedy)
-        if outdated:
-            return Pruned((), (), warnings=(f"{outdated.what} So no backup is deleted.",))
-    stream = wanted.backup.stream if wanted.backup else None
-    copy_state = partial(keep_state_copy, wanted, root)
-    pruning = partial(prune, delete=delete, every=every, stream=stream, copy_state=copy_state)
-    has_copy = wanted.backup and wanted.backup.copy and is_first_store(store, wanted, root)
-    pair = StorePair.of(store_of(wanted, root) if has_copy else store)
-    results = await pair.from_each(lambda each: pruning(each, wanted.name, policy, root))
-    pruned = results.pop(pair.stores[0], Pruned((), (), has_failed=True))
-    failures = (f"{url} was not pruned. {why}" for url, why in pair.failures.items())
-    return replace(
-        pruned, copy=results.get(pair.stores[-1]), warnings=(*pruned.warnings, *failures)
-    )
-
-
 async def take_backup(
     context: ClusterContext,
     place: SnapshotStore | Path,
@@ -481,6 +280,12 @@ async def take_backup(
         if scheduled:
             note_scheduled_run(StateFolder(root))
     return saved
+
+
+async def begin_new_stores(store: SnapshotStore) -> None:
+    """Accept what is at the places of both stores now."""
+    for each in StorePair.of(store).stores:
+        await each.guard.remember(each)
 
 
 def record_sound(root: Path, store: SnapshotStore, manifest: Manifest) -> None:

@@ -14,7 +14,8 @@ from etcdpilot.backups.signatures import authenticity_of, signed
 from etcdpilot.backups.stream.chains import content_of
 from etcdpilot.backups.stream.protection import SegmentKeys
 from etcdpilot.backups.stream.segments import BadSegment, folder_of_chains, parsed
-from etcdpilot.model.errors import SpecError
+from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.reports.backups import FORK_ADVICE
 from etcdpilot.model.spec.backups import BackupKeys
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
@@ -27,6 +28,12 @@ from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 async def sign_again(cluster: SelectedCluster, former: str) -> tuple[int, str]:
     """Return the number of files in both stores that were signed, and the present signer."""
     wanted, state = cluster.wanted, StateFolder(cluster.state)
+    if any(end.may_run for end in Lineage.of(state).ends):
+        raise Refused(
+            "The cluster from which this one was restored may still need its backups as they are.",
+            remedy=FORK_ADVICE,
+            code="BAK-020",
+        )
     signer = Keyring.of(wanted, state).sealing().signer
     if signer is None or signer.public == former:
         raise SpecError(f"The state of {wanted.name} has no other key that signs backups.")
@@ -54,7 +61,9 @@ async def sign_files(store: SnapshotStore, cluster: str, former: Keyring) -> int
         with suppress(BadSegment, NotThere):
             content = await content_of(store, file.name)
             segment = parsed(file.name, content, SegmentKeys(former))
-            if own.includes(segment.head.cluster_id, segment.head.marks[0].asked):
+            if own.includes(
+                segment.head.cluster_id, segment.head.last, segment.head.marks[0].asked
+            ):
                 old, new = segment.signature.encode(), keys.sign(segment.digest).encode()
                 await store.replace(file.name, content.replace(old, new, 1))
                 count += 1

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import AsyncExitStack, contextmanager
 from dataclasses import dataclass, field, replace
@@ -38,11 +39,12 @@ from etcdpilot.state.restores import (
     unfinished,
 )
 from etcdpilot.workflows.backup import restore_plans
+from etcdpilot.workflows.backup.restore_checks import RESTORE, refusal_of_cas, require_newest
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.backup.revisions import present_floor
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from etcdpilot.workflows.change.execute import execute
-from etcdpilot.workflows.change.gate import evidence_for_plan
+from etcdpilot.workflows.change.gate import STORE_SECONDS, evidence_for_plan
 from etcdpilot.workflows.change.interface import (
     Agreement,
     Change,
@@ -55,8 +57,9 @@ from etcdpilot.workflows.change.interface import (
 from etcdpilot.workflows.change.returned_members import include_returned_hosts
 from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
+from etcdpilot.workflows.context.recorded_changes import chains_in
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
-from etcdpilot.workflows.context.stored_copies import stored_copies
+from etcdpilot.workflows.context.stored_copies import LISTING_SECONDS, RECORDED, stored_copies
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +98,35 @@ class SnapshotRestore:
         self.restore = await restore_plans.settle_above_all_revisions(
             context, self.source, self.options
         )
-        return await restore_plans.plan(context, self.restore)
+        plan = await restore_plans.plan(context, self.restore)
+        if plan.refusals or has_switched(context.state, self.restore) or self.snapshot is None:
+            return plan
+        return await self.compared_with_store(plan, context, self.snapshot)
+
+    async def compared_with_store(
+        self, plan: Plan, context: ClusterContext, snapshot: SnapshotFile
+    ) -> Plan:
+        """Check the CAs, and note how far the store has the timeline that this restore leaves."""
+        assert self.restore is not None
+        wanted, root, terms = context.wanted, context.state.root, snapshot.terms
+        is_file = Path(snapshot.name).exists()  # then a dead store must not prolong the outage
+        try:
+            async with asyncio.timeout(STORE_SECONDS if is_file else LISTING_SECONDS):
+                store = store_of(wanted, root, self.options.store)
+                stored, _ = await chains_in(store, wanted.name, root).judged()
+        except (EtcdpilotError, TimeoutError):
+            warning = "The backup store cannot be read, so it is unknown whether it has newer CAs."
+            return replace(plan, warnings=(*plan.warnings, warning))
+        if reach := stored.attribution.tree.reach.get(stored.attribution.own.head):
+            self.restore = replace(self.restore, stored_revision=reach.revision)
+        revision = ("--revision", self.restore.source.revision)
+        again = RESTORE.plus(
+            "{}", revision if terms.moment or snapshot.name == RECORDED else snapshot.name
+        )
+        refusal = refusal_of_cas(
+            context, stored, self.options, again.option("--lost", *self.options.lost)
+        )
+        return replace(plan, refusals=(refusal,)) if refusal else plan
 
     def record(self, context: LockedContext) -> None:
         assert self.restore is not None
@@ -124,6 +155,14 @@ class BestBackupRestore(SnapshotRestore):
             else:
                 store = store_of(context.wanted, context.state.root)
                 opening = snapshot_named("latest", store, context.wanted.name)
+            if not best or best in (RECORDED, *stored.in_stores):
+                store = store_of(context.wanted, context.state.root)
+                await require_newest(
+                    chains_in(store, context.wanted.name, context.state.root),
+                    context.state.root,
+                    is_recorded=best == RECORDED,
+                    restore=RESTORE.option("--lost", *self.options.lost),
+                )
             file = await self.files.enter_async_context(opening)
             terms = terms_for(context.state.root, file.manifest)
             self.snapshot = SnapshotFile(file.path, best or file.name, terms, file.is_temporary)

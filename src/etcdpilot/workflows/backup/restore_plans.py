@@ -51,7 +51,7 @@ from etcdpilot.planning.commands.recover_quorum import (
 from etcdpilot.planning.commands.restore import restore_plan
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
-from etcdpilot.state.records import FORMER, OPERATIONS
+from etcdpilot.state.records import FORMER, MACHINES, OPERATIONS
 from etcdpilot.state.restores import begun, has_switched, note_restore, unfinished
 from etcdpilot.state.store import LOCK
 from etcdpilot.workflows.backup.restore_nonce import next_nonce
@@ -60,6 +60,7 @@ from etcdpilot.workflows.backup.survivors import OldCluster, SurvivorCollector
 from etcdpilot.workflows.change import operations, planning_input
 from etcdpilot.workflows.context import cluster_context, cluster_file, new_local_cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.context.machines import machines_in
 
 CLUSTER_FILE = "cluster.yaml"
 
@@ -73,6 +74,9 @@ class RestoreOptions:
     keep_revisions: bool = False
     accept_data_loss: bool = False
     shown_loss: tuple[str, ...] | None = None  # all that an answer on a terminal covers
+    store: str | None = None  # in place of those of the cluster file
+    without_state: bool = False
+    with_former_cas: bool = False
 
 
 def clusters_of(state: StateFolder) -> tuple[str, ...]:
@@ -210,8 +214,17 @@ def new_restore(
     before = unfinished(context.state)
     token = f"{context.wanted.name}-{next_nonce()}"
     cluster, ids = identity_of(staying(context.wanted, lost), token)
-    new = Restore(verb, source, token, cluster, ids, source.bump, lost)
+    is_elsewhere = not has_same_hosts(context) or bool(before and before.is_elsewhere)
+    new = Restore(verb, source, token, cluster, ids, source.bump, lost, is_elsewhere=is_elsewhere)
     return replace(new, kept=before.kept, v2_before=before.v2_before) if before else new
+
+
+def has_same_hosts(context: ClusterContext) -> bool:
+    """Tell whether most old members were at addresses where the restore looks, or which the user
+    declares lost. A state from the store knows no addresses."""
+    present = {each.advertise_peer_urls for each in context.wanted.members}
+    recorded = machines_in(MACHINES, context.state)
+    return 2 * sum(each.advertise_peer_urls in present for each in recorded) > len(recorded)
 
 
 def staying(wanted: ClusterSpec, lost: tuple[str, ...]) -> dict[str, tuple[str, ...]]:

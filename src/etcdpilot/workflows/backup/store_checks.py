@@ -12,6 +12,7 @@ from etcdpilot.backups.catalogue import GIVEN_UP, StoredBackups, backups, stem_o
 from etcdpilot.backups.interface import AlreadyThere, SnapshotStore, StorePair
 from etcdpilot.backups.lineage import REQUESTED
 from etcdpilot.backups.second_store import repair_backup
+from etcdpilot.backups.state_labels import label_of
 from etcdpilot.backups.store_check import ChainCopy, CheckedCopy, Examiner, check_backup, unreadable
 from etcdpilot.backups.stream.mirror import repair_segment
 from etcdpilot.backups.verification import backup_named, require_own
@@ -85,18 +86,27 @@ class StoreCheck:
 
     async def _state_damage(self, store: SnapshotStore, alone: StoredBackups) -> list[CheckedCopy]:
         """Check the newest copy of the state. Older ones may have former CAs."""
-        own, settings = tuple(alone.names), self.wanted.backup
-        names = [each for each in alone.files if each.endswith(".state") and each.startswith(own)]
-        has_state = not REQUESTED.get() and StateFolder(self.root).read(file_record(IDENTITY.name))
-        is_expected = (settings and settings.recovery_key) if has_state else names
-        if not alone.own or not is_expected:
+        state, copies = StateFolder(self.root), alone.state_copies
+        has_state = not REQUESTED.get() and state.read(file_record(IDENTITY.name))
+        named = alone.own[-1].state if alone.own else None
+        promised = named if named and named.recovery_key else None
+        public = store.keyring.recovery_key
+        if not alone.own or not (public if has_state else copies or promised):
             return []
-        name = max(names, default=alone.own[-1].state_name)
-        if await read_copy(store, name):
-            return []
-        kind = FaultKind.CHANGED if names else FaultKind.MISSING
-        fault = Fault(kind, "the newest copy of the state, with the CA keys, cannot be restored")
-        return [CheckedCopy(name, Verdict((fault,)), store, "state", (name,))]
+        name = next(reversed(copies), alone.own[-1].state_name)
+        label, present = copies.get(name), label_of(state, public) if has_state else None
+        kind, what = FaultKind.MISSING, ""
+        if not await read_copy(store, name):
+            kind = FaultKind.CHANGED if copies else kind
+            what = "with the CA keys, cannot be restored"
+        elif label and any(x and x.replaces_cas_of(label) for x in (named, present)):
+            what = "with the present CA keys, is missing"
+        elif promised and (label is None or label.version < promised.version):
+            what = "which the newest backup names, is missing"
+        elif label and present and label.recovery_key != present.recovery_key:
+            what = "with the CA keys, is for another recovery key"
+        fault = Fault(kind, f"the newest copy of the state, {what}")
+        return [CheckedCopy(name, Verdict((fault,)), store, "state", (name,))] if what else []
 
     async def repair(self) -> list[CheckedCopy]:
         before = await self.everything()
@@ -124,7 +134,9 @@ class StoreCheck:
     async def _give_up(self, copies: Sequence[CheckedCopy]) -> list[CheckedCopy]:
         """Accept the loss of what is still damaged, unless it is the newest data. Files stay."""
         stored, chains = await chains_in(self.store, self.wanted.name, self.root).own()
-        newest = next((each for each in stored.sound if each.name == stored.latest), None)
+        newest = next((each for each in stored.own[-1:] if each in stored.sound), None)
+        if newest and (stored.latest or "") > newest.name:  # one without a manifest is dated later
+            newest = None
         if newest is None or (chains and chains[-1].has_loss_after(newest.taken_at)):
             return list(copies)
         states = [each for each in copies if each.kind == "state"]  # a new backup replaces them
@@ -151,9 +163,10 @@ class StoreCheck:
             lasting = [each.manifest for each in kept(lasting, settings.keep, datetime.now(UTC))]
         if store.keyring.settings.encrypt_to:
             lasting = [each for each in lasting if each.encryption]
-        oldest = alone.own[0].name if alone.own else ""
+        order = stored.attribution.tree.order
+        oldest = next((order(each) for each in stored.own if alone.manifest(each.name)), ())
         noted = StateFolder(self.root).read(DAMAGED_COPIES)
-        due = {x.name for x in lasting if x.name > oldest or f"{store.url}/{x.name}" in noted}
+        due = {x.name for x in lasting if order(x) > oldest or f"{store.url}/{x.name}" in noted}
         begun = {stem_of(name) for name in alone.without_manifest}
         return stored.names & (alone.names | begun | due)
 

@@ -252,7 +252,7 @@ async def keep_pruning(
             async with opening() as context:
                 if context.wanted.has_hosts:
                     await require_current(context)
-            expired = await expired_segments(chains, datetime.now(UTC) - settings.keep)
+            expired = await expired_segments(chains, settings.keep)
             await delete_segments(chains, expired.segments)
         except EtcdpilotError as error:
             notes.says(f"! Old segments were not deleted: {error.what} {error.why}")

@@ -27,7 +27,7 @@ from etcdpilot.workflows.change.edited_file import EditedFile, read_and_edit
 from etcdpilot.workflows.change.final_checks import require_complete
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Dialog, Goal
 from etcdpilot.workflows.change.outdated_copies import if_current, outdated_first
-from etcdpilot.workflows.change.plan_loop import Stage, plan_if_allowed
+from etcdpilot.workflows.change.plan_loop import Stage, plan_if_allowed, require_no_refusals
 from etcdpilot.workflows.change.stages import run_external_stage, run_stage
 from etcdpilot.workflows.context import cluster_context
 from etcdpilot.workflows.context.cluster_context import LockedContext
@@ -124,11 +124,19 @@ async def execute_external(
                 return await run_external_stage(Stage(context, change, dialog, record))
 
 
-async def preview(path: Path, root: Path, change: Change) -> Plan:
-    """Return the plan that `execute` would show first, without locking or writing anything."""
+async def preview(path: Path, root: Path, change: Change, dialog: Dialog | None = None) -> Plan:
+    """Return the plan that `execute` would show first, without locking or writing anything.
+
+    With a `dialog`, raise Refused unless the plan is safe, and the user agrees to it.
+    """
     state = StateFolder(root)
     file = await read_and_edit(path, state, change)
     async with cluster_context.open_cluster(file.wanted, state, file.warnings) as context:
         context.waived = change.waived
         planning = plan_if_allowed(context, change)
-        return await if_current(context, planning, file.wanted_before.file)
+        plan = await if_current(context, planning, file.wanted_before.file)
+        if dialog is not None:
+            dialog.show_plan(plan)
+            require_no_refusals(plan)
+            await dialog.ask(context, plan)
+        return plan

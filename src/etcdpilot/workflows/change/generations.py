@@ -28,7 +28,7 @@ from etcdpilot.observing.generations import ANSWER_SECONDS, HostGenerations
 from etcdpilot.rendering.marker import generation_path
 from etcdpilot.state.generations import digests_of_parts, note_had
 from etcdpilot.state.lock import user
-from etcdpilot.state.records import FORMER, GENERATION, LINEAGE_SUFFIX, PASSWORDS
+from etcdpilot.state.records import COPIED_FOR, FORMER, GENERATION, LINEAGE_SUFFIX, PASSWORDS
 from etcdpilot.workflows.change.outdated_copies import cluster_ids_of, digest_of, is_tracked, latest
 
 if TYPE_CHECKING:
@@ -78,7 +78,11 @@ class StageGenerations:
         last = (file,) if self.applied_files and file is not None else ()
         first = () if self.has_begun else self.applied_files
         await self._record((*first, *last), is_finished=True)
-        if self.has_begun:
+        backup, state = self.context.wanted.backup, self.context.state
+        has_new_key = last and backup and backup.recovery_key != state.read(COPIED_FOR)
+        if has_new_key:
+            self.copied = {}
+        if self.has_begun or has_new_key:
             await self._copy_state(CAS, CLUSTER_ID, LOGINS)
 
     async def _copy_state(self, *parts: str) -> None:

@@ -55,7 +55,8 @@ async def with_stored_backups(context: ClusterContext, first: Plan) -> Plan:
     from etcdpilot.workflows.context.store_survey import survey_stores
 
     survey = await survey_stores(context.wanted, context.state.root)
-    warnings = ("This creates an empty cluster. " + survey.advice,) if survey.advice else ()
+    advice = await survey.advice()
+    warnings = ("This creates an empty cluster. " + advice,) if advice else ()
     return replace(first, warnings=(*warnings, *first.warnings))
 
 

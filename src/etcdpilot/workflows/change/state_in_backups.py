@@ -10,7 +10,9 @@ from pathlib import Path
 
 from etcdpilot.backups.catalogue import state_copies_of
 from etcdpilot.backups.interface import SnapshotStore, StoreFailed, read_all
+from etcdpilot.backups.state_labels import label_of
 from etcdpilot.backups.verification import backups
+from etcdpilot.libs.snapshot.origins import StateLabel
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.errors import Busy, EtcdpilotError, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -18,13 +20,14 @@ from etcdpilot.model.store_errors import StateUnavailable
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
+from etcdpilot.state.records import COPIED_FOR, REHEARSAL
 from etcdpilot.state.sealed_copy import seal_state
 from etcdpilot.workflows.change.cluster_lock import tell_on_stderr
 from etcdpilot.workflows.context.backup_stores import open_with_login
 
 LARGEST = 64 * 2**20
 STORE_SECONDS = 20.0
-NUMBER_AND_DIGEST = re.compile(r"\.v(\d{4,9})-?([0-9a-f]*)\.state$")
+NUMBER_AND_DIGEST = re.compile(r"\.v(\d{4,9})-?([0-9a-f]*)(\.[\w-]+)?\.state$")
 
 
 async def keep_state_copy(
@@ -38,12 +41,12 @@ async def keep_state_copy(
         return ""
     try:
         with locked(state, "backup save", SystemClock().now()):
-            copy = seal_state(state, public)
+            copy, label = seal_state(state, public), label_of(state, public)
     except Busy:
         return "the state directory was not copied, because another command is changing it"
     except StateUnavailable:
         return "the state was not copied, because its store cannot be used"
-    await add_copy(store, manifest, copy)
+    await add_copy(store, manifest, copy, label)
     return ""
 
 
@@ -51,25 +54,35 @@ async def renew_state_copy(wanted: ClusterSpec, state: StateFolder) -> None:
     """Add a copy to this cluster's newest backup, with the lock. A store that fails does not stop
     the change."""
     assert wanted.backup is not None
+    public, is_complete = wanted.backup.recovery_key, True
     for place in wanted.backup.stores:
         try:
             store = open_with_login(place, wanted, state.root)
+            if store.url in state.read(REHEARSAL):
+                continue
             async with asyncio.timeout(STORE_SECONDS):
                 stored = await backups(store, wanted.name)
                 if own := list(filter(stored.attribution.own.owns, stored.manifests)):
-                    await add_copy(store, own[-1], seal_state(state, wanted.backup.recovery_key))
+                    copy = seal_state(state, public)
+                    await add_copy(store, own[-1], copy, label_of(state, public))
         except (EtcdpilotError, TimeoutError) as error:
+            is_complete = False
             why = error.what if isinstance(error, EtcdpilotError) else "The store does not answer."
             tell_on_stderr(
                 f"The copy of the state in {place.store or 'the backups'} is outdated now. {why} The next backup has a new one."
             )
+    if is_complete:
+        state.note(COPIED_FOR, public)
 
 
-async def add_copy(store: SnapshotStore, manifest: Manifest, copy: bytes) -> None:
+async def add_copy(
+    store: SnapshotStore, manifest: Manifest, copy: bytes, label: StateLabel
+) -> None:
     """Store it under a new name, because an earlier copy may have keys that this state has lost."""
     earlier = map(NUMBER_AND_DIGEST.search, await state_copies_of(store, manifest.name))
     number = max((int(each[1]) + 1 for each in earlier if each), default=0)
-    await store.put(f"{manifest.name}.v{number:04d}-{sha256(copy).hexdigest()[:8]}.state", copy)
+    digest = sha256(copy).hexdigest()[:8]
+    await store.put(f"{manifest.name}.v{number:04d}-{digest}{label.ending}", copy)
 
 
 async def read_copy(store: SnapshotStore, name: str) -> bytes:

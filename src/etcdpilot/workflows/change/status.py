@@ -25,12 +25,15 @@ from etcdpilot.observing.members.signs import with_processes
 from etcdpilot.observing.members.status import look_at_status
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.last_backup import predates_restore
 from etcdpilot.state.records import (
     BACKUP_SIGNING,
     DAMAGED_COPIES,
+    FORMER,
     LAST_BACKUP,
     LAST_COPY,
     RECORDING,
+    REHEARSAL,
 )
 from etcdpilot.state.schedules import missing_schedules, only_members_back_up
 from etcdpilot.state.stopped_members import recorded_stops
@@ -143,7 +146,13 @@ def known_backups(context: ClusterContext) -> Backups:
     known = Backups(
         newest, age, every, missing, on_members, copy, unencrypted, signers, recording, by_operator
     )
-    return replace(known, damage=damage)
+    may_be_fork = any(each.may_run for each in context.state.read(FORMER))
+    return replace(
+        known,
+        damage=damage,
+        predates_restore=predates_restore(context.state),
+        may_be_fork=may_be_fork and not context.state.read(REHEARSAL),
+    )
 
 
 async def health_of_cluster(context: ClusterContext) -> Health:

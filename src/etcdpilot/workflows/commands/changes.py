@@ -264,14 +264,19 @@ async def restore(
     """
     from etcdpilot.backups.verification import snapshot_named
     from etcdpilot.workflows.backup.restore import SnapshotFile, restoring, terms_for
+    from etcdpilot.workflows.backup.restore_checks import require_newest
     from etcdpilot.workflows.backup.restore_plans import RestoreOptions
     from etcdpilot.workflows.context.backup_stores import store_of
+    from etcdpilot.workflows.context.recorded_changes import chains_in
 
     options = RestoreOptions(lost=tuple(lost), keep_revisions=keep_revisions)
     if backup is None:
         yield restoring(cluster.state, None, options)
         return
     store = store_of(cluster.wanted, cluster.state)
+    if backup == "latest":
+        chains = chains_in(store, cluster.wanted.name, cluster.state)
+        await require_newest(chains, cluster.state)
     async with snapshot_named(backup, store, cluster.wanted.name) as source:
         terms = terms_for(cluster.state, source.manifest)
         snapshot = SnapshotFile(source.path, source.name, terms, fetched=source.is_temporary)

@@ -48,6 +48,7 @@ def single_store(wanted: ClusterSpec, root: Path, url: str | None = None) -> Sna
 
 
 def open_with_login(store: StoreSpec, wanted: ClusterSpec, root: Path) -> SnapshotStore:
+    from etcdpilot.backups.store_identity import ClusterStoreGuard
     from etcdpilot.backups.store_urls import open_store
 
     options = dict(store.options)
@@ -55,10 +56,29 @@ def open_with_login(store: StoreSpec, wanted: ClusterSpec, root: Path) -> Snapsh
         from etcdpilot.workflows.context.named_secrets import store_login
 
         options |= store_login(wanted.pods, secret, root)
-    return open_store(store.store or str(root / LOCAL_STORE), options, keyring_of(wanted, root))
+    opened = open_store(store.store or str(root / LOCAL_STORE), options, keyring_of(wanted, root))
+    named = {each.store.rstrip("/") for each in wanted.backup.stores} if wanted.backup else set()
+    is_named = bool(store.store) and not named.isdisjoint((opened.url, store.store.rstrip("/")))
+    opened.guard = ClusterStoreGuard(wanted.name, StateFolder(root), is_named)
+    return opened
 
 
 def stores_of(wanted: ClusterSpec, root: Path) -> tuple[SnapshotStore, ...]:
     """With the second store, if there is one."""
     copy = wanted.backup.copy if wanted.backup else None
     return (single_store(wanted, root), *((open_with_login(copy, wanted, root),) if copy else ()))
+
+
+async def missing_directories(wanted: ClusterSpec, root: Path) -> tuple[str, ...]:
+    """Return the URLs of the cluster file's stores that are not mounted."""
+    from etcdpilot.backups.store_identity import StoreMissing
+
+    missing = []
+    for place in wanted.backup.stores if wanted.backup else ():
+        try:
+            if not place.is_remote:
+                store = open_with_login(place, wanted, root)
+                await store.guard.require_present(store, writes=True)
+        except EtcdpilotError as error:
+            missing += [error.host] if isinstance(error, StoreMissing) else []
+    return tuple(missing)

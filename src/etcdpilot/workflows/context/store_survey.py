@@ -3,26 +3,28 @@
 from __future__ import annotations
 
 import asyncio
-import math
-import re
+import copy
+import os
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from etcdpilot.backups.interface import NotThere, SnapshotStore
+from etcdpilot.backups.interface import NotThere, SnapshotStore, StorePair, files_in
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.stream.chains import Chains
+from etcdpilot.backups.stream.newest import NewestData
 from etcdpilot.backups.stream.protection import SegmentKeys
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.spec.backups import BackupSpec, StoreSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.shared_state import KEYS_VARIABLE
 from etcdpilot.state.sealed_copy import needs_passphrase
 from etcdpilot.workflows.context.backup_stores import open_with_login, store_of
 
 GLANCE_SECONDS = 4.0
-MANIFEST = re.compile(r"Z-([0-9]{1,19})-\w+\.json$")
 
 
 @dataclass
@@ -32,41 +34,49 @@ class StoreSurvey:
     wanted: ClusterSpec
     stores: list[SnapshotStore] = field(default_factory=list)
     unknown: list[str] = field(default_factory=list)
-    saved: int = 0  # the revision of the newest snapshot
-    recorded: float = 0  # and of the last recorded change
+    empty: list[str] = field(default_factory=list)  # the URLs of directories without any file
 
-    @property
-    def has_changes(self) -> bool:
-        """Tell whether the recording reaches the newest snapshot. It may have ended long ago."""
-        return self.recorded >= max(self.saved, 1)
+    async def look_into(self, store: SnapshotStore, place: StoreSpec) -> None:
+        if any(x.name.endswith(".json") for x in await files_in(store, f"{self.wanted.name}/")):
+            self.stores.append(store)
+        elif place.store and not place.is_remote and not await store.list():
+            self.empty.append(store.url)
 
-    async def look_into(self, store: SnapshotStore, seconds: float) -> None:
-        files = await asyncio.wait_for(store.list(f"{self.wanted.name}/"), seconds)
-        if not (revisions := [int(x[1]) for file in files if (x := MANIFEST.search(file.name))]):
-            return
-        self.stores.append(store)
-        self.saved = max(self.saved, revisions[-1])
-        before, self.recorded = self.recorded, math.inf  # a long or damaged recording counts
-        chains = Chains(store, self.wanted.name, SegmentKeys(Keyring()))
-        found = await asyncio.wait_for(chains.all(), seconds)
-        if not found or found[-1].stretches:
-            self.recorded = max(before, found[-1].stretches[-1].last.last if found else 0)
+    async def newest(self, seconds: float = GLANCE_SECONDS) -> tuple[str, ...]:
+        """Return the arguments of `restore` for the newest data. `restore` checks them again."""
+        with suppress(EtcdpilotError, TimeoutError):
+            if self.stores:
+                chains = chains_without_state(self.stores, self.wanted.name)
+                return NewestData.of(*await asyncio.wait_for(chains.own(), scaled(seconds))).words
+        is_recorded = self.stores and self.wanted.backup and self.wanted.backup.stream
+        return ("--at", "latest") if is_recorded else ("latest",)
 
-    @property
-    def advice(self) -> Remedy:
+    async def advice(self) -> Remedy:
         """Say what speaks against an empty start. It is empty if nothing does."""
         if not self.stores or self.wanted.backup is None:
-            return Remedy(*self.unknown)
-        restore = Command("restore --at latest") if self.has_changes else Command("restore latest")
-        restore = with_key(restore, self.wanted.backup)
+            unmounted = (f"{x} is empty. If it should have backups, mount it." for x in self.empty)
+            return Remedy(*self.unknown, *unmounted)
+        restore = with_key(Command("restore {}", await self.newest()), self.wanted.backup)
         found = f"{self.stores[0].url} has backups of {self.wanted.name}."
         return Remedy(f"{found} If that cluster was lost, restore it:", restore)
+
+
+def chains_without_state(stores: Sequence[SnapshotStore], cluster: str) -> Chains:
+    """Read these stores as one, and as they are: a state on this machine may be outdated."""
+    plain = tuple(copy.copy(StorePair.of(each).stores[0]) for each in stores)
+    for store in plain:
+        store.keyring = Keyring()
+    return Chains(StorePair(plain).as_store(), cluster, SegmentKeys(Keyring()))
 
 
 def with_key(restore: Command, settings: BackupSpec) -> Command:
     public = settings.recovery_key
     needs_file = settings.keys.encrypt_to or (public and not needs_passphrase(public))
-    return restore.plus("--decrypt-with FILE") if needs_file else restore
+    return (
+        restore.plus("--decrypt-with FILE")
+        if needs_file and not os.environ.get(KEYS_VARIABLE)
+        else restore
+    )
 
 
 async def survey_stores(
@@ -79,7 +89,7 @@ async def survey_stores(
         try:
             with suppress(NotThere):
                 store = store_of(wanted, root, url) if url else open_with_login(place, wanted, root)
-                await survey.look_into(store, scaled(seconds))
+                await asyncio.wait_for(survey.look_into(store, place), scaled(seconds))
         except (EtcdpilotError, TimeoutError) as error:
             why = error.what if isinstance(error, EtcdpilotError) else "It does not answer."
             survey.unknown.append(f"It is unknown whether {place.store} has backups. {why}")

@@ -301,6 +301,11 @@ async def diagnose_cluster(
     observed = await with_doubtful_data(context, observed)
     inputs = PlanningInput(context.wanted, observed, recorded, evidence.now, files)
     inputs = await with_users_observed(context, inputs)
+    if context.wanted.backup and observed.membership.quorum.holds:  # a mount can hang
+        from etcdpilot.workflows.context.backup_stores import missing_directories
+
+        missing = await missing_directories(context.wanted, context.state.root)
+        backups = replace(backups, missing_stores=missing)
     found = [(name, host.value) for name, host in hosts if isinstance(host, Known)]
     every_host = dict(found) | {machine.name: host for machine, host in old_hosts.items()}
     texts = {name: {file.path: file.text for file in host.files} for name, host in found}
@@ -344,7 +349,8 @@ async def diagnose_cluster(
 async def stored_backups(context: ClusterContext) -> Remedy:
     from etcdpilot.workflows.context.store_survey import survey_stores
 
-    return (await survey_stores(context.wanted, context.state.root)).advice
+    survey = await survey_stores(context.wanted, context.state.root)
+    return await survey.advice()
 
 
 async def pods_of_members(wanted: ClusterSpec) -> PodsEvidence | None:

@@ -48,7 +48,8 @@ async def diagnose_unopened(wanted: ClusterSpec, root: Path, error: EtcdpilotErr
     is_importing = isinstance(error, Refused) and error.code == "REF-007"
     can_revert = isinstance(error, StateProblem) and error.fault is StateFault.ROLLED_BACK
     if not (has_data or is_importing or can_revert):
-        error.advice = Remedy((await survey_stores(wanted, root)).advice, error.advice)
+        survey = await survey_stores(wanted, root)
+        error.advice = Remedy(await survey.advice(), error.advice)
     first = Finding.error("TOOL-007", CLUSTER, error.what, error.why, error.advice)
     later = (replace(each, remedy="First solve TOOL-007.") for each in diagnosis.findings)
     unchecked = ("certificates, backups and the cluster file: see TOOL-007", *diagnosis.unchecked)

@@ -3,28 +3,34 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import AbstractContextManager, suppress
+from dataclasses import dataclass, field
 
 from etcdpilot.backups.catalogue import backups, is_foreign
 from etcdpilot.backups.interface import SnapshotStore
-from etcdpilot.backups.lineage import REQUESTED, UnclearLineage, timeline_of
-from etcdpilot.hosts.cluster_hosts import hosts_of
+from etcdpilot.backups.lineage import timeline_of
+from etcdpilot.backups.state_labels import has_former_cas
+from etcdpilot.backups.store_urls import open_store
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.errors import SpecError
-from etcdpilot.model.knowledge import Known
-from etcdpilot.observing.certificates.member_hosts import look_at_hosts
+from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
+from etcdpilot.model.reports.backups import FORK_ADVICE
+from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.export import exported_records, import_state
+from etcdpilot.state.lock import locked
 from etcdpilot.state.places import LAST_COPY_FILE
-from etcdpilot.state.records import IMPORTING
+from etcdpilot.state.records import FORMER, IMPORTING, REHEARSAL
 from etcdpilot.state.restores import is_founding, unfinished
-from etcdpilot.workflows.change.returned_members import HOST_SECONDS
+from etcdpilot.state.store import standing_in
 from etcdpilot.workflows.change.state_in_backups import STORE_SECONDS
+from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.store_survey import survey_stores, with_key
 from etcdpilot.workflows.state import take_over
-from etcdpilot.workflows.state.take_over import NoStateCopy, StateRequest, has_lost_shared_state
+from etcdpilot.workflows.state.stored_states import NoStateCopy, StateRequest, copy_for_lost_site
+from etcdpilot.workflows.state.take_over import has_lost_shared_state
 
 Teller = Callable[[Advice], None]
-AGAIN = Command("restore", again=True)
 
 
 def knows_cluster(state: StateFolder) -> bool:
@@ -43,37 +49,110 @@ def continues_without_state(cluster: SelectedCluster) -> bool:
 
 async def is_site_lost(cluster: SelectedCluster) -> bool:
     """Tell whether the state is lost, and no host shows a member."""
-    wanted, state = cluster.wanted, StateFolder(cluster.state)
+    state = StateFolder(cluster.state)
     if not has_lost_shared_state(state) and knows_cluster(state):
         return False
-    hosts = hosts_of(wanted)
-    try:
-        seen = await look_at_hosts(wanted, dict.fromkeys(wanted.names, ()), hosts, HOST_SECONDS)
-    finally:
-        await hosts.close()
-    return not any(host.value.data.has_member for _, host in seen if isinstance(host, Known))
+    return not await take_over.cluster_ids_on_hosts(cluster.wanted)
 
 
-async def recover_state(cluster: SelectedCluster, request: StateRequest, url: str | None) -> None:
-    """Bring the state back if there is a copy, and a key for it."""
+async def has_only_old_export(cluster: SelectedCluster, url: str | None) -> bool:
+    """Tell whether no host shows a member, and the store knows later CAs than this state."""
+    wanted, state = cluster.wanted, StateFolder(cluster.state)
+    if (
+        not (wanted.backup and wanted.backup.recovery_key)
+        or unfinished(state)
+        or is_rehearsal(cluster)
+    ):
+        return False
+    with suppress(EtcdpilotError):
+        if has_former_cas(state, await backups(store_of(wanted, state.root, url), wanted.name)):
+            return not await take_over.cluster_ids_on_hosts(wanted)
+    return False
+
+
+@dataclass
+class SiteState:
+    """The state with which a lost site is restored. Nothing is written until `install`."""
+
+    cluster: SelectedCluster
+    request: StateRequest
+    name: str = ""  # of the copy in the store; empty if none is used
+    records: dict[str, bytes] = field(default_factory=dict, repr=False)
+    read_only: tuple[str, ...] = ()  # the URLs of the stores, for a rehearsal
+
+    @property
+    def rehearsal(self) -> dict[str, bytes]:
+        content = REHEARSAL.content_of(self.read_only)
+        return {REHEARSAL.name: content} if content else {}
+
+    @property
+    def changes_state(self) -> bool:
+        state = StateFolder(self.cluster.state)
+        return bool(self.records or self.read_only) or has_lost_shared_state(state)
+
+    def assumed(self) -> AbstractContextManager[None]:
+        """Let a plan see the state as it will be."""
+        state = StateFolder(self.cluster.state)
+        records = self.records or (exported_records(state) if knows_cluster(state) else {})
+        return standing_in(state.root, records | self.rehearsal)
+
+    def install(self) -> None:
+        cluster, tell = self.cluster, self.request.tell
+        take_over.share_again(cluster, tell)
+        with locked(StateFolder(cluster.state), "restore", SystemClock().now()) as state:
+            state.write(REHEARSAL, self.read_only)
+            if self.records:
+                records, words = self.records | self.rehearsal, map(str, self.request.again.words)
+                import_state(state, cluster.wanted.name, records, self.name, tuple(words))
+                tell(f"The state from {self.name} is in {cluster.places.whole} now.")
+
+
+async def find_site_state(
+    cluster: SelectedCluster, request: StateRequest, url: str | None, *, replaces: bool = False
+) -> SiteState:
+    """Choose a copy, if there is one, and a key. `replaces`: also if this machine has a state."""
+    site = SiteState(cluster, request)
+    if not request.private or (knows_cluster(StateFolder(cluster.state)) and not replaces):
+        return site
     survey = await survey_stores(cluster.wanted, cluster.state, url, STORE_SECONDS)
-    if survey.unknown and not survey.stores:
-        raise SpecError("No backup can be read.", why="\n".join(survey.unknown))
-    if not survey.stores:
-        return
-    if request.private and not knows_cluster(StateFolder(cluster.state)):
-        try:
-            name = await take_over.fetch_state(cluster, survey.stores, request, is_site_lost=True)
-            request.tell(f"The state from {name} is in {cluster.places.whole} now.")
-        except NoStateCopy as error:
-            request.tell(f"! {error.what}")
-        except SpecError as error:
-            without = request.again.plus("--without-state")
-            error.advice = Remedy(error.advice, "To restore with new CAs instead:", without)
-            raise
-    take_over.share_again(cluster, request.tell)
-    if survey.has_changes and request.backup == "latest":
-        request.tell("! To restore the recorded changes too: " + Command("restore --at latest"))
+    try:
+        if survey.unknown and not survey.stores:
+            raise SpecError("No backup can be read.", why="\n".join(survey.unknown))
+        if survey.stores:
+            site.name, site.records = await copy_for_lost_site(
+                cluster.wanted, survey.stores, request
+            )
+    except NoStateCopy as error:
+        request.tell(f"! {error.what}")
+    except SpecError as error:
+        without = request.again.plus("--without-state")
+        error.advice = Remedy(error.advice, "To restore with new CAs instead:", without)
+        raise
+    return site
+
+
+def is_rehearsal(cluster: SelectedCluster) -> bool:
+    return cluster.wanted.state is None and bool(StateFolder(cluster.state).read(REHEARSAL))
+
+
+async def stores_of_rehearsal(cluster: SelectedCluster, url: str | None) -> tuple[str, ...]:
+    """Return their URLs. Refused if the rehearsal could touch what the real cluster uses."""
+    wanted = cluster.wanted
+    if is_rehearsal(cluster):
+        return StateFolder(cluster.state).read(REHEARSAL)
+    if wanted.state is not None or wanted.consumers or not await is_site_lost(cluster):
+        raise Refused(
+            "A rehearsal needs empty hosts, no state, and no `state` or `consumers` in the cluster file.",
+            why="Otherwise it would change the real cluster or its clients. Nothing was changed.",
+            remedy=Remedy(
+                "Copy the cluster file into a new directory, give it spare hosts, and repeat this there.",
+                "To test only the data, on this machine:",
+                Command("backup drill"),
+            ),
+            code="BAK-021",
+        ).with_facts(topic="rehearsal")
+    places = [url, *(each.store for each in (wanted.backup.stores if wanted.backup else ()))]
+    return tuple(open_store(each).url for each in places if each)
 
 
 async def warn_of_other_cas(
@@ -93,28 +172,19 @@ async def warn_of_other_cas(
         tell(Remedy("  If that one was lost, restore it with its CAs:", Command("destroy"), again))
 
 
-async def check_predecessor(
-    cluster: SelectedCluster, url: str | None, tell: Teller, again: Command = AGAIN
-) -> None:
-    """Before `latest` is restored, name a cluster that has ended before this one began. Refuse if
-    this one is empty: it was probably built by mistake, after the loss of the other."""
-    if REQUESTED.get() or unfinished(StateFolder(cluster.state)):
-        return None
-    for store in (await survey_stores(cluster.wanted, cluster.state, url)).stores:
-        stored = await backups(store, cluster.wanted.name)
-        attribution = stored.attribution
-        own = list(filter(attribution.own.owns, stored.manifests))
-        others = [each for each in stored.manifests if not attribution.own.owns(each)]
-        if not own or not others or others[-1].taken_at > own[0].taken_at:
-            continue
-        earlier, present = (attribution.lineage_of(timeline_of(x[-1])) for x in (others, own))
-        what = f"{store.url} also has backups of an earlier cluster with this name."
-        to_earlier = again.option("--lineage", earlier)
-        if any(each.keys for each in own):
-            return tell(Remedy(f"! {what} To restore that one instead:", to_earlier))
-        to_present = again.option("--lineage", present)
-        raise UnclearLineage(
-            f"{what} Nothing was changed.",
-            why="The snapshots of the present cluster have no keys.",
-            remedy=Remedy("Restore the earlier one:", to_earlier, "Or this one:", to_present),
+def closing_advice(cluster: SelectedCluster) -> Remedy:
+    """Say what the stores need after a restore."""
+    if is_rehearsal(cluster):
+        return Remedy(
+            "This is a rehearsal: the stores were only read. To end it:", Command("destroy")
         )
+    if cluster.wanted.backup is None:
+        return Remedy()
+    saving = Remedy(
+        "Take a backup, so that the store has the restored data:", Command("backup save")
+    )
+    if not any(each.may_run for each in StateFolder(cluster.state).read(FORMER)[-1:]):
+        return saving
+    return Remedy(
+        "! The old cluster was not seen, so its backups do not expire.", FORK_ADVICE, saving
+    )

@@ -94,4 +94,4 @@ def recovery_key(public: str, key: str | None, passphrase: Callable[[], str]) ->
         identities_in(text)
     except ValueError as error:
         raise SpecError(f"{key} is not a recovery key.", why=str(error)) from None
-    return sealed_copy.private_key_for(public, text)
+    return text  # it may be a former key, for which the copies were made

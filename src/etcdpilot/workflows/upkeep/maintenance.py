@@ -21,6 +21,7 @@ from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
 from etcdpilot.planning.commands.maintenance import due_tasks, intervals
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.last_backup import predates_restore
 from etcdpilot.state.schedules import note_scheduled_run
 from etcdpilot.state.upkeep import TASKS, only_run
 from etcdpilot.workflows.change.interface import ChangeOutcome
@@ -46,6 +47,8 @@ async def run(
     state = StateFolder(cluster.root)
     record = state.read(TASKS)
     tasks = tuple(only) or due_tasks(intervals(cluster.wanted), record, now())
+    if not only and predates_restore(state):
+        tasks += (Task.BACKUP,)
     for task in Task:
         if task not in tasks:
             continue
@@ -127,11 +130,13 @@ async def renew_own_certificates(cluster: MaintainedCluster) -> list[str]:
 
 
 async def back_up(cluster: MaintainedCluster) -> TaskResult:
-    from etcdpilot.workflows.backup.backups import note_verified, prune_both, save
+    from etcdpilot.workflows.backup.backups import note_verified, save
+    from etcdpilot.workflows.backup.pruning import prune_both, with_room
 
     wanted, store = cluster.wanted, store_of(cluster.wanted, cluster.root)
     async with cluster.opened() as context:
-        saved = await save(context, store, scheduled=True)
+        saving = partial(save, context, store, scheduled=True)
+        saved = await with_room(saving, store, wanted, cluster.root)
     note_verified(cluster.root, saved.manifest, saved.where)
     text = (
         f"{saved.manifest.name} from {saved.manifest.member}, {saved.manifest.keys} keys, verified"
@@ -184,7 +189,7 @@ async def restore_a_backup(cluster: MaintainedCluster) -> TaskResult:
 
 
 async def drill(cluster: MaintainedCluster, *, has_chain: bool) -> TaskResult:
-    from etcdpilot.backups.catalogue import mark_proved
+    from etcdpilot.backups.catalogue import backups, mark_proved
     from etcdpilot.backups.interface import StoreFailed
     from etcdpilot.backups.stream.moments import locate
     from etcdpilot.backups.stream.point_in_time import rebuilt
@@ -198,7 +203,9 @@ async def drill(cluster: MaintainedCluster, *, has_chain: bool) -> TaskResult:
         by_hand = Command("backup drill --decrypt-with FILE")
         skipped = "This machine has no key to decrypt a backup. Test one by hand: " + by_hand
         return TaskResult(Task.TEST_RESTORE, Outcome.WAITING, skipped)
-    sources, texts = [snapshot_named("latest", store, cluster.wanted.name)], []
+    stored = await backups(store, cluster.wanted.name)
+    word = (stored.dated_after_latest and stored.latest) or "latest"  # nobody could answer here
+    sources, texts = [snapshot_named(word, store, cluster.wanted.name, is_latest=True)], []
     if has_chain and cluster.wanted.backup and cluster.wanted.backup.stream:
         chains = chains_in(store, cluster.wanted.name, cluster.root)
         sources.append(rebuilt(chains, await locate(chains, PastMoment())))

@@ -1,0 +1,63 @@
+"""Ties backups to the state: a manifest and a copy of the state say which CAs they belong to."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import replace
+from hashlib import sha256
+
+from etcdpilot.backups.catalogue import StoredBackups
+from etcdpilot.backups.keyring import Keyring
+from etcdpilot.backups.lineage import Lineage, timeline_of
+from etcdpilot.libs.snapshot.origins import StateLabel
+from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import AUTHORITIES, GENERATION, NEXT_AUTHORITIES, RETIRED_AUTHORITIES
+
+
+def label_of(state: StateFolder, recovery_key: str = "") -> StateLabel:
+    present, coming, retired = (
+        {state.read(family[name]) or b"" for name in state.names(family) if name.endswith(".crt")}
+        for family in (AUTHORITIES, NEXT_AUTHORITIES, RETIRED_AUTHORITIES)
+    )
+    generation = state.read(GENERATION)
+    return StateLabel(
+        timeline=Lineage.of(state).head or "0",
+        generation=generation.number if generation else 0,
+        rotation=2 * len(retired) + len(coming),
+        cas=short_digest(b"".join(sorted(b"".join(each.split()) for each in present | coming))),
+        recovery_key=short_digest(recovery_key.encode()),
+    )
+
+
+def short_digest(content: bytes) -> str:
+    return sha256(content).hexdigest()[:12] if content else ""
+
+
+def with_origin(
+    manifest: Manifest, keyring: Keyring, later_ids: Collection[str] | None = None
+) -> Manifest:
+    """Add what the state knows to a new manifest. An outdated state gives `later_ids`, which the
+    hosts have told it. It is not copied, and neither is one that a command is changing."""
+    state, own = keyring.state, Lineage.of(keyring.state)
+    manifest = replace(manifest, lineage=own.name_for(manifest.cluster_id, later_ids or ()))
+    if state is None or timeline_of(manifest) != own.head:
+        return manifest
+    generation = state.read(GENERATION)
+    is_copied = later_ids is None and generation is not None and bool(generation.parts)
+    label = label_of(state, keyring.recovery_key if is_copied else "")
+    return replace(manifest, restored_from=own.ends, state=label)
+
+
+def newest_label(stored: StoredBackups) -> StateLabel | None:
+    """Return the newest version of this cluster's state that a manifest or a copy names."""
+    attribution = stored.attribution
+    timelines = {attribution.own.head, *attribution.later_timelines}
+    labels = (*(each.state for each in stored.manifests), *map(StateLabel.in_name, stored.files))
+    own = (each for each in labels if each and each.timeline in timelines)
+    return max(own, key=lambda each: each.version, default=None)
+
+
+def has_former_cas(state: StateFolder, stored: StoredBackups) -> bool:
+    newest = newest_label(stored)
+    return newest is not None and newest.replaces_cas_of(label_of(state))

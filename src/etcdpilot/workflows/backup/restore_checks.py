@@ -1,0 +1,142 @@
+"""Keeps a restore from taking older data or other CAs than the store has, also with --yes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+
+from etcdpilot.backups.catalogue import StoredBackups
+from etcdpilot.backups.lineage import REQUESTED, UnclearLineage, timeline_of
+from etcdpilot.backups.state_labels import has_former_cas, newest_label
+from etcdpilot.backups.stream.chains import Chains
+from etcdpilot.backups.stream.newest import NewestData
+from etcdpilot.backups.verification import (
+    UnclearLatest,
+    require_clear_order,
+    require_own,
+    snapshot_text,
+)
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.plans.plans import Refusal
+from etcdpilot.model.units import time_text
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.restores import has_switched, last_restore
+from etcdpilot.workflows.backup.restore_plans import RestoreOptions
+from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+RESTORE = Command("restore", again=True)
+
+
+async def require_newest(
+    chains: Chains,
+    root: Path,
+    *,
+    is_recorded: bool = False,
+    tell: Callable[[Advice], None] = lambda advice: None,
+    restore: Command = RESTORE,
+) -> None:
+    """Refuse `latest`, or `--at latest` if `is_recorded`, unless that is the newest data. `root`
+    is the state directory of the cluster that is restored."""
+    target = StateFolder(root)
+    last = last_restore(target)
+    if last is not None and not last.done and has_switched(target, last):
+        return  # the same command finishes it
+    newest = NewestData.of(*await chains.own())
+    stored, attribution = newest.stored, newest.stored.attribution
+    if not (stored.manifests and (newest.recorded or not is_recorded)):
+        return  # opening it says what is missing
+    again = restore.plus("{}", ("--at", "latest") if is_recorded else "latest")
+    require_own(stored)
+    attribution.require_newest_timeline(stored.manifests)
+    attribution.require_one_history([*attribution.heads, *attribution.rivals], again)
+    check_predecessor(stored, again, tell)
+    if not newest.recording_is_newer:
+        require_clear_order(stored, restore)
+
+    depth, revision = max(newest.saved_to, newest.recorded_to)
+    was_restored = last is not None and last.done and last.cluster_id in attribution.own.head
+    is_before = depth < attribution.tree.depth(attribution.own.head) and not REQUESTED.get()
+    if last and was_restored and is_before and last.source.revision < revision:
+        source = last.source
+        words = ("--revision", source.revision) if source.moment else (source.name,)
+        earlier = Remedy(
+            f"What was restored, at revision {source.revision}:", restore.plus("{}", words)
+        )
+        what = (
+            "The last restore has undone the newest stored changes, and no backup has followed it."
+        )
+        remedy = Remedy(choices(newest, restore), earlier if last.verb == "restore" else None)
+    elif newest.snapshot_is_newer if is_recorded else newest.recording_is_newer:
+        newer, older = (
+            ("A snapshot", "recording") if is_recorded else ("The recording", "snapshots")
+        )
+        what, remedy = f"{newer} has newer data than the {older}.", choices(newest, restore)
+    else:
+        return
+    raise UnclearLatest(f"{what} Nothing was changed.", remedy=remedy).with_facts(topic="history")
+
+
+def choices(newest: NewestData, restore: Command) -> Remedy:
+    """Name the newest snapshot and the end of the recording, the newer one first."""
+    ways = []
+    if snapshot := newest.snapshot:
+        ways.append(Remedy(snapshot_text(snapshot), restore.plus("{}", snapshot.name)))
+    if end := newest.recorded:
+        is_present = not newest.stored.is_abandoned(end.cluster_id)
+        words = (
+            newest.words if newest.recording_is_newer and is_present else ("--revision", end.last)
+        )
+        what = f"The recorded changes up to revision {end.last}, of {time_text(end.until)}:"
+        ways.append(Remedy(what, restore.plus("{}", words)))
+    return Remedy(*(reversed(ways) if newest.recording_is_newer else ways))
+
+
+def check_predecessor(
+    stored: StoredBackups, again: Command, tell: Callable[[Advice], None]
+) -> None:
+    """Name a cluster that has ended before this one began. Refuse if this one is empty: it was
+    probably built by mistake, after the loss of the other."""
+    own = stored.own
+    other = max(stored.foreign, key=lambda each: each.taken_at, default=None)
+    if REQUESTED.get() or not own or other is None or other.taken_at > own[0].taken_at:
+        return
+    earlier, present = (stored.attribution.lineage_of(timeline_of(x)) for x in (other, own[-1]))
+    what = "The store also has backups of an earlier cluster with this name."
+    to_earlier, to_present = again.option("--lineage", earlier), again.option("--lineage", present)
+    if not any(each.keys for each in own):
+        raise UnclearLineage(
+            f"{what} Nothing was changed.",
+            why="The snapshots of the present cluster have no keys.",
+            remedy=Remedy("Restore the earlier one:", to_earlier, "Or this one:", to_present),
+        )
+    tell(Remedy(f"! {what} To restore that one instead:", to_earlier))
+
+
+def refusal_of_cas(
+    context: ClusterContext, stored: StoredBackups, options: RestoreOptions, again: Command
+) -> Refusal | None:
+    """Refuse new CAs while the store has the old ones, and those that were replaced."""
+    if not context.wanted.issues_certificates:
+        return None
+    with_key = Remedy(
+        "To keep the CAs, give the recovery key, or its passphrase in $ETCDPILOT_PASSPHRASE:",
+        again.plus("--decrypt-with FILE"),
+    )
+    if not context.identity.formed and stored.state_copies and not options.without_state:
+        what = "The cluster would get new CAs, although the store has a copy of the old ones."
+        why = "Every client would need a new certificate."
+        remedy = Remedy(with_key, "For new CAs:", again.plus("--without-state"))
+    elif has_former_cas(context.state, stored) and not options.with_former_cas:
+        what = "The cluster would get CAs back that were replaced."
+        why = "The store names later ones. Their clients would be locked out, and the retired CAs trusted again."
+        has_copy = newest_label(stored) in stored.state_copies.values()
+        remedy = Remedy(
+            with_key
+            if has_copy
+            else Remedy("If you have a newer export:", Command("state import FILE")),
+            "To use the former CAs, and rotate them afterwards:",
+            again.plus("--with-former-cas"),
+        )
+    else:
+        return None
+    return Refusal(what, why, remedy, "BAK-018", facts={"topic": "authorities"})
