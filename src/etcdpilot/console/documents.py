@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from etcdpilot.console.advice import selection, shown
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Remedy, remedy_fields, rendered
-from etcdpilot.model.codec import encode
+from etcdpilot.model.codec import FORMER_NAMES, encode
 from etcdpilot.model.selection import Selection
 
 if TYPE_CHECKING:
@@ -166,8 +166,6 @@ def name_of(value: Step | Event) -> str:
     name = type(value).__name__
     if os.environ.get("ETCDPILOT_FORMER_NAMES") != "1":
         return name
-    from etcdpilot.model.codec import FORMER_NAMES
-
     return next((former for former, now in FORMER_NAMES.items() if now == name), name)
 
 

@@ -22,18 +22,21 @@ from etcdpilot.console.cluster_selection import (
     select_cluster,
 )
 from etcdpilot.files.misplaced_secrets import require_paths_in
+from etcdpilot.files.permissions import require_private
+from etcdpilot.files.user_files import read_password
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.selection import HostsAsked, PodsAsked, Selection
 from etcdpilot.model.sentences import clean, listed
 from etcdpilot.model.spec.cluster import ClientAccess
+from etcdpilot.model.spec.managers import Manager
+from etcdpilot.state.directory import CHOSEN_HOMES
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
     from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.model.spec.managers import Manager
     from etcdpilot.model.state.installed import InstalledMember
     from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Dialog
     from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -118,9 +121,6 @@ class ExternalCluster:
         if colon:
             return name, password
         if self.password_file:
-            from etcdpilot.files.permissions import require_private
-            from etcdpilot.files.user_files import read_password
-
             text = read_password(Path(self.password_file)).strip()
             require_private(Path(self.password_file), f"the password of {name}")
             return name, text
@@ -183,8 +183,6 @@ def choose_cluster(
     cluster file, of etcdctl's variables, or one that has a member on this machine."""
     chosen = first_cluster(file, state, external)
     if state and isinstance(chosen, ExternalCluster) and chosen.state is None:
-        from etcdpilot.state.directory import CHOSEN_HOMES
-
         CHOSEN_HOMES.append(Path(state).absolute())
         click.get_current_context().call_on_close(CHOSEN_HOMES.pop)
     return chosen

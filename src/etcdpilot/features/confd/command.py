@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 from click import get_current_context
 
+from etcdpilot import __version__
 from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.features.confd.values import ConfdSettings
 from etcdpilot.model.errors import EtcdpilotError, SpecError
@@ -39,8 +40,6 @@ def confd(arguments: tuple[str, ...]) -> None:
     if line.wants == "help":
         click.echo(USAGE, err=True)
     elif line.wants == "version":
-        from etcdpilot import __version__
-
         click.echo(f"etcdpilot {__version__} (takes confd 0.16's resources, templates and flags)")
     else:
         get_current_context().exit(_run(line))

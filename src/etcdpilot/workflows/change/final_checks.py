@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, LeftUnhealthy, StalePlanError
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.status import Status
 from etcdpilot.model.sentences import listed
 from etcdpilot.planning.commands.apply import unfinished
 from etcdpilot.planning.commands.verdict import verdict
 from etcdpilot.workflows.change.interface import ChangeOutcome, Goal
 from etcdpilot.workflows.change.plan_loop import Stage, require_no_refusals
 from etcdpilot.workflows.change.status import status_of_cluster
-
-if TYPE_CHECKING:
-    from etcdpilot.model.reports.status import Status
-
 
 SETTLING_SECONDS = 10.0  # for an election, or a busy member, right after the last step
 

@@ -16,18 +16,28 @@ from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.diagnosing.speed import election_witness
 from etcdpilot.diagnosing.start_faults import failed_members
+from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.reports.evidence import DesiredState, HostEvidence
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.reports.evidence import (
+    ClusterEvidence,
+    DesiredState,
+    HostEvidence,
+    MemberEvidence,
+)
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec, Roster
 from etcdpilot.model.spec.embedded_etcd import manager_shown_by
 from etcdpilot.model.spec.managers import Manager
-from etcdpilot.model.state.observation import EtcdObservation
+from etcdpilot.model.spec.users import AuthObservation
+from etcdpilot.model.state.auth_differences import AuthDifferences, auth_differences
+from etcdpilot.model.state.observation import EtcdObservation, HostObservation, Observation
 from etcdpilot.model.state.operations import OperationKind
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.returned import ReturnedMember
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.certificates.certificates_here import THIS_MACHINE
@@ -60,15 +70,8 @@ from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.context.machines import left_machines
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
-    from etcdpilot.model.etcd.answers import MemberStatus
     from etcdpilot.model.plans.plans import PlanningInput
-    from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
     from etcdpilot.model.reports.pods import PodsEvidence
-    from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec, Roster
-    from etcdpilot.model.state.auth_differences import AuthDifferences
-    from etcdpilot.model.state.observation import HostObservation, Observation
-    from etcdpilot.model.state.recorded_state import RecordedState
     from etcdpilot.observing.certificates.member_hosts import Hosts
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
@@ -381,8 +384,6 @@ def observation_of(
     roster: Roster, evidence: ClusterEvidence, hosts: Hosts, recorded: RecordedState
 ) -> Observation:
     """As for a plan: a member counts as running if it answers a read."""
-    from etcdpilot.model.state.observation import Observation
-
     statuses = tuple((each.name, agreed_status(each)) for each in evidence.members)
     alarms = evidence.alarms.value if isinstance(evidence.alarms, Known) else ()
     etcd = EtcdObservation(evidence.entries, statuses, alarms)
@@ -468,8 +469,6 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
 
 
 async def compare_auth(context: ClusterContext, inputs: PlanningInput) -> AuthDifferences | None:
-    from etcdpilot.model.spec.users import AuthObservation
-    from etcdpilot.model.state.auth_differences import auth_differences
     from etcdpilot.observing.members.users import ask_whether_enabled, with_other_passwords
     from etcdpilot.state.restores import last_restore
 

@@ -14,9 +14,11 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.backups import DAILY, plain_schedule
 from etcdpilot.rendering.schedule import Job, cron_line
+from etcdpilot.state.clients import issued_clients
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.schedules import stream_service, timer_name, upkeep_timer
 from etcdpilot.workflows.backup.backup_schedule import require_schedule
+from etcdpilot.workflows.context.backup_stores import stores_of
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.timers import systemd_timer
 from etcdpilot.workflows.timers.store_access import is_secret, store_variables
@@ -130,9 +132,6 @@ def as_user(chosen: SelectedCluster, user: str, command: str) -> Advice:
 def writable(chosen: SelectedCluster) -> list[str]:
     """The state directory, the cluster file's, the stores, temporary files, and where certificates
     of clients are renewed."""
-    from etcdpilot.state.clients import issued_clients
-    from etcdpilot.workflows.context.backup_stores import stores_of
-
     folders = [str(chosen.state.absolute()), str(chosen.file.absolute().parent), "/tmp", "/var/tmp"]
     urls = [store.url for store in stores_of(chosen.wanted, chosen.state.absolute())]
     urls += [chosen.wanted.state.place.store] if chosen.wanted.state else []

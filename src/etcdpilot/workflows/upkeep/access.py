@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import secrets
+from collections.abc import Awaitable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -16,12 +17,10 @@ from etcdpilot.model.reports.health import Proof, ProofOf
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.change.plan_loop import require_no_refusals
 from etcdpilot.workflows.context.backup_stores import stores_of
+from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.pki.certificates import renew_due
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable
-
-    from etcdpilot.workflows.context.cluster_context import ClusterContext
     from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
 
 
