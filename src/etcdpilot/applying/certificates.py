@@ -12,15 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, assert_never
 
-from etcdpilot.applying.ca_signer import (
-    Issue,
-    SignerChanged,
-    issuing,
-    kept_key,
-    opened,
-    seal,
-    signer_pair,
-)
+from etcdpilot.applying import ca_signer
 from etcdpilot.applying.client_files import follow_trust
 from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.files.user_files import UnreadableFile, read_bytes
@@ -81,7 +73,7 @@ def make_missing(
         if wanted.tls.issuer.signer_of(name) or state.authority(name) is None:
             state.write_pair(AUTHORITIES.pair(name), new_authority(name, wanted, now))
         else:
-            seal(name, wanted, state)
+            ca_signer.seal(name, wanted, state)
     write_operator(wanted, state, now)
 
 
@@ -90,9 +82,11 @@ def new_authority(name: str, wanted: ClusterSpec, now: datetime) -> KeptPair:
     from etcdpilot.pki.authority import make_authority
 
     if signer := wanted.tls.issuer.signer_of(name):
-        return signer_pair(signer, wanted)
+        return ca_signer.signer_pair(signer, wanted)
     made = make_authority(authority_spec(name, wanted), now)
-    return KeptPair(made.certificate_pem.decode(), kept_key(made.key_pem().decode(), wanted))
+    return KeptPair(
+        made.certificate_pem.decode(), ca_signer.kept_key(made.key_pem().decode(), wanted)
+    )
 
 
 def write_operator(wanted: ClusterSpec, state: LockedState, now: datetime) -> None:
@@ -106,7 +100,7 @@ def new_operator(wanted: ClusterSpec, state: StateFolder, now: datetime) -> tupl
     authorities = "".join(each.certificate for each in trusted(state, name))
     try:
         operator = issuer_of(name, wanted, state)(operator_spec(wanted), now)
-    except SignerChanged:  # in the first phase of the rotation to another one
+    except ca_signer.SignerChanged:  # in the first phase of the rotation to another one
         if state.rotation() is None or (present := state.operator()) is None:
             raise
         return present, authorities
@@ -133,13 +127,13 @@ def operator_spec(wanted: ClusterSpec) -> CertificateSpec:
     )
 
 
-def issuer_of(name: str, wanted: ClusterSpec, state: StateFolder) -> Issue:
+def issuer_of(name: str, wanted: ClusterSpec, state: StateFolder) -> ca_signer.Issue:
     """Raises SpecError if the CA is missing or damaged, or if nothing signs for it."""
     from etcdpilot.pki.authority import issue
 
     authority, pair = load(name, state), state.authority(name)
     assert pair is not None
-    return partial(issue, authority) if authority else issuing(name, pair, wanted)
+    return partial(issue, authority) if authority else ca_signer.issuing(name, pair, wanted)
 
 
 def load(name: str, state: StateFolder) -> Authority | None:
@@ -151,7 +145,7 @@ def load(name: str, state: StateFolder) -> Authority | None:
         raise SpecError(f"The CA {name} is not in {state.places.whole}.", remedy=USE_REPAIR)
     if pair.key == KEY_IS_OUTSIDE:
         return None
-    passphrase = opened(pair)
+    passphrase = ca_signer.opened(pair)
     try:
         return load_authority(pair.certificate.encode(), pair.key.encode(), passphrase)
     except SpecError as error:

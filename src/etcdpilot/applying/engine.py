@@ -8,15 +8,7 @@ from contextlib import suppress
 from typing import Protocol
 
 from etcdpilot.model.errors import EtcdpilotError, LockLost, StalePlanError
-from etcdpilot.model.plans.events import (
-    Done,
-    Event,
-    Failed,
-    PlanBecameStale,
-    Planned,
-    Started,
-    Waiting,
-)
+from etcdpilot.model.plans import events
 from etcdpilot.model.plans.plans import Plan, PlannedStep
 from etcdpilot.model.state.locks import Progress
 from etcdpilot.model.state.membership import Membership
@@ -24,7 +16,7 @@ from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import StartMembers, Step
 from etcdpilot.observing.clock import Clock
 
-ShowWaiting = Callable[[Waiting], None]
+ShowWaiting = Callable[[events.Waiting], None]
 
 
 class Executor(Protocol):
@@ -55,7 +47,7 @@ async def carry_out(
     executor: Executor,
     require_going_on: Callable[[int, int], None] | None = None,
     show: ShowWaiting = lambda event: None,
-) -> AsyncIterator[Event]:
+) -> AsyncIterator[events.Event]:
     """Carry out the steps one by one. Stops if one fails, or if the cluster is not as it expects.
     Then only later steps that undo an earlier one are carried out.
 
@@ -63,7 +55,7 @@ async def carry_out(
     Refused if a user has asked to stop. Events between steps are yielded, and `show` gets those
     during a step.
     """
-    yield Planned(len(plan.steps))
+    yield events.Planned(len(plan.steps))
     for number, planned in enumerate(plan.steps, 1):
         progress = Progress(number, len(plan.steps), planned.step.title)
         observed = await look_before(planned, progress, executor)
@@ -71,7 +63,7 @@ async def carry_out(
             executor.note("stale", planned.step, f"relied on {planned.relies_on}, saw {observed}")
             async for event in undo(plan, number - 1, executor, show):
                 yield event
-            yield PlanBecameStale(number, planned.step, planned.relies_on, observed)
+            yield events.PlanBecameStale(number, planned.step, planned.relies_on, observed)
             return
         try:
             async for event in execute(number, planned.step, executor, show):
@@ -86,7 +78,7 @@ async def carry_out(
 
 async def undo(
     plan: Plan, tried: int, executor: Executor, show: ShowWaiting
-) -> AsyncIterator[Event]:
+) -> AsyncIterator[events.Event]:
     """Carry out the steps that undo an earlier one. The first `tried` steps were tried before.
 
     Their errors only go to the journal, so that the user reads the first one.
@@ -136,16 +128,16 @@ def only_prepares(planned: PlannedStep) -> bool:
 
 async def execute(
     number: int, step: Step, executor: Executor, show: ShowWaiting
-) -> AsyncIterator[Event]:
+) -> AsyncIterator[events.Event]:
     """Carry out one step, and write its beginning and its result to the journal."""
     executor.note("started", step)
     began = executor.clock.monotonic()
-    yield Started(number, step)
+    yield events.Started(number, step)
     try:
-        await executor.execute(step, lambda awaited: show(Waiting(number, step, awaited)))
+        await executor.execute(step, lambda awaited: show(events.Waiting(number, step, awaited)))
     except EtcdpilotError as error:
         executor.note("failed", step, error.what)
-        yield Failed(number, step, error.what, isinstance(error, StalePlanError))
+        yield events.Failed(number, step, error.what, isinstance(error, StalePlanError))
         raise
     executor.note("done", step)
-    yield Done(number, step, executor.clock.monotonic() - began)
+    yield events.Done(number, step, executor.clock.monotonic() - began)

@@ -14,13 +14,7 @@ import click
 from click.exceptions import Abort, ClickException, Exit, NoSuchOption
 
 from etcdpilot import __version__
-from etcdpilot.console.conventions import (
-    COMMON_OPTIONS,
-    TIMED_OUT,
-    WHOLE_HELP,
-    CommandContext,
-    with_conventions,
-)
+from etcdpilot.console import conventions
 from etcdpilot.console.groups import SuggestingGroup
 from etcdpilot.console.secret_arguments import require_no_secrets
 from etcdpilot.etcd.probe_deadlines import probe_scale
@@ -110,7 +104,7 @@ LIKE_CFSSL = ("pki gencert", "Issue certificates like cfssl. `pki --help` lists 
 class LazyGroup(SuggestingGroup):
     """Imports the module of a command when it is used. Its short help is in SECTIONS."""
 
-    context_class = CommandContext
+    context_class = conventions.CommandContext
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(VERBS)
@@ -119,7 +113,7 @@ class LazyGroup(SuggestingGroup):
         if not ctx.resilient_parsing:
             require_no_secrets(args)
         if args[:1] == ["help"]:
-            ctx.meta[WHOLE_HELP] = True
+            ctx.meta[conventions.WHOLE_HELP] = True
             args = [*takewhile(lambda word: not word.startswith("-"), args[1:3]), "--help"]
         try:
             return super().parse_args(ctx, args)
@@ -151,7 +145,7 @@ class LazyGroup(SuggestingGroup):
             import logging
 
             logging.getLogger().addHandler(logging.NullHandler())
-        return with_conventions(command)
+        return conventions.with_conventions(command)
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         """Complete commands without importing them. click would import all, to get their help."""
@@ -213,7 +207,7 @@ def main(ctx: click.Context, file: str | None, state: str | None, output: str | 
     probe_scale()  # a bad value must not end a command halfway
 
 
-main.params += COMMON_OPTIONS
+main.params += conventions.COMMON_OPTIONS
 
 
 @main.result_callback()
@@ -290,7 +284,7 @@ def run_command() -> int:
 def end_interrupted(call: dict[str, object]) -> int:
     from etcdpilot.console.errors import show, show_in_json
 
-    if isinstance(error := call.get(TIMED_OUT), EtcdpilotError):
+    if isinstance(error := call.get(conventions.TIMED_OUT), EtcdpilotError):
         show(error, call)
         return error.exit_code
     print(f"\n{stopped_text()}", file=sys.stderr)

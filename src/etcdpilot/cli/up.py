@@ -11,16 +11,9 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
-from etcdpilot.console import documents, plans, status
+from etcdpilot.console import cluster_selection, documents, plans, status
 from etcdpilot.console.advice import as_called
 from etcdpilot.console.changes import format_for
-from etcdpilot.console.cluster_selection import (
-    LOCAL_FOLDER,
-    read,
-    require_no_member,
-    select_cluster,
-    select_file,
-)
 from etcdpilot.console.dialog import Terminal, ignoring_closed_output
 from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.invocation import FILE, OUTPUT, Format, Invocation, shared
@@ -106,7 +99,7 @@ def up(call: Invocation, name: str | None, directory: str | None, **options: Any
     requested = UpOptions(**options)
     etcd_text = ""
     if (own := given_file(name, call.file, directory)) is not None:
-        chosen = select_cluster(str(own), call.state)
+        chosen = cluster_selection.select_cluster(str(own), call.state)
     else:
         chosen, etcd_text = local_cluster(name, directory, requested)
     if not etcd_text:
@@ -135,15 +128,17 @@ def local_cluster(
     from etcdpilot.workflows.context.new_local_cluster import begin_local
 
     called = name_of(name, directory)
-    file = Path(directory or LOCAL_FOLDER / called, "cluster.yaml").absolute()
+    file = Path(directory or cluster_selection.LOCAL_FOLDER / called, "cluster.yaml").absolute()
     folder = folder_of(file)
     refuse_sudo(folder)
     if name and not directory and not file.exists():
-        build = Command("up --dir {}", LOCAL_FOLDER / name, selects=False)
-        require_no_member(name, "start", "To build another cluster with this name:", build)
+        build = Command("up --dir {}", cluster_selection.LOCAL_FOLDER / name, selects=False)
+        cluster_selection.require_no_member(
+            name, "start", "To build another cluster with this name:", build
+        )
     etcd_text = "" if file.exists() else begin_local(file, requested.to_options(called))
-    wanted, warnings = read(file)
-    select_file(file, None)
+    wanted, warnings = cluster_selection.read(file)
+    cluster_selection.select_file(file, None)
     return SelectedCluster(file, wanted, folder, warnings), etcd_text
 
 
@@ -153,7 +148,7 @@ def name_of(name: str | None, directory: str | None) -> str:
         return name
     if directory:
         return Path(os.path.abspath(directory)).name  # noqa: PTH100 - a link keeps its name
-    found = sorted(LOCAL_FOLDER.glob("*/cluster.yaml"))
+    found = sorted(cluster_selection.LOCAL_FOLDER.glob("*/cluster.yaml"))
     return found[0].parent.name if len(found) == 1 else DEFAULT_NAME
 
 

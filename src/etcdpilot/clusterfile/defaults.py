@@ -20,6 +20,7 @@ from etcdpilot.libs.identifiers import plain_hex
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.addresses import bracketed, is_address
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec import issuers
 from etcdpilot.model.spec.backups import BackupKeys, BackupSpec, OnMembers, StoreSpec, StreamSpec
 from etcdpilot.model.spec.cluster import (
     UNREAD_ADDRESS,
@@ -47,13 +48,6 @@ from etcdpilot.model.spec.cluster import (
     Wheel,
 )
 from etcdpilot.model.spec.given import GivenFiles, requested_files
-from etcdpilot.model.spec.issuers import (
-    Issuer,
-    given_issuer,
-    installed_issuer,
-    kubeadm_issuer,
-    own_issuer,
-)
 from etcdpilot.model.spec.shared_state import SharedStateSpec
 
 DISTINGUISHED = ("C", "ST", "L", "O", "OU")
@@ -253,17 +247,17 @@ def has_single_authority(tls: schema.TlsSection) -> bool:
     return tls.authorities == "single"
 
 
-def fill_issuer(tls: schema.TlsSection, kind: HostKind, folder: str) -> Issuer:
+def fill_issuer(tls: schema.TlsSection, kind: HostKind, folder: str) -> issuers.Issuer:
     if kind is HostKind.KUBEADM:
-        return kubeadm_issuer()
+        return issuers.kubeadm_issuer()
     if tls.certificates == "requested":
         files = fill_files(tls)
-        return given_issuer(requested_files(one_pair=files.server_cert == files.peer_cert))
+        return issuers.given_issuer(requested_files(one_pair=files.server_cert == files.peer_cert))
     if tls.given:
-        return given_issuer(fill_given(tls.given, folder))
+        return issuers.given_issuer(fill_given(tls.given, folder))
     if tls.certificates == "installed":
-        return installed_issuer()
-    return own_issuer(fill_signer(tls.signer, folder))
+        return issuers.installed_issuer()
+    return issuers.own_issuer(fill_signer(tls.signer, folder))
 
 
 def fill_given(given: schema.GivenSection, folder: str) -> GivenFiles:

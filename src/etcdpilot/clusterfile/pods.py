@@ -12,16 +12,7 @@ from etcdpilot.clusterfile.fields import matching
 from etcdpilot.clusterfile.logins import absolute_path
 from etcdpilot.clusterfile.report import Report
 from etcdpilot.clusterfile.sections import Flag, Host, LocalPath, Section, optional
-from etcdpilot.model.spec.pods import (
-    GROUP,
-    NOBODY,
-    OFFICIAL_IMAGE,
-    QUANTITY,
-    USUAL_TOOLS,
-    PodsSpec,
-    Toleration,
-    numbered_members,
-)
+from etcdpilot.model.spec import pods
 
 MOST_MEMBERS = 15
 DNS_LABEL = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
@@ -30,7 +21,7 @@ LABEL_VALUE = re.compile(r"([A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?)?")
 LABEL_KEY = re.compile(rf"({OBJECT_NAME.pattern}/)?(?=.){LABEL_VALUE.pattern}")
 IMAGE = re.compile(r"[A-Za-z0-9](\{version\}|[A-Za-z0-9._:/@+-]){0,400}")
 CONTEXT = re.compile(r"[A-Za-z0-9][A-Za-z0-9 ._:/@+=-]{0,252}")
-OUR_LABELS = (f"{GROUP}/", "app.kubernetes.io/component")
+OUR_LABELS = (f"{pods.GROUP}/", "app.kubernetes.io/component")
 
 
 namespace_name = matching(
@@ -39,7 +30,7 @@ namespace_name = matching(
 context_name = matching(CONTEXT, "a context", "use letters, digits and . _ : / @ + = -")
 any_image = matching(IMAGE, "an image", "write it as REGISTRY/PATH")
 quantity = matching(
-    QUANTITY, "a quantity", "write it as Kubernetes does, such as 2Gi, or 500m for CPU"
+    pods.QUANTITY, "a quantity", "write it as Kubernetes does, such as 2Gi, or 500m for CPU"
 )
 object_name = matching(
     OBJECT_NAME, "a name in Kubernetes", "use small letters, digits, dots and hyphens"
@@ -146,11 +137,11 @@ class PodsSection(Section):
     image: Annotated[str, AfterValidator(etcd_image)] | None = optional(
         "Repository of etcd's image, whose tags are like v3.6.16. For other tags, write the whole name with "
         "{version} in it.",
-        OFFICIAL_IMAGE,
+        pods.OFFICIAL_IMAGE,
     )
     tools_image: Annotated[str, AfterValidator(any_image)] | None = optional(
         "An image with sh and the tools of BusyBox or coreutils, with which volumes are read. Members do not use it.",
-        USUAL_TOOLS,
+        pods.USUAL_TOOLS,
     )
     pull_policy: Literal["IfNotPresent", "Always", "Never"] | None = optional(
         "With Always, no member can start while the registry is down.", "IfNotPresent"
@@ -168,7 +159,7 @@ class PodsSection(Section):
     annotations: dict[OwnKey, AnnotationValue] | None = optional("Annotations for the pods.")
     run_as: UserId | None = optional(
         "ID of the user and the group of etcd. auto: Kubernetes assigns them, as OpenShift does.",
-        NOBODY,
+        pods.NOBODY,
     )
     cluster_domain: Host | None = optional(
         "DNS domain of Kubernetes, for the SANs of certificates.", "cluster.local"
@@ -202,16 +193,16 @@ class SecretsSection(Section):
     )
 
 
-def pods_spec(section: PodsSection, folder: str) -> PodsSpec:
-    usual, storage = PodsSpec(section.namespace), section.storage or StorageSection()
+def pods_spec(section: PodsSection, folder: str) -> pods.PodsSpec:
+    usual, storage = pods.PodsSpec(section.namespace), section.storage or StorageSection()
     requests = AmountsSection(cpu="100m", memory="256Mi")
     resources = section.resources or ResourcesSection(requests=requests)
-    return PodsSpec(
+    return pods.PodsSpec(
         namespace=section.namespace,
         context=section.context or "",
         kubeconfig=absolute_path(folder, section.kubeconfig),
         image=section.image or usual.image,
-        tools_image=section.tools_image or USUAL_TOOLS,
+        tools_image=section.tools_image or pods.USUAL_TOOLS,
         pull_policy=section.pull_policy or usual.pull_policy,
         pull_secrets=tuple(section.pull_secrets or ()),
         requests=amounts(resources.requests),
@@ -224,7 +215,7 @@ def pods_spec(section: PodsSection, folder: str) -> PodsSpec:
         priority_class=section.priority_class or "",
         labels=tuple(sorted((section.labels or {}).items())),
         annotations=tuple(sorted((section.annotations or {}).items())),
-        run_as=None if section.run_as == "auto" else int(section.run_as or NOBODY),
+        run_as=None if section.run_as == "auto" else int(section.run_as or pods.NOBODY),
         cluster_domain=section.cluster_domain or usual.cluster_domain,
         resource=section.resource or "",
     )
@@ -234,11 +225,11 @@ def amounts(section: AmountsSection | None) -> tuple[tuple[str, str], ...]:
     return tuple(section.model_dump(by_alias=True, exclude_none=True).items()) if section else ()
 
 
-def toleration(section: TolerationSection) -> Toleration:
+def toleration(section: TolerationSection) -> pods.Toleration:
     texts = (section.key, section.operator, section.value, section.effect)
     key, operator, value, effect = (each or "" for each in texts)
     seconds = int(section.seconds) if section.seconds else None
-    return Toleration(key, operator, value, effect, seconds)
+    return pods.Toleration(key, operator, value, effect, seconds)
 
 
 def with_counted_members(value: dict[str, Any], report: Report) -> dict[str, Any]:
@@ -252,4 +243,4 @@ def with_counted_members(value: dict[str, Any], report: Report) -> dict[str, Any
     if not re.fullmatch(r"[0-9]{1,2}", count) or not 0 < int(count) <= MOST_MEMBERS:
         report.error(("members",), f"should be a list, or a number from 1 to {MOST_MEMBERS}")
         count = "1"
-    return value | {"members": [{"name": name} for name in numbered_members(int(count))]}
+    return value | {"members": [{"name": name} for name in pods.numbered_members(int(count))]}

@@ -13,14 +13,8 @@ from typing import TYPE_CHECKING
 
 import click
 
+from etcdpilot.console import cluster_selection
 from etcdpilot.console.advice import select, selection
-from etcdpilot.console.cluster_selection import (
-    NoClusterFile,
-    default_state,
-    find_file,
-    resource_of,
-    select_cluster,
-)
 from etcdpilot.files.misplaced_secrets import require_paths_in
 from etcdpilot.files.permissions import require_private
 from etcdpilot.files.user_files import read_password
@@ -203,8 +197,8 @@ def first_cluster(
         return with_containers(external.completed(variables))
     if file is None:
         try:
-            file = str(find_file())
-        except NoClusterFile as error:
+            file = str(cluster_selection.find_file())
+        except cluster_selection.NoClusterFile as error:
             select(external.selection(Selection()))
             if variables.endpoints:
                 return external.completed(variables)
@@ -223,7 +217,7 @@ def from_file(
     file: str, state: str | None, external: ExternalCluster
 ) -> SelectedCluster | ExternalCluster:
     """The cluster of a cluster file. For an external cluster, options override the file."""
-    chosen = select_cluster(file, state, needs_hosts=False)
+    chosen = cluster_selection.select_cluster(file, state, needs_hosts=False)
     select(external.selection(selection()))
     access = chosen.wanted.access
     if access is not None:
@@ -309,7 +303,7 @@ def in_containers(
     return replace(external, on_hosts=ClientConfig(urls, installed=members))
 
 
-def on_this_machine(missing: NoClusterFile) -> ExternalCluster:
+def on_this_machine(missing: cluster_selection.NoClusterFile) -> ExternalCluster:
     """The cluster that has a member here. Raises `missing` if there is none, if there are several,
     or if this user cannot use it."""
     from etcdpilot.observing.installed.own_machine import (
@@ -354,9 +348,9 @@ def on_this_machine(missing: NoClusterFile) -> ExternalCluster:
 def from_anywhere(chosen: SelectedCluster | ExternalCluster) -> Selection:
     """Selects this cluster in every directory and shell, for readers of alerts and mails."""
     if isinstance(chosen, SelectedCluster):
-        if resource := resource_of(chosen.wanted):
+        if resource := cluster_selection.resource_of(chosen.wanted):
             return Selection(resource, names_hosts=False)
-        usual = chosen.state == default_state(chosen.file, chosen.wanted.name)
+        usual = chosen.state == cluster_selection.default_state(chosen.file, chosen.wanted.name)
         return Selection(absolute(chosen.file), "" if usual else absolute(chosen.state))
     if chosen.described:
         return from_anywhere(chosen.described)

@@ -19,15 +19,7 @@ from etcdpilot.console.text import clean, indented, marked, more_about, terminal
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.v2_api import ENABLE_V2
 from etcdpilot.model.next_step import first_repair
-from etcdpilot.model.plans.events import (
-    Done,
-    Event,
-    Failed,
-    PlanBecameStale,
-    Planned,
-    Started,
-    Waiting,
-)
+from etcdpilot.model.plans import events
 from etcdpilot.model.plans.plans import FileChange, Plan, Refusal
 from etcdpilot.model.reports.progress import report
 from etcdpilot.model.sentences import listed
@@ -277,26 +269,26 @@ class ProgressPrinter:
         self.last_wait = 0.0
         self.waited_on = ""
 
-    def show(self, event: Event) -> None:
+    def show(self, event: events.Event) -> None:
         report(None)
         match event:
-            case Planned(steps):
+            case events.Planned(steps):
                 if self.total:
                     self.line("  Continuing with a new plan:")
                 self.total = steps
-            case Started(number, step):
+            case events.Started(number, step):
                 if self.terminal:
                     self.in_place(self.name_of(number, step))
-            case Waiting(_, _, on):
+            case events.Waiting(_, _, on):
                 self.wait(on)
-            case Done(number, step, seconds):
+            case events.Done(number, step, seconds):
                 took = f"  {seconds:.1f} s" if seconds >= NOTICEABLE_SECONDS else ""
                 self.line(marked(True, self.name_of(number, step) + took))
-            case Failed(number, step, why, needs_new_plan):
+            case events.Failed(number, step, why, needs_new_plan):
                 self.line(marked(False, self.name_of(number, step)))
                 if needs_new_plan:
                     click.echo(clean(f"  {why}"))
-            case PlanBecameStale(number, step, relied_on, observed):
+            case events.PlanBecameStale(number, step, relied_on, observed):
                 self.line(marked(False, self.name_of(number, step)))
                 click.echo(
                     clean(

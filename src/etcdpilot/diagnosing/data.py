@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
+from etcdpilot.diagnosing import thresholds
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
     is_one_cluster,
@@ -14,13 +15,6 @@ from etcdpilot.diagnosing.cluster_state import (
     statuses_of,
 )
 from etcdpilot.diagnosing.option_edits import with_places
-from etcdpilot.diagnosing.thresholds import (
-    LARGEST_QUOTA,
-    MUCH_HISTORY,
-    QUOTA_CRITICAL,
-    QUOTA_ERROR,
-    QUOTA_WARNING,
-)
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberStatus
@@ -158,7 +152,7 @@ def long_history(evidence: ClusterEvidence) -> str:
         if name not in statuses or not metrics.keys or metrics.compacted_revision is None:
             continue
         old = statuses[name].revision - max(1, metrics.compacted_revision) - metrics.keys
-        if old >= MUCH_HISTORY * metrics.keys:
+        if old >= thresholds.MUCH_HISTORY * metrics.keys:
             never = ", and was never compacted" if metrics.compacted_revision <= 0 else ""
             return (
                 f"Most of its records are history: it has at least {old} old revisions for "
@@ -218,12 +212,12 @@ def nearly_full(evidence: ClusterEvidence) -> Iterator[Finding]:
     }
     name = max(shares, key=lambda each: shares[each], default="")
     share = shares.get(name, 0.0)
-    if share < QUOTA_WARNING:
+    if share < thresholds.QUOTA_WARNING:
         return
     severity = Severity.WARNING
-    if share >= QUOTA_ERROR:
+    if share >= thresholds.QUOTA_ERROR:
         severity = Severity.ERROR
-    if share >= QUOTA_CRITICAL:
+    if share >= thresholds.QUOTA_CRITICAL:
         severity = Severity.CRITICAL
     status = statuses_of(evidence)[name]
     free = status.db_size - status.most_in_use
@@ -273,7 +267,7 @@ def fragmented(evidence: ClusterEvidence) -> Iterator[Finding]:
 def large_quota(evidence: ClusterEvidence) -> Iterator[Finding]:
     for name, status in statuses_of(evidence).items():
         quota = quota_of(name, status, evidence)
-        if quota is not None and quota > LARGEST_QUOTA:
+        if quota is not None and quota > thresholds.LARGEST_QUOTA:
             yield Finding.warning(
                 "DATA-011",
                 name,
@@ -281,7 +275,7 @@ def large_quota(evidence: ClusterEvidence) -> Iterator[Finding]:
                 "With a larger database, members take long to start, to join and to recover.",
                 with_places(
                     "Lower `quota-backend-bytes`, and store large or numerous values elsewhere.",
-                    {"quota-backend-bytes": str(LARGEST_QUOTA)},
+                    {"quota-backend-bytes": str(thresholds.LARGEST_QUOTA)},
                     evidence,
                     name,
                 ),

@@ -5,23 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import timedelta
 
+from etcdpilot.diagnosing import thresholds
 from etcdpilot.diagnosing.cluster_state import CLUSTER, metrics_of, statuses_of
 from etcdpilot.diagnosing.option_edits import with_places
-from etcdpilot.diagnosing.thresholds import (
-    CLOCK_ERROR,
-    ELECTIONS_PERIOD,
-    ENOUGH_SAMPLES,
-    FILES_SHARE,
-    MANY_ELECTIONS,
-    RECENT,
-    RECOMMENDED_COMMIT,
-    RECOMMENDED_SYNC,
-    SLOW_COMMIT,
-    SLOW_ROUND_TRIP,
-    SLOW_SYNC,
-    SLOWER_THAN_BEST,
-    STALL,
-)
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command
 from etcdpilot.model.findings import Finding, Severity
@@ -43,7 +29,7 @@ def slow_disk(evidence: ClusterEvidence) -> Iterator[Finding]:
         # as many elections as it had stalls.
         stalls = stalls_of(metrics.wal_fsync)
         elections = min(stalls, metrics.leader_changes - 1)
-        suffers = elections >= MANY_ELECTIONS and has_many_elections(metrics, evidence)
+        suffers = elections >= thresholds.MANY_ELECTIONS and has_many_elections(metrics, evidence)
         yield Finding(
             "DISK-002",
             Severity.ERROR if suffers else Severity.WARNING,
@@ -58,21 +44,26 @@ def slow_disk(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 def stalls_of(times: Histogram) -> int:
     return times.count - next(
-        (kept for bound, kept in times.buckets if bound >= STALL), times.count
+        (kept for bound, kept in times.buckets if bound >= thresholds.STALL), times.count
     )
 
 
 def slowness(metrics: MemberMetrics) -> str:
     """What its disk takes too long for; empty if it is fast enough."""
     for what, times, slow, recommended in (
-        ("WAL fsync", metrics.wal_fsync, SLOW_SYNC, RECOMMENDED_SYNC),
-        ("backend commit", metrics.backend_commit, SLOW_COMMIT, RECOMMENDED_COMMIT),
+        ("WAL fsync", metrics.wal_fsync, thresholds.SLOW_SYNC, thresholds.RECOMMENDED_SYNC),
+        (
+            "backend commit",
+            metrics.backend_commit,
+            thresholds.SLOW_COMMIT,
+            thresholds.RECOMMENDED_COMMIT,
+        ),
     ):
         needs = f"etcd needs {milliseconds(recommended)} or less"
         longest = slowest(times)
         if longest >= slow:
             return f"{what} p99 is above {milliseconds(longest)}; {needs}"
-        if times.count >= ENOUGH_SAMPLES and times.mean > recommended:
+        if times.count >= thresholds.ENOUGH_SAMPLES and times.mean > recommended:
             return f"a {what} takes {milliseconds(times.mean)} on average; {needs}"
     return ""
 
@@ -83,15 +74,15 @@ def slow_leader(evidence: ClusterEvidence) -> Iterator[Finding]:
     measured = {
         name: each.wal_fsync
         for name, each in metrics_of(evidence).items()
-        if each.wal_fsync.count >= ENOUGH_SAMPLES
+        if each.wal_fsync.count >= thresholds.ENOUGH_SAMPLES
     }
     syncs = {name: slowest(each) for name, each in measured.items()}
     voters = {member.name for member in evidence.members if member.is_voter}
     others = {name: each for name, each in syncs.items() if name in voters - {leader}}
-    if syncs.get(leader, 0.0) < SLOW_SYNC or not others:
+    if syncs.get(leader, 0.0) < thresholds.SLOW_SYNC or not others:
         return
     best = min(others, key=lambda name: others[name])
-    if syncs[leader] >= SLOWER_THAN_BEST * max(others[best], 0.001):
+    if syncs[leader] >= thresholds.SLOWER_THAN_BEST * max(others[best], 0.001):
         yield Finding.warning(
             "CLU-013",
             leader,
@@ -104,7 +95,7 @@ def slow_leader(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 def slowest(histogram: Histogram) -> float:
     """What at least one in a hundred took, in seconds; 0 if too little was measured."""
-    if histogram.count < ENOUGH_SAMPLES:
+    if histogram.count < thresholds.ENOUGH_SAMPLES:
         return 0.0
     return histogram.at_least(ONE_IN_A_HUNDRED)
 
@@ -120,7 +111,7 @@ def slow_network(evidence: ClusterEvidence) -> Iterator[Finding]:
                 continue  # etcd goes on counting the last round trip to a member that is gone
             # Measured once in a few seconds, so there are fewer samples.
             found = trips.at_least(0.9) if trips.count >= 20 else 0.0
-            if other in names and found >= SLOW_ROUND_TRIP:
+            if other in names and found >= thresholds.SLOW_ROUND_TRIP:
                 pair = frozenset((name, names[other]))
                 latencies[pair] = max(found, latencies.get(pair, 0.0))
     if not latencies:
@@ -147,9 +138,9 @@ def has_many_elections(metrics: MemberMetrics, evidence: ClusterEvidence) -> boo
     or more than one an hour."""
     ran = timedelta(seconds=max(1.0, evidence.now.timestamp() - metrics.started))
     changes = leader_changes(metrics, evidence)
-    if changes < MANY_ELECTIONS:
+    if changes < thresholds.MANY_ELECTIONS:
         return False
-    return ran <= ELECTIONS_PERIOD or changes / (ran / timedelta(hours=1)) >= 1
+    return ran <= thresholds.ELECTIONS_PERIOD or changes / (ran / timedelta(hours=1)) >= 1
 
 
 def leader_changes(metrics: MemberMetrics, evidence: ClusterEvidence) -> int:
@@ -168,13 +159,13 @@ def many_elections(evidence: ClusterEvidence) -> Iterator[Finding]:
     if (witness := election_witness(evidence)) is None:
         return
     logged = evidence.elections or Elections()
-    times = [each for each in logged.times if each >= f"{evidence.now - RECENT:%F %T}"]
+    times = [each for each in logged.times if each >= f"{evidence.now - thresholds.RECENT:%F %T}"]
     ran = timedelta(seconds=max(1.0, evidence.now.timestamp() - witness.started))
     changes = leader_changes(witness, evidence)
-    if not times and changes < ran / RECENT:
+    if not times and changes < ran / thresholds.RECENT:
         return
     is_certain = logged.is_certain and len(times) >= changes
-    is_frequent = logged.is_certain and len(times) >= MANY_ELECTIONS
+    is_frequent = logged.is_certain and len(times) >= thresholds.MANY_ELECTIONS
     counted = (
         f"The leader changed {plural(changes, 'time')} in {briefly(ran)}. " if changes > 0 else ""
     )
@@ -205,7 +196,7 @@ def different_clocks(evidence: ClusterEvidence) -> Iterator[Finding]:
 def wrong_clock(name: str, clocks: dict[str, float], why: str) -> Iterator[Finding]:
     """Compare it with the middle one, because the clock of this machine may be wrong as well."""
     ahead = clocks[name] - sorted(clocks.values())[len(clocks) // 2]
-    if abs(ahead) > CLOCK_ERROR:
+    if abs(ahead) > thresholds.CLOCK_ERROR:
         what = (
             f"Its clock is {abs(ahead):.0f} s {'ahead of' if ahead > 0 else 'behind'} the others."
         )
@@ -217,7 +208,7 @@ def wrong_clock(name: str, clocks: dict[str, float], why: str) -> Iterator[Findi
 def few_files(evidence: ClusterEvidence) -> Iterator[Finding]:
     for name, metrics in metrics_of(evidence).items():
         opened, most = metrics.open_files, metrics.most_files
-        if opened and most and opened >= FILES_SHARE * most:
+        if opened and most and opened >= thresholds.FILES_SHARE * most:
             yield Finding.error(
                 "HOST-002",
                 name,

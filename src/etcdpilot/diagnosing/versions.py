@@ -14,17 +14,7 @@ from etcdpilot.diagnosing.cluster_state import (
 )
 from etcdpilot.diagnosing.thresholds import UNFINISHED_UPGRADE
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.etcd.releases import (
-    ENDED,
-    KNOWN_BAD,
-    NEWEST_KNOWN,
-    OLDEST_MAINTAINED,
-    OLDEST_TO_UPGRADE,
-    RECOMMENDED,
-    flaws_of,
-    lines_up_to,
-    without_flaws,
-)
+from etcdpilot.model.etcd import releases
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -43,8 +33,8 @@ def versions_of(evidence: ClusterEvidence) -> dict[Version, list[str]]:
 def flaws(evidence: ClusterEvidence) -> Iterator[Finding]:
     """The gravest thing that is known of each release."""
     for version, names in versions_of(evidence).items():
-        bad = [flaw for flaw in KNOWN_BAD if flaw.touches(version)]
-        known = (*bad, *flaws_of(version))
+        bad = [flaw for flaw in releases.KNOWN_BAD if flaw.touches(version)]
+        known = (*bad, *releases.flaws_of(version))
         if not known:
             continue
         bugs = tuple(dict.fromkeys(flaw.what for flaw in known))
@@ -62,7 +52,7 @@ def flaws(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def upgrading(version: Version, evidence: ClusterEvidence) -> Advice:
-    to = without_flaws(version)
+    to = releases.without_flaws(version)
     if evidence.managed:
         return "Upgrade without an interruption: " + upgrade_command(str(to), evidence)
     return f"Upgrade to {to} or newer, one member at a time."
@@ -77,11 +67,11 @@ def unmaintained(evidence: ClusterEvidence) -> Iterator[Finding]:
     """One for each minor release."""
     by_line: dict[Version, list[str]] = defaultdict(list)
     for version, names in versions_of(evidence).items():
-        if version.line < OLDEST_MAINTAINED:
+        if version.line < releases.OLDEST_MAINTAINED:
             by_line[Version(*version.line, 0)] += names
     for version, names in by_line.items():
-        if version.line in ENDED:
-            when, last = ENDED[version.line]
+        if version.line in releases.ENDED:
+            when, last = releases.ENDED[version.line]
             why = f"Bugs and security holes have not been fixed since {when}. The last release is {last}."
         else:
             why = (
@@ -98,14 +88,14 @@ def unmaintained(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def way_to_maintained(version: Version, evidence: ClusterEvidence) -> Advice:
-    lines = lines_up_to(version, OLDEST_MAINTAINED)
+    lines = releases.lines_up_to(version, releases.OLDEST_MAINTAINED)
     if not evidence.managed:
         return (
             f"Upgrade etcd to {', then to '.join(lines)}, one member at a time. Take the newest patch of each minor "
             "release, and skip none."
         )
     first = upgrade_first(evidence)
-    by_hand = first.upgrade()[:-1] if first and version.line < OLDEST_TO_UPGRADE else ()
+    by_hand = first.upgrade()[:-1] if first and version.line < releases.OLDEST_TO_UPGRADE else ()
     through = f", through {listed(lines[:-1])}" if len(lines) > 1 else ""
     return Remedy(*by_hand, f"Upgrade{through}:", upgrade_command(lines[-1], evidence))
 
@@ -113,7 +103,7 @@ def way_to_maintained(version: Version, evidence: ClusterEvidence) -> Advice:
 def unknown(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Releases that are newer than the table. A new patch changes little, so it is only a note."""
     for version, names in versions_of(evidence).items():
-        newest = RECOMMENDED.get(version.line, NEWEST_KNOWN)
+        newest = releases.RECOMMENDED.get(version.line, releases.NEWEST_KNOWN)
         if version <= newest:
             continue
         is_patch = version.line == newest.line
@@ -155,7 +145,7 @@ def unfinished_upgrade(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 def way_to_newest(found: dict[Version, list[str]]) -> str:
     oldest, newest = min(found), max(found)
-    between = lines_up_to(oldest, newest.line)[:-1] if oldest.major == newest.major else ()
+    between = releases.lines_up_to(oldest, newest.line)[:-1] if oldest.major == newest.major else ()
     if not between:
         return f"Finish the upgrade to {newest}."
     return (

@@ -40,23 +40,14 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed, VolumeIsEmpty
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.member_refs import plain_name
+from etcdpilot.model.spec import pods
 from etcdpilot.model.spec.cluster import MemberSpec
-from etcdpilot.model.spec.pods import (
-    BINARIES,
-    CLUSTER_LABEL,
-    CONTAINER,
-    GROUP,
-    MEMBER_LABEL,
-    ClaimState,
-    amount,
-    pod_name,
-)
 from etcdpilot.model.state.restore_record import RestoreSource, identity_in_flags
 from etcdpilot.model.units import size
 from etcdpilot.rendering import helper_pods
 from etcdpilot.rendering.pods import pods_of
 
-NODE_ANNOTATION = f"{GROUP}/restored-on"
+NODE_ANNOTATION = f"{pods.GROUP}/restored-on"
 STALLED_SECONDS = 120.0
 NEEDS_TOOLS = Remedy(
     "To read a volume, etcdpilot needs an image with sh, cat and sleep. Name one that your nodes can "
@@ -94,7 +85,7 @@ class PodData(InNamespace, Driver):
 
     @property
     def pod_name(self) -> str:
-        return pod_name(self.wanted.name, plain_name(self.member.name))
+        return pods.pod_name(self.wanted.name, plain_name(self.member.name))
 
     async def own_pod(self) -> KubeObject | None:
         return await self.api.get(POD, self.namespace, self.pod_name)
@@ -122,7 +113,7 @@ class PodData(InNamespace, Driver):
 
     def _require_room(self, source: RestoreSource) -> None:
         needed, has = source.size + 2 * LOG_BYTES + MARGIN, pods_of(self.wanted).storage_size
-        if amount(has) < needed:
+        if pods.amount(has) < needed:
             raise HostFailed(
                 self.member.name,
                 f"{source.name} does not fit on a new volume of {self.member.name}.",
@@ -135,16 +126,16 @@ class PodData(InNamespace, Driver):
         needs an empty one, and nothing in the image can delete files."""
         found = None
         for claim in await self.claims.all():
-            if claim.state is not ClaimState.PREPARED or claim.is_going:
+            if claim.state is not pods.ClaimState.PREPARED or claim.is_going:
                 continue
             if claim.is_ready and claim.mark == mark:
                 return claim
             if claim.is_ready or found is not None or self.claims.waits_in_vain(claim):
-                await self.claims.note(claim, {ASIDE_ANNOTATION: "unused"}, ClaimState.ASIDE)
+                await self.claims.note(claim, {ASIDE_ANNOTATION: "unused"}, pods.ClaimState.ASIDE)
             else:
                 found = claim
         if found is None:
-            return await self.claims.create(ClaimState.PREPARED, mark=mark)
+            return await self.claims.create(pods.ClaimState.PREPARED, mark=mark)
         await self.claims.grow(found, pods_of(self.wanted).storage_size)
         directory = f"{found.name}-{secrets.token_hex(4)}"
         notes = {MARK_ANNOTATION: mark, DIRECTORY_ANNOTATION: directory}
@@ -152,7 +143,7 @@ class PodData(InNamespace, Driver):
 
     async def _nodes_of_others(self, mark: str) -> list[str]:
         """Where this restore has put other members. A local volume keeps them there."""
-        others = f"{CLUSTER_LABEL}={self.wanted.name},{MEMBER_LABEL}!={self.member.name}"
+        others = f"{pods.CLUSTER_LABEL}={self.wanted.name},{pods.MEMBER_LABEL}!={self.member.name}"
         claims = map(Claim, await self.api.list(CLAIM, self.namespace, labels=others))
         nodes = (x.noted(NODE_ANNOTATION) for x in claims if x.mark == mark and x.is_ready)
         return sorted(filter(None, nodes))
@@ -163,7 +154,7 @@ class PodData(InNamespace, Driver):
         current = Claim.current_of(claims)
         if current is not None and current.mark == mark:
             return
-        prepared = (x for x in claims if x.state is ClaimState.PREPARED and x.mark == mark)
+        prepared = (x for x in claims if x.state is pods.ClaimState.PREPARED and x.mark == mark)
         if (ready := next((x for x in prepared if x.is_ready and not x.is_going), None)) is None:
             raise HostFailed(
                 name,
@@ -238,11 +229,11 @@ class PodData(InNamespace, Driver):
         pod = await self.own_pod()
         if pod is None or not pod_facts.runs(pod):
             return Unknown("Its pod does not run.")
-        words = v2_store.arguments(f"{BINARIES}/etcdutl", self.member.paths.data)
+        words = v2_store.arguments(f"{pods.BINARIES}/etcdutl", self.member.paths.data)
         try:
             async with asyncio.timeout(v2_store.SECONDS):
                 name = pod["metadata"]["name"]
-                done = await self.api.exec(self.namespace, name, words, container=CONTAINER)
+                done = await self.api.exec(self.namespace, name, words, container=pods.CONTAINER)
         except TimeoutError:
             return Unknown("etcdutl took too long.")
         if not done.code:

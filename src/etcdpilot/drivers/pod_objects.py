@@ -15,21 +15,13 @@ from etcdpilot.kube.interface import CONFIG_MAP, POD, SECRET, STATEFUL_SET, Kube
 from etcdpilot.kube.objects import annotations_of
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.member_refs import plain_name
+from etcdpilot.model.spec import pods
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.spec.pods import (
-    CLUSTER_LABEL,
-    GROUP,
-    MEMBER_LABEL,
-    VOTER_LABEL,
-    object_name,
-    pod_name,
-    secret_name,
-)
 from etcdpilot.model.state.observation import Marker
 from etcdpilot.rendering.marker import read_marker
 from etcdpilot.rendering.pods import STATEFUL_SET_FILE, data_mount, data_volume, pods_of
 
-SETTINGS_ANNOTATION = f"{GROUP}/settings"  # of a pod: the digest of what it was made from
+SETTINGS_ANNOTATION = f"{pods.GROUP}/settings"  # of a pod: the digest of what it was made from
 
 
 @dataclass(frozen=True)
@@ -50,14 +42,14 @@ class MemberObjects:
     async def read(cls, api: KubeApi, wanted: ClusterSpec, member: MemberSpec) -> MemberObjects:
         cluster, name = wanted.name, plain_name(member.name)
         places = (
-            (CONFIG_MAP, object_name(cluster, name)),
-            (SECRET, secret_name(cluster, name)),
-            (STATEFUL_SET, object_name(cluster, name)),
-            (POD, pod_name(cluster, name)),
+            (CONFIG_MAP, pods.object_name(cluster, name)),
+            (SECRET, pods.secret_name(cluster, name)),
+            (STATEFUL_SET, pods.object_name(cluster, name)),
+            (POD, pods.pod_name(cluster, name)),
         )
         getting = (api.get(kind, pods_of(wanted).namespace, called) for kind, called in places)
         found, claims = await asyncio.gather(asyncio.gather(*getting), Claims(wanted, member).all())
-        own = {CLUSTER_LABEL: cluster, MEMBER_LABEL: name}
+        own = {pods.CLUSTER_LABEL: cluster, pods.MEMBER_LABEL: name}
         strangers = [each for each in found if each and not has_labels(each, own)]
         settings, secret, stateful_set, pod = (None if x in strangers else x for x in found)
         stranger = reference(strangers[0]) if strangers else ""
@@ -81,7 +73,7 @@ class MemberObjects:
         try:
             document: KubeObject = json.loads(data_of(self.settings)[name])
         except (KeyError, ValueError):
-            place = object_name(self.wanted.name, plain_name(self.member.name))
+            place = pods.object_name(self.wanted.name, plain_name(self.member.name))
             raise HostFailed(
                 self.member.name, f"{name} in configmap/{place} is missing or damaged."
             ) from None
@@ -92,7 +84,7 @@ class MemberObjects:
         assert self.claim is not None
         document = self.document(STATEFUL_SET_FILE)
         template = document["spec"]["template"]
-        template["metadata"]["labels"][VOTER_LABEL] = str(self.must_have_data).lower()
+        template["metadata"]["labels"][pods.VOTER_LABEL] = str(self.must_have_data).lower()
         template["metadata"]["annotations"][SETTINGS_ANNOTATION] = self.digest
         template["spec"]["volumes"].append(data_volume(self.claim.name))
         template["spec"]["containers"][0]["volumeMounts"].append(data_mount(self.claim.directory))
@@ -139,7 +131,7 @@ class MemberObjects:
     def is_labelled_voter(self) -> bool:
         """Its pod, and the template of the next one, as far as they exist."""
         template = self.stateful_set["spec"]["template"] if self.stateful_set else None
-        return all(has_labels(x, {VOTER_LABEL: "true"}) for x in (self.pod, template) if x)
+        return all(has_labels(x, {pods.VOTER_LABEL: "true"}) for x in (self.pod, template) if x)
 
     @property
     def is_wanted_up(self) -> bool:

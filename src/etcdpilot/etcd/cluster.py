@@ -5,17 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd import responses
+from etcdpilot.etcd import methods, responses
 from etcdpilot.etcd.calls import Part
 from etcdpilot.etcd.learners import require_learners, withdraw_voter
-from etcdpilot.etcd.methods import (
-    MEMBER_ADD,
-    MEMBER_LIST,
-    MEMBER_LIST_LOCAL,
-    MEMBER_PROMOTE,
-    MEMBER_REMOVE,
-    MEMBER_UPDATE,
-)
 from etcdpilot.model.etcd.answers import MemberAdded, MemberList
 
 
@@ -33,7 +25,7 @@ class Cluster(Part):
 
         etcd 3.4 always answers from the member's own copy.
         """
-        method = MEMBER_LIST if linearizable else MEMBER_LIST_LOCAL
+        method = methods.MEMBER_LIST if linearizable else methods.MEMBER_LIST_LOCAL
         answer = await self._calls.unary(
             method, pb.MemberListRequest(linearizable=linearizable), timeout
         )
@@ -47,7 +39,7 @@ class Cluster(Part):
         request = pb.MemberAddRequest(peer_urls=peer_urls, is_learner=learner)
         if learner:
             await require_learners(self._calls, timeout)
-        answer = await self._calls.unary(MEMBER_ADD, request, timeout)
+        answer = await self._calls.unary(methods.MEMBER_ADD, request, timeout)
         if learner and not answer.member.is_learner:
             await withdraw_voter(self._calls, answer.member.id, timeout)
         return MemberAdded(
@@ -69,7 +61,7 @@ class Cluster(Part):
         """Make a learner a voting member. Raises NotYet if it is not in sync. (etcd also promotes a
         learner that has stopped.)"""
         answer = await self._calls.unary(
-            MEMBER_PROMOTE, pb.MemberPromoteRequest(id=member_id), timeout
+            methods.MEMBER_PROMOTE, pb.MemberPromoteRequest(id=member_id), timeout
         )
         return MemberList(responses.header(answer.header), responses.members(answer.members))
 
@@ -77,12 +69,12 @@ class Cluster(Part):
         self, member_id: int, peer_urls: Iterable[str], *, timeout: float | None = None
     ) -> MemberList:
         request = pb.MemberUpdateRequest(id=member_id, peer_urls=peer_urls)
-        answer = await self._calls.unary(MEMBER_UPDATE, request, timeout)
+        answer = await self._calls.unary(methods.MEMBER_UPDATE, request, timeout)
         return MemberList(responses.header(answer.header), responses.members(answer.members))
 
     async def remove(self, member_id: int, *, timeout: float | None = None) -> MemberList:
         """Remove a member permanently. Raises NotFound if it is not in the list."""
         answer = await self._calls.unary(
-            MEMBER_REMOVE, pb.MemberRemoveRequest(id=member_id), timeout
+            methods.MEMBER_REMOVE, pb.MemberRemoveRequest(id=member_id), timeout
         )
         return MemberList(responses.header(answer.header), responses.members(answer.members))

@@ -10,21 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from enum import Enum
 
-from etcdpilot.etcd.errors import (
-    Compacted,
-    Denied,
-    EtcdError,
-    Failure,
-    NoSuchLogin,
-    NotFound,
-    NotYet,
-    OutOfSpace,
-    Rejected,
-    TlsFailed,
-    Unavailable,
-    UnknownOutcome,
-    Unsupported,
-)
+from etcdpilot.etcd import errors
 from etcdpilot.etcd.permissions import explain_refusal
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.unreachable import NoAnswer
@@ -89,7 +75,7 @@ ANSWERED = frozenset(
 )
 
 
-def classify_failure(failure: Failure) -> FailureMeaning:
+def classify_failure(failure: errors.Failure) -> FailureMeaning:
     """What this attempt proves about the call."""
     if not failure.sent or _says(failure, LOST_BEFORE) or _says(failure, NOT_PROPOSED):
         return FailureMeaning.NOT_DONE
@@ -100,7 +86,9 @@ def classify_failure(failure: Failure) -> FailureMeaning:
     return FailureMeaning.UNKNOWN
 
 
-def error_of(call: str, failures: tuple[Failure, ...], *, changes_something: bool) -> EtcdError:
+def error_of(
+    call: str, failures: tuple[errors.Failure, ...], *, changes_something: bool
+) -> errors.EtcdError:
     """The error for a call whose last attempt failed. `changes_something` is False for reads:
     without an answer, they are Unavailable instead of UnknownOutcome."""
     if classify_failure(failures[-1]) in (FailureMeaning.REJECTED, FailureMeaning.LOG_IN):
@@ -108,7 +96,7 @@ def error_of(call: str, failures: tuple[Failure, ...], *, changes_something: boo
     # Any of the attempts may have been carried out, not only the last one.
     unknown = [each for each in failures if classify_failure(each) is FailureMeaning.UNKNOWN]
     if changes_something and unknown:
-        return UnknownOutcome(
+        return errors.UnknownOutcome(
             call,
             f"It is unknown whether {call} was carried out.",
             *_latest_of_each_endpoint(unknown),
@@ -117,41 +105,43 @@ def error_of(call: str, failures: tuple[Failure, ...], *, changes_something: boo
     return _unavailable(call, failures)
 
 
-def _rejected(call: str, last: Failure) -> Rejected:
+def _rejected(call: str, last: errors.Failure) -> errors.Rejected:
     what = f"etcd refused {call}: {last.text or last.code}"
     if "has been compacted" in last.text:
-        return Compacted(call, what, last, remedy=_advice(last))
+        return errors.Compacted(call, what, last, remedy=_advice(last))
     if "database space exceeded" in last.text:
-        return OutOfSpace(call, what, last, remedy=_advice(last))
+        return errors.OutOfSpace(call, what, last, remedy=_advice(last))
     if _says(last, TEMPORARY):
-        return NotYet(call, what, last, remedy=_advice(last))
+        return errors.NotYet(call, what, last, remedy=_advice(last))
     # In a call that names no user, the missing one is the CN of the client's certificate.
     is_stranger = "user name not found" in last.text and call not in ABOUT_USERS
     if _says(last, DENIED) or last.code == "PERMISSION_DENIED" or is_stranger:
         what, remedy = explain_refusal(call, last.text)
-        return (NoSuchLogin if is_stranger else Denied)(call, what, last, remedy=remedy)
+        return (errors.NoSuchLogin if is_stranger else errors.Denied)(
+            call, what, last, remedy=remedy
+        )
     if last.code == "NOT_FOUND" or last.text.endswith("name not found"):
-        return NotFound(call, what, last)
+        return errors.NotFound(call, what, last)
     if last.code == "UNIMPLEMENTED":
-        return Unsupported(
+        return errors.Unsupported(
             call, what, last, remedy="The member's version of etcd is too old for this."
         )
-    return Rejected(call, what, last, remedy=_advice(last))
+    return errors.Rejected(call, what, last, remedy=_advice(last))
 
 
-def _advice(failure: Failure) -> Advice:
+def _advice(failure: errors.Failure) -> Advice:
     from etcdpilot.catalog.lookup import recognise
 
     match = recognise(failure.text)
     return match.entry.todo if match and match.entry.grpc_code else ""
 
 
-def _unavailable(call: str, failures: tuple[Failure, ...]) -> Unavailable:
+def _unavailable(call: str, failures: tuple[errors.Failure, ...]) -> errors.Unavailable:
     latest = _latest_of_each_endpoint(failures)
     problem = latest[-1].tls
     if problem is not None and all(failure.tls is not None for failure in latest):
-        return TlsFailed(call, "The TLS connection failed.", *latest, remedy=problem.value)
-    return Unavailable(
+        return errors.TlsFailed(call, "The TLS connection failed.", *latest, remedy=problem.value)
+    return errors.Unavailable(
         call,
         "No member accepted the request."
         if len(latest) > 1
@@ -165,13 +155,13 @@ def _unavailable(call: str, failures: tuple[Failure, ...]) -> Unavailable:
     )
 
 
-def _may_use_tls(failure: Failure) -> bool:
+def _may_use_tls(failure: errors.Failure) -> bool:
     return failure.endpoint.startswith("http:") and failure.kind is NoAnswer.CLOSED
 
 
-def _latest_of_each_endpoint(failures: Iterable[Failure]) -> tuple[Failure, ...]:
+def _latest_of_each_endpoint(failures: Iterable[errors.Failure]) -> tuple[errors.Failure, ...]:
     return tuple({failure.endpoint: failure for failure in failures}.values())
 
 
-def _says(failure: Failure, phrases: tuple[str, ...]) -> bool:
+def _says(failure: errors.Failure, phrases: tuple[str, ...]) -> bool:
     return any(phrase in failure.text for phrase in phrases)

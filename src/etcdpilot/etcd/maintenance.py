@@ -9,19 +9,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd import responses
+from etcdpilot.etcd import methods, responses
 from etcdpilot.etcd.calls import Part
-from etcdpilot.etcd.methods import (
-    ALARM,
-    ALARM_LIST,
-    DEFRAGMENT,
-    DOWNGRADE,
-    DOWNGRADE_VALIDATE,
-    HASH,
-    HASH_KV,
-    MOVE_LEADER,
-    STATUS,
-)
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, HashOfKeys, Header, MemberStatus
 
 if TYPE_CHECKING:
@@ -39,12 +28,14 @@ DEFRAGMENT_SECONDS = 300.0
 class Maintenance(Part):
     async def status(self, *, timeout: float | None = None) -> MemberStatus:
         """The state of the member that answers. Also works without quorum."""
-        return responses.status(await self._calls.unary(STATUS, pb.StatusRequest(), timeout))
+        return responses.status(
+            await self._calls.unary(methods.STATUS, pb.StatusRequest(), timeout)
+        )
 
     async def alarms(self, *, timeout: float | None = None) -> tuple[Alarm, ...]:
         """The alarms of the whole cluster; needs quorum."""
         request = pb.AlarmRequest(action=pb.AlarmRequest.GET)
-        return responses.alarms(await self._calls.unary(ALARM_LIST, request, timeout))
+        return responses.alarms(await self._calls.unary(methods.ALARM_LIST, request, timeout))
 
     async def activate_alarm(
         self, alarm: Alarm, *, timeout: float | None = None
@@ -75,21 +66,23 @@ class Maintenance(Part):
         timeout: float | None,
     ) -> tuple[Alarm, ...]:
         request = pb.AlarmRequest(action=action, member_id=member_id, alarm=ALARM_TYPES[alarm])
-        return responses.alarms(await self._calls.unary(ALARM, request, timeout))
+        return responses.alarms(await self._calls.unary(methods.ALARM, request, timeout))
 
     async def defragment(self, *, timeout: float = DEFRAGMENT_SECONDS) -> None:
         """Return free space in the member's database to its disk. The member does not answer
         meanwhile."""
-        await self._calls.unary(DEFRAGMENT, pb.DefragmentRequest(), timeout)
+        await self._calls.unary(methods.DEFRAGMENT, pb.DefragmentRequest(), timeout)
 
     async def hash(self, *, timeout: float | None = None) -> int:
         """CRC-32C over the member's whole database. Members can only be compared while nothing is
         written."""
-        return int((await self._calls.unary(HASH, pb.HashRequest(), timeout)).hash)
+        return int((await self._calls.unary(methods.HASH, pb.HashRequest(), timeout)).hash)
 
     async def hash_of_keys(self, revision: int = 0, *, timeout: float | None = None) -> HashOfKeys:
         """CRC-32C over the member's keys up to a revision (0: its present one)."""
-        answer = await self._calls.unary(HASH_KV, pb.HashKVRequest(revision=revision), timeout)
+        answer = await self._calls.unary(
+            methods.HASH_KV, pb.HashKVRequest(revision=revision), timeout
+        )
         hashed_at = answer.hash_revision or revision or answer.header.revision
         return HashOfKeys(
             responses.header(answer.header), answer.hash, hashed_at, answer.compact_revision
@@ -104,7 +97,7 @@ class Maintenance(Part):
     async def move_leader(self, member_id: int, *, timeout: float | None = None) -> Header:
         """Transfer leadership to this member. Only the present leader accepts this call."""
         answer = await self._calls.unary(
-            MOVE_LEADER, pb.MoveLeaderRequest(target_id=member_id), timeout
+            methods.MOVE_LEADER, pb.MoveLeaderRequest(target_id=member_id), timeout
         )
         return responses.header(answer.header)
 
@@ -112,12 +105,12 @@ class Maintenance(Part):
         """Check whether the cluster can be downgraded to `version`, such as `3.5`. Returns the
         present cluster version. Raises Rejected if it cannot."""
         request = pb.DowngradeRequest(action=pb.DowngradeRequest.VALIDATE, version=version)
-        return str((await self._calls.unary(DOWNGRADE_VALIDATE, request, timeout)).version)
+        return str((await self._calls.unary(methods.DOWNGRADE_VALIDATE, request, timeout)).version)
 
     async def enable_downgrade(self, version: str, *, timeout: float | None = None) -> str:
         request = pb.DowngradeRequest(action=pb.DowngradeRequest.ENABLE, version=version)
-        return str((await self._calls.unary(DOWNGRADE, request, timeout)).version)
+        return str((await self._calls.unary(methods.DOWNGRADE, request, timeout)).version)
 
     async def cancel_downgrade(self, *, timeout: float | None = None) -> str:
         request = pb.DowngradeRequest(action=pb.DowngradeRequest.CANCEL)
-        return str((await self._calls.unary(DOWNGRADE, request, timeout)).version)
+        return str((await self._calls.unary(methods.DOWNGRADE, request, timeout)).version)

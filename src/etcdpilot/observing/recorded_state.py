@@ -22,24 +22,10 @@ from etcdpilot.model.member_refs import earlier, read_member
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.state.recorded_state import AuthorityKept, RecordedState
+from etcdpilot.state import records
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.passphrases import is_sealed
 from etcdpilot.state.record_types import PairRecords
-from etcdpilot.state.records import (
-    CLIENT_CA,
-    FORMER,
-    ISSUED,
-    LAST_BACKUP,
-    LAST_RUNS,
-    NEW_OPERATOR,
-    OPERATOR,
-    OPERATOR_CERTIFICATE,
-    PASSWORDS,
-    ROLLOUT,
-    SCHEDULES,
-    Identity,
-    damaged,
-)
 from etcdpilot.state.rotation import all_authorities, beside_place, ended_rotation
 from etcdpilot.state.users import root_passwords
 
@@ -49,13 +35,13 @@ if TYPE_CHECKING:
 _FACTS: dict[str, AuthorityKept] = {}
 
 
-def remember_identity(identity: Identity) -> RecordedState:
+def remember_identity(identity: records.Identity) -> RecordedState:
     """Enough to observe a cluster; the authorities are not read."""
     ids = tuple((read_member(name), number) for name, number in identity.member_ids)
     return RecordedState(identity.token, identity.cluster_id, ids, identity.formed)
 
 
-def remember(state: StateFolder, identity: Identity) -> RecordedState:
+def remember(state: StateFolder, identity: records.Identity) -> RecordedState:
     """Everything that a plan needs."""
     from etcdpilot.state.clients import issued_clients  # `status` needs none of these
     from etcdpilot.state.paused import paused_programs
@@ -63,26 +49,26 @@ def remember(state: StateFolder, identity: Identity) -> RecordedState:
     from etcdpilot.state.stopped_members import recorded_stops
 
     facts = operator(state)
-    rollout = state.read(ROLLOUT)
+    rollout = state.read(records.ROLLOUT)
     return replace(
         remember_identity(identity),
         authorities=tuple(kept for name in state.authorities() if (kept := authority(state, name))),
         has_operator=facts is not None and credentials(state) is not None,
-        key_hashes=state.read(ISSUED),
+        key_hashes=state.read(records.ISSUED),
         rotation=state.rotation(),
         rotated=ended_rotation(state),
-        backed_up=backup.taken_at if (backup := state.read(LAST_BACKUP)) else None,
+        backed_up=backup.taken_at if (backup := state.read(records.LAST_BACKUP)) else None,
         beside=tuple(
             kept for name in state.authorities() if (kept := authority_beside(state, name))
         ),
         operator=facts,
         operator_trust=trust_digest(state),
-        former=state.read(FORMER),
+        former=state.read(records.FORMER),
         tried=identity.tried,
         clients=issued_clients(state),
-        last_runs=tuple(sorted(state.read(LAST_RUNS).items())),
+        last_runs=tuple(sorted(state.read(records.LAST_RUNS).items())),
         has_root_password=bool(root_passwords(state)),
-        members_back_up=state.read(SCHEDULES).members,
+        members_back_up=state.read(records.SCHEDULES).members,
         stops=recorded_stops(state),
         paused=paused_programs(state),
         all_authorities=all_authorities(state),
@@ -121,7 +107,7 @@ def operator(state: StateFolder) -> CertificateFacts | None:
 
 
 def trust_digest(state: StateFolder) -> str:
-    trusted = state.read(CLIENT_CA)
+    trusted = state.read(records.CLIENT_CA)
     return "" if trusted is None else hashlib.sha256(trusted).hexdigest()
 
 
@@ -136,7 +122,7 @@ def with_facts(state: StateFolder, name: str, place: PairRecords | None) -> Auth
             _FACTS[own] = AuthorityKept(name, own, read_certificate(own.encode()))
         except SpecError as error:
             where = state.places.of(place.certificate.name)
-            raise damaged(where, error.why or error.what) from None
+            raise records.damaged(where, error.why or error.what) from None
     return replace(_FACTS[own], sealed=is_sealed(pair.key))
 
 
@@ -193,7 +179,7 @@ def open_connection(
 
 
 def password_remedy(state: StateFolder) -> Remedy:
-    file = state.places.of(PASSWORDS[ROOT].name)
+    file = state.places.of(records.PASSWORDS[ROOT].name)
     how = "in base64" if state.places.is_shared else "with mode 0600"
     return Remedy(
         f"Write the password that root has in the cluster into {file}, {how}. After a restore, that is "
@@ -209,7 +195,7 @@ def former_ids(state: StateFolder) -> frozenset[str]:
     identity = state.identity() if state.was_restored else None
     if identity is None:
         return frozenset()
-    return replace(remember_identity(identity), former=state.read(FORMER)).former_ids
+    return replace(remember_identity(identity), former=state.read(records.FORMER)).former_ids
 
 
 def may_have_missed_a_restore(state: StateFolder, names: Iterable[str]) -> frozenset[str]:
@@ -231,9 +217,9 @@ def credentials(state: StateFolder) -> TlsCredentials | None:
     """
     try:
         pair = state.operator()
-        if pair is None or state.read(CLIENT_CA) is None:
+        if pair is None or state.read(records.CLIENT_CA) is None:
             return None
-        authorities = state.pem(CLIENT_CA)
+        authorities = state.pem(records.CLIENT_CA)
         with suppress(pem.PemError):  # an earlier release has copied given files as they were
             authorities, pair = (
                 pem.certificates(authorities.encode()).decode(),
@@ -243,13 +229,15 @@ def credentials(state: StateFolder) -> TlsCredentials | None:
                 ),
             )
         if not can_be_used(authorities, pair):
-            require_certificates(state.places.of(CLIENT_CA.name), authorities)
-            if not (is_sealed(pair.key) or state.read(NEW_OPERATOR) or belong_together(state)):
+            require_certificates(state.places.of(records.CLIENT_CA.name), authorities)
+            if not (
+                is_sealed(pair.key) or state.read(records.NEW_OPERATOR) or belong_together(state)
+            ):
                 return None
     except SpecError as error:
         if not state.authorities():  # etcdpilot cannot issue new ones
             raise
-        own = (CLIENT_CA.name, *(each.name for each in OPERATOR))
+        own = (records.CLIENT_CA.name, *(each.name for each in records.OPERATOR))
         raise SpecError(
             error.what,
             why=error.why,
@@ -278,7 +266,7 @@ def require_certificates(path: Path | str, text: str) -> None:
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=text)
     except (ssl.SSLError, ValueError) as error:
-        raise damaged(path, f"It is not a certificate: {error}.") from None
+        raise records.damaged(path, f"It is not a certificate: {error}.") from None
 
 
 def belong_together(state: StateFolder) -> bool:
@@ -290,7 +278,7 @@ def belong_together(state: StateFolder) -> bool:
     except ssl.SSLError as error:
         if error.reason == "KEY_VALUES_MISMATCH":
             return False
-        require_certificates(state.operator_certificate, state.pem(OPERATOR_CERTIFICATE))
+        require_certificates(state.operator_certificate, state.pem(records.OPERATOR_CERTIFICATE))
         pair = f"{state.operator_certificate}, or its key {state.operator_key.name},"
-        raise damaged(pair, f"OpenSSL cannot use them: {error}.") from None
+        raise records.damaged(pair, f"OpenSSL cannot use them: {error}.") from None
     return True

@@ -8,17 +8,10 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 import click
 
-from etcdpilot.console import documents
+from etcdpilot.console import documents, endpoints
 from etcdpilot.console import maintenance as texts
 from etcdpilot.console.advice import say
 from etcdpilot.console.cluster_queries import find_diagnosis
-from etcdpilot.console.endpoints import (
-    ExternalCluster,
-    execute_on,
-    from_anywhere,
-    from_file,
-    opened,
-)
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.reports.maintenance import Task, TaskResult
@@ -117,11 +110,11 @@ def maintained(chosen: SelectedCluster) -> MaintainedCluster:
     from etcdpilot.console.errors import unforeseen
     from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
 
-    file, state, external = str(chosen.file), str(chosen.state), ExternalCluster()
-    found = from_file(file, state, external)
+    file, state, external = str(chosen.file), str(chosen.state), endpoints.ExternalCluster()
+    found = endpoints.from_file(file, state, external)
 
     async def change(what: Change, dialog: Dialog) -> ChangeOutcome:
-        return await execute_on(found, what, dialog)
+        return await endpoints.execute_on(found, what, dialog)
 
     async def diagnose() -> Any:
         look = find_diagnosis(file, state, external)
@@ -131,8 +124,8 @@ def maintained(chosen: SelectedCluster) -> MaintainedCluster:
         chosen.wanted,
         chosen.state,
         change,
-        lambda: opened(found, external),
+        lambda: endpoints.opened(found, external),
         diagnose,
         unforeseen,
-        selection=from_anywhere(chosen),
+        selection=endpoints.from_anywhere(chosen),
     )

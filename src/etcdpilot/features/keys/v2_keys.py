@@ -17,12 +17,7 @@ from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.etcd.v2_api import REMOVED, V2Logins
 from etcdpilot.model.etcd.v2_summary import gaps_of
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.observing.keys.v2_store import (
-    hidden_on_hosts,
-    read_v2_store,
-    serving_member,
-    v2_client,
-)
+from etcdpilot.observing.keys import v2_store
 from etcdpilot.workflows.keys.writes import Imported
 
 
@@ -35,8 +30,8 @@ async def v2_lines(where: KeyCluster, prefix: bytes, backup: str | None) -> Asyn
 async def of_cluster(where: KeyCluster) -> list[Line]:
     chosen = choose_cluster(where.file, where.state, where.external)
     async with opened(chosen, where.external) as context:
-        hidden = hidden_on_hosts(context.wanted, context.hosts)
-        content = await read_v2_store(context.connection, hidden)
+        hidden = v2_store.hidden_on_hosts(context.wanted, context.hosts)
+        content = await v2_store.read_v2_store(context.connection, hidden)
         if content is None:
             raise await not_served(context.connection)
     for gap in gaps_of(content):
@@ -93,10 +88,10 @@ async def import_to_v2(where: KeyCluster, source: str, *, only_missing: bool) ->
     logins = (line for line in lines if isinstance(line, V2Logins))
     done = Imported(v2_users=tuple(name for each in logins for name, _ in each.users))
     async with where.connection() as connection:
-        member = await serving_member(connection)
+        member = await v2_store.serving_member(connection)
         if member is None:
             raise await not_served(connection)
-        async with v2_client(connection, member) as client:
+        async with v2_store.v2_client(connection, member) as client:
             for node in nodes:
                 is_written = await client.write(node, only_missing=only_missing)
                 if node.value is not None:

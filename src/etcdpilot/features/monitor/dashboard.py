@@ -8,16 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from etcdpilot.diagnosing.thresholds import (
-    MANY_ELECTIONS,
-    MANY_PENDING,
-    OLDEST_BACKUP,
-    QUOTA_ERROR,
-    QUOTA_WARNING,
-    RECOMMENDED_COMMIT,
-    RECOMMENDED_SYNC,
-    SLOW_ROUND_TRIP,
-)
+from etcdpilot.diagnosing import thresholds
 from etcdpilot.features.monitor.rules import COMMIT, FSYNC, QUOTA, ROUND_TRIP, SIZE, USED, Series
 from etcdpilot.features.monitor.targets import MonitoredCluster
 from etcdpilot.libs.values import dataclass
@@ -170,7 +161,7 @@ def member_tiles(cluster: MonitoredCluster) -> Iterator[Panel]:
         "Quota in use",
         "Of the fullest database. At its quota, the whole cluster refuses writes.",
         {"": f"max({of(SIZE)} / {of(QUOTA)})"},
-        ((GREEN, None), (YELLOW, QUOTA_WARNING), (RED, QUOTA_ERROR)),
+        ((GREEN, None), (YELLOW, thresholds.QUOTA_WARNING), (RED, thresholds.QUOTA_ERROR)),
         unit="percentunit",
     )
 
@@ -206,7 +197,7 @@ def export_tiles(cluster: MonitoredCluster) -> Iterator[Panel]:
             "Newest backup",
             "Age of the newest verified backup. 56 years: there is none.",
             {"": f"time() - {of.recorded('etcdpilot_backup_timestamp_seconds')}"},
-            ((GREEN, None), (RED, OLDEST_BACKUP.total_seconds())),
+            ((GREEN, None), (RED, thresholds.OLDEST_BACKUP.total_seconds())),
             unit="s",
         )
         yield Panel(
@@ -258,14 +249,14 @@ def graphs_of(cluster: MonitoredCluster) -> Iterator[Panel]:
         of,
         "WAL fsync",
         FSYNC,
-        RECOMMENDED_SYNC,
+        thresholds.RECOMMENDED_SYNC,
         "Every write waits for it. p99 should be below 10 ms.",
     )
     yield slowest(
         of,
         "Backend commits",
         COMMIT,
-        RECOMMENDED_COMMIT,
+        thresholds.RECOMMENDED_COMMIT,
         "p99 should be below 25 ms.",
     )
     if len(cluster.targets) > 1:
@@ -273,7 +264,7 @@ def graphs_of(cluster: MonitoredCluster) -> Iterator[Panel]:
             of,
             "Round trips between members",
             ROUND_TRIP,
-            SLOW_ROUND_TRIP,
+            thresholds.SLOW_ROUND_TRIP,
             "Every write needs one.",
             "5m",
         )
@@ -286,15 +277,15 @@ def graphs_of(cluster: MonitoredCluster) -> Iterator[Panel]:
     )
     yield Panel(
         "Leader changes",
-        f"Within 15 minutes. {MANY_ELECTIONS} are too many.",
+        f"Within 15 minutes. {thresholds.MANY_ELECTIONS} are too many.",
         {"{{member}}": f"increase({of('etcd_server_leader_changes_seen_total')}[15m])"},
-        ((GREEN, None), (RED, MANY_ELECTIONS)),
+        ((GREEN, None), (RED, thresholds.MANY_ELECTIONS)),
     )
     yield Panel(
         "Waiting writes",
         "Proposals that a quorum has not committed yet.",
         {"{{member}}": of("etcd_server_proposals_pending")},
-        ((GREEN, None), (RED, MANY_PENDING)),
+        ((GREEN, None), (RED, thresholds.MANY_PENDING)),
     )
     yield Panel(
         "Processor",

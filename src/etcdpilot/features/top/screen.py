@@ -8,13 +8,8 @@ from rich.text import Text
 
 from etcdpilot.console.status import quorum_text
 from etcdpilot.console.text import clean, printable
+from etcdpilot.diagnosing import thresholds
 from etcdpilot.diagnosing.forecast import TOO_LITTLE_DATA
-from etcdpilot.diagnosing.thresholds import (
-    QUOTA_ERROR,
-    QUOTA_WARNING,
-    SLOW_COMMIT,
-    SLOW_SYNC,
-)
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.reports.status import ROLES
 from etcdpilot.model.units import milliseconds, plural, size, time_text
@@ -70,8 +65,8 @@ def member_lines(view: View, width: int) -> Iterator[Text]:
             lambda each: (ROLES.get(each.state, each.state), GOOD if each.works else BAD),
         ),
         Column("READ", -8, lambda each: (latency(each.read), "")),
-        Column("FSYNC P99", -9, lambda each: timed(each.log, SLOW_SYNC)),
-        Column("COMMIT", -8, lambda each: timed(each.commit, SLOW_COMMIT)),
+        Column("FSYNC P99", -9, lambda each: timed(each.log, thresholds.SLOW_SYNC)),
+        Column("COMMIT", -8, lambda each: timed(each.commit, thresholds.SLOW_COMMIT)),
         Column("DATABASE", -10, lambda each: (size(each.size), "")),
         Column("QUOTA", -5, quota),
         Column("REQ/S", -7, lambda each: (per_second(each.requests), "")),
@@ -114,8 +109,8 @@ def quota(member: MemberView) -> Cell:
         return "-", ""
     used = member.size / member.quota
     style = ""
-    if used >= QUOTA_WARNING:
-        style = BAD if used >= QUOTA_ERROR else WARNING
+    if used >= thresholds.QUOTA_WARNING:
+        style = BAD if used >= thresholds.QUOTA_ERROR else WARNING
     return share(used), style
 
 

@@ -11,11 +11,7 @@ from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 from typing import NoReturn
 
-from etcdpilot.libs.gotemplate.constants import (
-    character_constant,
-    complex_constant,
-    number_constant,
-)
+from etcdpilot.libs.gotemplate import constants
 from etcdpilot.libs.gotemplate.errors import ParseError
 from etcdpilot.libs.gotemplate.lexer import Lexer
 from etcdpilot.libs.gotemplate.nodes import (
@@ -383,9 +379,9 @@ class _Parser:
 
     def number(self, token: Token) -> NumberNode:
         read: Callable[[int, str], NumberNode] = {
-            TokenKind.CHARACTER: character_constant,
-            TokenKind.COMPLEX: complex_constant,
-        }.get(token.kind, number_constant)
+            TokenKind.CHARACTER: constants.character_constant,
+            TokenKind.COMPLEX: constants.complex_constant,
+        }.get(token.kind, constants.number_constant)
         try:
             return read(token.position, token.text)
         except BadLiteral as bad:

@@ -6,16 +6,9 @@ from __future__ import annotations
 import base64
 from collections.abc import Callable
 
+from etcdpilot.libs.kubernetes import words
 from etcdpilot.libs.kubernetes.schema import FieldRule, is_type, rules_of
 from etcdpilot.libs.kubernetes.wire import BYTES, VARINT, Field, Malformed, fields, shown
-from etcdpilot.libs.kubernetes.words import (
-    duration,
-    int_or_string,
-    quantity,
-    raw_json,
-    strings,
-    time,
-)
 from etcdpilot.libs.varint import signed
 
 Document = dict[str, object]
@@ -23,13 +16,13 @@ Document = dict[str, object]
 WORDS: dict[str, Callable[[bytes], object]] = {
     "string": lambda raw: raw.decode("utf-8", errors="replace"),
     "bytes": lambda raw: base64.b64encode(raw).decode(),
-    "time": time,
-    "microtime": lambda raw: time(raw, "microseconds"),
-    "duration": duration,
-    "quantity": quantity,
-    "intorstring": int_or_string,
-    "json": raw_json,
-    "strings": strings,
+    "time": words.time,
+    "microtime": lambda raw: words.time(raw, "microseconds"),
+    "duration": words.duration,
+    "quantity": words.quantity,
+    "intorstring": words.int_or_string,
+    "json": words.raw_json,
+    "strings": words.strings,
 }
 STRUCTS = ("time", "microtime", "duration", "quantity", "intorstring", "json")
 EMPTY: dict[str, object] = {

@@ -12,18 +12,9 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from etcdpilot.libs.messages import MESSAGES, Parsed
+from etcdpilot.libs.replay import machine
 from etcdpilot.libs.replay.auth import READ, WRITE, AuthTables, limit_of
 from etcdpilot.libs.replay.keys import EQUAL, TARGETS, direct
-from etcdpilot.libs.replay.machine import (
-    ALARMS,
-    AUTH_CHANGES,
-    KEY_REQUESTS,
-    LEASES,
-    UnknownRequest,
-    lease_key,
-    parts_of,
-    request_in,
-)
 from etcdpilot.libs.salvage.scratch import scratch_database
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import KEYS, read_revisions, records
@@ -76,13 +67,13 @@ class ExpectedKeys:
         self._judged_after, previous = complete_after, after
         for entry in wal.between(after, last):
             try:
-                kind, request, header = request_in(entry)
-            except UnknownRequest:
+                kind, request, header = machine.request_in(entry)
+            except machine.UnknownRequest:
                 continue
             if entry.number > previous + 1 or self._changes_rules(kind, request):
                 self._judged_after = max(self._judged_after, entry.number - 1)
             previous = entry.number
-            if kind in KEY_REQUESTS:
+            if kind in machine.KEY_REQUESTS:
                 self._note_request(entry.number, kind, request, header)
             elif kind in ("lease_grant", "lease_revoke"):  # a put before its grant was rejected
                 self._forget("key IN (SELECT key FROM leased WHERE lease = ?)", request.id)
@@ -112,10 +103,10 @@ class ExpectedKeys:
     def _changes_rules(self, kind: str, request: Parsed) -> bool:
         if kind == "alarm":
             return bool(request.action)
-        return kind == "auth_disable" or (kind in AUTH_CHANGES and self._auth.is_enabled)
+        return kind == "auth_disable" or (kind in machine.AUTH_CHANGES and self._auth.is_enabled)
 
     def _note_request(self, entry: int, kind: str, request: Parsed, header: Parsed) -> None:
-        parts = [(name, part) for _, name, part in parts_of(kind, request)]
+        parts = [(name, part) for _, name, part in machine.parts_of(kind, request)]
         puts = [part for name, part in parts if name == "put"]
         for put in puts:
             self._db.execute("DELETE FROM puts WHERE key = ?", (put.key,))
@@ -144,7 +135,7 @@ class ExpectedKeys:
     def _is_accepted(self, name: str, part: Parsed, header: Parsed) -> bool:
         """Tell whether this part of a request certainly gave etcd no reason to reject it."""
         auth, end = self._auth, b"" if name == "put" else part.range_end
-        if self._tables[ALARMS] or not auth.is_current(header):
+        if self._tables[machine.ALARMS] or not auth.is_current(header):
             return False
         if auth.is_enabled and not all(
             auth.permits(header.user, x, part.key, end) for x in (READ, WRITE)
@@ -157,7 +148,7 @@ class ExpectedKeys:
         if part.ignore_value or part.ignore_lease:
             return False
         return not part.lease or (
-            auth.is_admin(header) and lease_key(part.lease) in self._tables[LEASES]
+            auth.is_admin(header) and machine.lease_key(part.lease) in self._tables[machine.LEASES]
         )
 
     def _note_lease(self, pair: Parsed) -> None:

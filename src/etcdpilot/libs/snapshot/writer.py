@@ -16,18 +16,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from etcdpilot.libs.durable_files import rename_durably
-from etcdpilot.libs.snapshot.bbolt import (
-    BRANCH,
-    BUCKET,
-    BUCKET_FLAG,
-    LEAF,
-    MAGIC,
-    META,
-    PAGE,
-    VERSION,
-    Meta,
-    fnv1a,
-)
+from etcdpilot.libs.snapshot import bbolt
 
 Item = tuple[bytes, bytes]  # key, value
 Child = tuple[bytes, int]  # the first key below a page, and its number
@@ -69,12 +58,14 @@ class PageWriter:
     def write_database(self, buckets: Mapping[bytes, Iterable[Item]]) -> None:
         self._file.seek(2 * PAGE_SIZE)
         freelist = self._append(page_of(self._pages, FREELIST, [], (), 0))
-        roots = [(name, BUCKET.pack(self._tree(buckets[name]), 0)) for name in sorted(buckets)]
-        root = self._tree(roots, BUCKET_FLAG)
+        roots = [
+            (name, bbolt.BUCKET.pack(self._tree(buckets[name]), 0)) for name in sorted(buckets)
+        ]
+        root = self._tree(roots, bbolt.BUCKET_FLAG)
         self._file.seek(0)
         for number in (0, 1):
             self._file.write(
-                meta_page(number, Meta(PAGE_SIZE, root, self._pages, number, freelist))
+                meta_page(number, bbolt.Meta(PAGE_SIZE, root, self._pages, number, freelist))
             )
 
     def _tree(self, items: Iterable[Item], flags: int = 0) -> int:
@@ -87,7 +78,7 @@ class PageWriter:
     def _leaves(self, items: Iterable[Item], flags: int) -> Iterator[Child]:
         """A leaf grows into further pages until at most an eighth of it is unused."""
         leaf: list[Item] = []
-        used, previous = PAGE.size, b""
+        used, previous = bbolt.PAGE.size, b""
         for item in items:
             key, value = item
             if key <= previous:
@@ -95,7 +86,7 @@ class PageWriter:
             needed, free = LEAF_ELEMENT.size + len(key) + len(value), -used % PAGE_SIZE
             if needed > free and 8 * free <= used + free:
                 yield leaf[0][0], self._append(leaf_page(self._pages, leaf, flags))
-                leaf, used = [], PAGE.size
+                leaf, used = [], bbolt.PAGE.size
             leaf.append(item)
             used, previous = used + needed, key
         yield (leaf[0][0] if leaf else b"", self._append(leaf_page(self._pages, leaf, flags)))
@@ -122,7 +113,7 @@ def leaf_page(number: int, items: list[Item], flags: int) -> bytes:
     for key, value in items:
         elements.append(LEAF_ELEMENT.pack(flags, position, len(key), len(value)))
         position += len(key) + len(value) - LEAF_ELEMENT.size
-    return page_of(number, LEAF, elements, chain.from_iterable(items), position)
+    return page_of(number, bbolt.LEAF, elements, chain.from_iterable(items), position)
 
 
 def branch_page(number: int, children: list[Child]) -> bytes:
@@ -130,20 +121,20 @@ def branch_page(number: int, children: list[Child]) -> bytes:
     for key, child in children:
         elements.append(BRANCH_ELEMENT.pack(position, len(key), child))
         position += len(key) - BRANCH_ELEMENT.size
-    return page_of(number, BRANCH, elements, (key for key, _ in children), position)
+    return page_of(number, bbolt.BRANCH, elements, (key for key, _ in children), position)
 
 
 def page_of(
     number: int, kind: int, elements: list[bytes], texts: Iterable[bytes], length: int
 ) -> bytes:
     """`length` is that of the texts."""
-    used = PAGE.size + LEAF_ELEMENT.size * len(elements) + length
-    header = PAGE.pack(number, kind, len(elements), (used - 1) // PAGE_SIZE)
+    used = bbolt.PAGE.size + LEAF_ELEMENT.size * len(elements) + length
+    header = bbolt.PAGE.pack(number, kind, len(elements), (used - 1) // PAGE_SIZE)
     return b"".join((header, *elements, *texts, bytes(-used % PAGE_SIZE)))
 
 
-def meta_page(number: int, meta: Meta) -> bytes:
+def meta_page(number: int, meta: bbolt.Meta) -> bytes:
     state = (meta.root, 0, meta.freelist, meta.high_water, meta.transaction)
-    fields = META.pack(MAGIC, VERSION, meta.page_size, 0, *state, 0)
-    body = fields[:-8] + struct.pack("<Q", fnv1a(fields[:-8]))
-    return (PAGE.pack(number, META_PAGE, 0, 0) + body).ljust(meta.page_size, b"\0")
+    fields = bbolt.META.pack(bbolt.MAGIC, bbolt.VERSION, meta.page_size, 0, *state, 0)
+    body = fields[:-8] + struct.pack("<Q", bbolt.fnv1a(fields[:-8]))
+    return (bbolt.PAGE.pack(number, META_PAGE, 0, 0) + body).ljust(meta.page_size, b"\0")

@@ -8,14 +8,7 @@ from typing import NamedTuple
 
 from google_crc32c import value as crc32c
 
-from etcdpilot.libs.wal.frames import (
-    ENTRY,
-    SNAPSHOT,
-    STATE,
-    intact_records,
-    number,
-    numbers_and_texts,
-)
+from etcdpilot.libs.wal import frames
 
 OF_MEMBERS = 1  # the type of an entry that changes the members
 LAST_ENTRIES = 64
@@ -72,14 +65,14 @@ def read_log(
 ) -> WalSummary:
     """Keep the data of the `wanted` entries, and the marks of the last and the `marked` ones."""
     log = WalSummary()
-    for end, kind, data in intact_records(content):
+    for end, kind, data in frames.intact_records(content):
         log.end = end
-        if kind == ENTRY:
+        if kind == frames.ENTRY:
             add_entry(log, data, wanted)
-        elif kind == SNAPSHOT:
-            add_snapshot(log, number(data, 2), number(data, 1))
-        elif kind == STATE:
-            log.term, log.committed = number(data, 1), number(data, 3)
+        elif kind == frames.SNAPSHOT:
+            add_snapshot(log, frames.number(data, 2), frames.number(data, 1))
+        elif kind == frames.STATE:
+            log.term, log.committed = frames.number(data, 1), frames.number(data, 3)
             if len(log.marks) > MOST_ENTRIES:
                 log.thin_out(marked)
     log.thin_out(marked)
@@ -87,7 +80,7 @@ def read_log(
 
 
 def add_entry(log: WalSummary, entry: bytes, wanted: Container[int]) -> None:
-    fields = numbers_and_texts(entry)
+    fields = frames.numbers_and_texts(entry)
     term, index, data = fields.get(2, 0), fields.get(3, 0), fields.get(4, b"")
     if not (isinstance(term, int) and isinstance(index, int) and isinstance(data, bytes)):
         return

@@ -37,6 +37,7 @@ from etcdpilot.model.state.member_state import Port
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.returned import OfFormerCluster
 from etcdpilot.model.unreachable import NoAnswer
+from etcdpilot.observing.members import silent_members
 from etcdpilot.observing.members.client_paths import addresses_of, http_apis
 from etcdpilot.observing.members.digests import AnsweringMember, digests_of
 from etcdpilot.observing.members.entrances import client_endpoint, owners_of
@@ -54,13 +55,6 @@ from etcdpilot.observing.members.member_status import (
     time_to_answer,
 )
 from etcdpilot.observing.members.signs import with_own_signs, with_status
-from etcdpilot.observing.members.silent_members import (
-    entrances_among,
-    with_connections,
-    with_peer_listeners,
-    with_sightings,
-    without_quorum,
-)
 from etcdpilot.observing.probes.handshake import HandshakeTarget, shake_hands
 from etcdpilot.observing.probes.metrics import ahead_by, read_arguments, read_metrics
 from etcdpilot.observing.probes.pages import context_of, page, page_in, read_page
@@ -148,7 +142,7 @@ async def look_within(
     observed, given = await ask_endpoints(connection, context, within)
     entries = observed.members
     alarms = observed.unread_alarms or Known(observed.alarms)
-    entrances = await entrances_among(given, entries, connection, roster)
+    entrances = await silent_members.entrances_among(given, entries, connection, roster)
     shared = {each.url for each in entrances if each.is_shared}
     members: Sequence[MemberEvidence] = [each for each in given if each.url not in shared]
     ways = {
@@ -157,12 +151,12 @@ async def look_within(
         if not isinstance(each.status, OfFormerCluster)
     }
     if isinstance(entries, Unknown) and roster is None:
-        members, entries = await without_quorum(members, entries, connection)
+        members, entries = await silent_members.without_quorum(members, entries, connection)
     if isinstance(entries, Known):
         members = assigned(members, entries.value, roster)
         members, further_ways = await with_other_members(members, shared, connection, ask, within)
         ways |= further_ways
-    members = await with_sightings(members, entrances, connection, within)
+    members = await silent_members.with_sightings(members, entrances, connection, within)
     members = await asyncio.gather(*(with_handshake(each, ways, connection) for each in members))
     members = await with_second_chances(members, ways, ask)
     members = [with_own_signs(each) for each in members]
@@ -177,8 +171,8 @@ async def look_within(
         asyncio.gather(*(own_list(x, way_of(x), connection) for x in members)),
         asyncio.gather(*(addresses_of(x, way_of(x), context, knock, within, ids) for x in members)),
     )
-    members = await with_peer_listeners(members, ways, connection)
-    members = [with_connections(each, way_of(each)) for each in members]
+    members = await silent_members.with_peer_listeners(members, ways, connection)
+    members = [silent_members.with_connections(each, way_of(each)) for each in members]
     return ClusterEvidence(
         name=roster.cluster if roster else cluster_id_of(members),
         now=now,

@@ -16,13 +16,7 @@ from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.old_chart import OLD
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.observing.members.signs import (
-    Hosts,
-    with_own_signs,
-    with_processes,
-    with_sighting,
-    with_status,
-)
+from etcdpilot.observing.members import signs
 
 if TYPE_CHECKING:
     from etcdpilot.model.state.entrances import Entrance
@@ -64,7 +58,7 @@ def first_inquiry(
     roster: Roster,
     observed: EtcdObservation,
     recorded: RecordedState,
-    hosts: Hosts = (),
+    hosts: signs.Hosts = (),
     entrances: tuple[Entrance, ...] = (),
 ) -> Inquiry:
     """What the answers and the hosts say, without further questions."""
@@ -74,7 +68,7 @@ def first_inquiry(
     for name in dict.fromkeys((*roster.names, *entries)):
         member = unasked_member(name, entries.get(name), roster.entry(name))
         member = with_answers(member, observed, entrances)
-        members.append(with_own_signs(member, is_listed=is_listed))
+        members.append(signs.with_own_signs(member, is_listed=is_listed))
     # The pods of a chart that is being taken over are not among the hosts that were observed.
     of_chart = {
         each.name
@@ -82,7 +76,7 @@ def first_inquiry(
         if each.name.startswith(OLD) and each.client_urls[0].rpartition(":")[0].endswith(".svc")
     }
     own_hosts = tuple((name, host) for name, host in hosts if name not in of_chart)
-    return Inquiry(with_processes(members, own_hosts), entrances)
+    return Inquiry(signs.with_processes(members, own_hosts), entrances)
 
 
 def unasked_member(
@@ -110,11 +104,11 @@ def with_answers(
             and status.answer
             and status.answer.member_id == member_id
         ):
-            return with_status(member, status)
+            return signs.with_status(member, status)
     sightings = {each.status.member_id: each for way in entrances for each in way.sightings}
     if member_id in sightings:
-        return with_sighting(member, sightings[member_id])
-    member = with_status(member, observed.status(member.name))
+        return signs.with_sighting(member, sightings[member_id])
+    member = signs.with_status(member, observed.status(member.name))
     # Plans must not count on a denial that may come from another cluster.
     return member if member.name in observed.refusing else replace(member, denied=None)
 

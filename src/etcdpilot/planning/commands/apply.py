@@ -13,6 +13,7 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step
+from etcdpilot.planning.checks import lifetimes
 from etcdpilot.planning.checks.certificates import open_peer_refusals, unaccepted_peer_refusals
 from etcdpilot.planning.checks.data import data_refusals, lost_warnings, place_warnings
 from etcdpilot.planning.checks.files import option_refusals
@@ -24,25 +25,13 @@ from etcdpilot.planning.checks.given import (
     kept_key_warnings,
     leaked_key_warnings,
 )
-from etcdpilot.planning.checks.lifetimes import (
-    authority_warnings,
-    late_clock_warnings,
-    rotation_warnings,
-    untrusted_refusals,
-)
 from etcdpilot.planning.checks.ownership import unreachable_refusals, unseen_warnings
 from etcdpilot.planning.checks.scattered import new_address_refusals
 from etcdpilot.planning.checks.sources import source_refusals, source_warnings
 from etcdpilot.planning.checks.versions import version_refusals
+from etcdpilot.planning.commands import up
 from etcdpilot.planning.commands.space import disarm_steps
-from etcdpilot.planning.commands.up import (
-    STARTS_FIRST,
-    at_old_addresses,
-    before_member_list,
-    opt_outs_of_a_move,
-    start_plan,
-    would_not_meet,
-)
+from etcdpilot.planning.converge import new_cluster
 from etcdpilot.planning.converge.consumers import (
     consumer_changes,
     consumer_refusals,
@@ -61,11 +50,6 @@ from etcdpilot.planning.converge.membership import (
     membership_refusals,
     removal_warnings,
     unreachable_joiner_refusals,
-)
-from etcdpilot.planning.converge.new_cluster import (
-    first_start_steps,
-    hardware_warnings,
-    room_refusals,
 )
 from etcdpilot.planning.converge.repair_first import (
     WHOLE,
@@ -118,13 +102,13 @@ def converging_plan(inputs: PlanningInput, waived: frozenset[str]) -> Plan:
     if unreachable := missing_host_refusals(inputs):
         return plan_of(inputs, refusals=unreachable)
     refusals = last_refusals(inputs, steps, waived)
-    opt_outs = opt_outs_of_a_move(inputs)
+    opt_outs = up.opt_outs_of_a_move(inputs)
     planned = plan_of(inputs, steps, refusals, warnings(inputs, steps), without=opt_outs)
 
     if WHOLE in waived and inputs.has_formed and not planned.refusals:
         planned = before_other_removals(on_members, inputs) or planned
     planned = repair_first(planned, inputs)
-    planned = before_member_list(planned, inputs)
+    planned = up.before_member_list(planned, inputs)
     return with_differences(planned, inputs, steps)
 
 
@@ -141,13 +125,13 @@ def plan_if_refused(inputs: PlanningInput, waived: frozenset[str]) -> Plan | Non
         *option_refusals(inputs, formed=formed),
     ]
     if formed:
-        refusals += untrusted_refusals(inputs)
+        refusals += lifetimes.untrusted_refusals(inputs)
         refusals += unaccepted_peer_refusals(inputs)
         refusals += version_refusals(inputs)
     else:
         refusals += open_peer_refusals(inputs.wanted)
         refusals += source_refusals(inputs)
-        refusals += room_refusals(inputs.wanted, inputs.observed)
+        refusals += new_cluster.room_refusals(inputs.wanted, inputs.observed)
     if not refusals:
         return None
     refused = plan_of(inputs, refusals=refusals)
@@ -163,10 +147,10 @@ def preliminary_plan(inputs: PlanningInput) -> Plan | None:
         return None
     if renewal := first_renewal(inputs):
         return renewal
-    if would_not_meet(inputs):
-        starting = start_plan(at_old_addresses(inputs))
+    if up.would_not_meet(inputs):
+        starting = up.start_plan(up.at_old_addresses(inputs))
         if starting.steps:
-            return replace(starting, warnings=(*starting.warnings, STARTS_FIRST), continues=True)
+            return replace(starting, warnings=(*starting.warnings, up.STARTS_FIRST), continues=True)
     if refusals := tuple(new_address_refusals(inputs)):
         return plan_of(inputs, refusals=refusals)
     return None
@@ -178,7 +162,7 @@ def member_steps(inputs: PlanningInput) -> tuple[Step, ...]:
     Outdated data on hosts that have come back is set aside first, so that no step starts with it.
     """
     if not inputs.has_formed:
-        return tuple(first_start_steps(inputs))
+        return tuple(new_cluster.first_start_steps(inputs))
     steps = list(set_aside_steps(inputs))
     steps += change_steps(once_set_aside(inputs))
     steps += disarm_steps(inputs)
@@ -237,9 +221,9 @@ def warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Advice]
     yield from leaked_key_warnings(inputs)
     yield from kept_key_warnings(wanted, steps)
     yield from source_warnings(inputs, formed=formed)
-    yield from late_clock_warnings(observed)
-    yield from authority_warnings(inputs.recorded, inputs.now)
-    yield from rotation_warnings(inputs.recorded)
+    yield from lifetimes.late_clock_warnings(observed)
+    yield from lifetimes.authority_warnings(inputs.recorded, inputs.now)
+    yield from lifetimes.rotation_warnings(inputs.recorded)
     yield from removal_warnings(inputs, steps)
     yield from client_warnings(inputs, steps)
     yield from consumer_warnings(inputs)
@@ -248,7 +232,7 @@ def warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Advice]
     if formed:
         yield from tls_migration_warnings(inputs)
     else:
-        yield from hardware_warnings(wanted, observed)
+        yield from new_cluster.hardware_warnings(wanted, observed)
 
 
 def without_repetition(steps: Iterable[Step]) -> Iterator[Step]:

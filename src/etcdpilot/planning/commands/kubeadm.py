@@ -13,17 +13,10 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.node_steps import StartControlPlane, StopControlPlane
 from etcdpilot.model.steps.steps import StartMembers, Step, StopMembers
+from etcdpilot.planning.checks import nodes
 from etcdpilot.planning.checks.certificates import is_running_out
 from etcdpilot.planning.checks.data import data_refusals, lost_data, lost_warnings, once_others_run
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
-from etcdpilot.planning.checks.nodes import (
-    EXPIRED,
-    Due,
-    control_planes,
-    due_on_nodes,
-    expired_on_nodes,
-    renewal_steps,
-)
 from etcdpilot.planning.checks.ownership import unseen_warnings
 from etcdpilot.planning.converge.returned import (
     once_set_aside,
@@ -47,7 +40,7 @@ def upkeep_plan(inputs: PlanningInput) -> Plan:
     due = leaves_only(running_out(inputs))
     steps = (
         *set_aside_steps(inputs),
-        *renewal_steps(due, RUNNING_OUT),
+        *nodes.renewal_steps(due, RUNNING_OUT),
         *start_steps(once_set_aside(inputs)),
     )
     steps = (*steps, *control_plane_steps(inputs, steps))
@@ -58,8 +51,8 @@ def upkeep_plan(inputs: PlanningInput) -> Plan:
 
 def renewal_on_nodes_plan(inputs: PlanningInput, *, everything: bool) -> Plan:
     """Without restarts: etcd and kube-apiserver read these files for each new connection."""
-    due = due_on_nodes(inputs, lambda _: True) if everything else running_out(inputs)
-    steps = renewal_steps(leaves_only(due), "it was requested" if everything else RUNNING_OUT)
+    due = nodes.due_on_nodes(inputs, lambda _: True) if everything else running_out(inputs)
+    steps = nodes.renewal_steps(leaves_only(due), "it was requested" if everything else RUNNING_OUT)
     return plan_of(inputs, steps, expired_authority_refusals(inputs), unseen_warnings(inputs))
 
 
@@ -69,7 +62,7 @@ def rescue_on_nodes_plan(inputs: PlanningInput, *, new_authority: bool, goes_on:
 
     `goes_on`: this command has taken steps already, so it waits for the API servers in any case.
     """
-    due = expired_on_nodes(inputs)
+    due = nodes.expired_on_nodes(inputs)
     has_old_ca = [name for name, files in due.items() if kubeadm.AUTHORITY in files]
     if new_authority and not has_old_ca and not goes_on:
         return plan_of(inputs, refusals=[no_other_authority()])
@@ -82,7 +75,7 @@ def rescue_on_nodes_plan(inputs: PlanningInput, *, new_authority: bool, goes_on:
         steps.append(StopMembers(stopping, because="their CA has expired"))
     if outdated := tuple(x for x in due if kubeadm.ALL in due[x] and x not in stopping):
         steps.append(StopControlPlane(outdated))
-    steps += renewal_steps(due, EXPIRED)
+    steps += nodes.renewal_steps(due, nodes.EXPIRED)
     warnings: list[Advice] = [*unseen_warnings(inputs), *lost_warnings(inputs)]
     warnings += [NEW_ADMIN] if any(kubeadm.ALL in files for files in due.values()) else []
     if inputs.recorded.is_between_clusters:
@@ -107,23 +100,23 @@ def control_plane_steps(
         members = step.after(members)
     names = tuple(
         name
-        for name, node in control_planes(inputs).items()
+        for name, node in nodes.control_planes(inputs).items()
         if (always or node.parked) and members.state_of(name) is MemberState.VOTING
     )
     if names and members.quorum.holds:
         yield StartControlPlane(names)
 
 
-def running_out(inputs: PlanningInput) -> Due:
-    return due_on_nodes(inputs, lambda facts: is_running_out(facts, inputs.now))
+def running_out(inputs: PlanningInput) -> nodes.Due:
+    return nodes.due_on_nodes(inputs, lambda facts: is_running_out(facts, inputs.now))
 
 
-def leaves_only(due: Due) -> Due:
+def leaves_only(due: nodes.Due) -> nodes.Due:
     return {name: files for name, files in due.items() if kubeadm.AUTHORITY not in files}
 
 
 def expired_authority_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    if any(kubeadm.AUTHORITY in files for files in expired_on_nodes(inputs).values()):
+    if any(kubeadm.AUTHORITY in files for files in nodes.expired_on_nodes(inputs).values()):
         yield Refusal(
             f"The CA of {inputs.wanted.name} has expired.",
             "Certificates that it signs are rejected.",

@@ -59,19 +59,13 @@ from etcdpilot.model.steps.steps import (
     Step,
     WriteFiles,
 )
+from etcdpilot.planning.checks import nodes
 from etcdpilot.planning.checks.certificates import authority_steps
 from etcdpilot.planning.checks.data import foreign, of_somebody, set_aside
 from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
 from etcdpilot.planning.checks.given import given_refusals
 from etcdpilot.planning.checks.learners import upgrade_first
-from etcdpilot.planning.checks.nodes import (
-    EXPIRED,
-    Due,
-    control_planes,
-    expired_on_nodes,
-    renewal_steps,
-)
 from etcdpilot.planning.checks.scattered import moved_members
 from etcdpilot.planning.checks.suspects import suspect_restore_refusals
 from etcdpilot.planning.checks.v2_api import serving_v2
@@ -169,7 +163,7 @@ def restore_steps(inputs: RestoreInput) -> Iterator[Step]:
         if not inputs.has_restored_data(name) and host.is_up
     )
     yield from authority_steps(inputs)
-    yield from renewal_steps(expired_for_restore(inputs), EXPIRED)
+    yield from nodes.renewal_steps(expired_for_restore(inputs), nodes.EXPIRED)
     lacking = tuple(
         name for name in unplaced if needs_binary(inputs.wanted, observed.reachable[name])
     )
@@ -201,9 +195,9 @@ def restore_steps(inputs: RestoreInput) -> Iterator[Step]:
     yield from starting(inputs, unplaced)
 
 
-def expired_for_restore(inputs: RestoreInput) -> Due:
+def expired_for_restore(inputs: RestoreInput) -> nodes.Due:
     """With them, the restored members or their API servers would not work."""
-    due = expired_on_nodes(inputs).items()
+    due = nodes.expired_on_nodes(inputs).items()
     return {name: files for name, files in due if name in inputs.restore.members}
 
 
@@ -395,7 +389,7 @@ def warnings(inputs: RestoreInput) -> Iterator[Advice]:
                 "a member still answers. The last lines say how to write them back."
             )
         programs = programs_of(inputs.wanted, source.programs)
-        if control_planes(inputs):  # the plan stops and starts them
+        if nodes.control_planes(inputs):  # the plan stops and starts them
             programs = replace(programs, kubernetes=False)
         if lines := programs.before_restore:
             yield Remedy(

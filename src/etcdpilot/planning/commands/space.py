@@ -12,16 +12,8 @@ from dataclasses import replace
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.etcd import space
 from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
-from etcdpilot.model.etcd.space import (
-    DEFAULT_QUOTA,
-    FREE_SHARE,
-    FULL,
-    QUOTA_OPTION,
-    is_nearly_full,
-    is_worth_defragmenting,
-    least_free_bytes,
-)
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name
@@ -93,7 +85,7 @@ def nospace_plan(inputs: PlanningInput, keep: int, up_to: int = 0, *, prove: boo
         return plan_of(inputs, without=NO_HOST_CHANGES)
     statuses = inputs.observed.etcd.answers.values()
     if not alarms and not any(
-        is_nearly_full(each.db_size, each.db_size_quota) for each in statuses
+        space.is_nearly_full(each.db_size, each.db_size_quota) for each in statuses
     ):
         return judged(inputs, [ProveWrite()], [])
     if alarms and prove and (removals := tuple(learner_removals(inputs))):
@@ -166,9 +158,11 @@ def defrag_steps(inputs: PlanningInput, reasons: dict[str, str]) -> Iterator[Ste
 def is_worth_it(status: MemberStatus, worth: Worth) -> bool:
     free = free_bytes(status)
     if worth == Worth():
-        return is_worth_defragmenting(status.db_size, status.db_size - free, status.db_size_quota)
-    least = least_free_bytes(status.db_size_quota) if worth.bytes is None else worth.bytes
-    share = FREE_SHARE if worth.share is None else worth.share
+        return space.is_worth_defragmenting(
+            status.db_size, status.db_size - free, status.db_size_quota
+        )
+    least = space.least_free_bytes(status.db_size_quota) if worth.bytes is None else worth.bytes
+    share = space.FREE_SHARE if worth.share is None else worth.share
     return free >= least and free >= share * status.db_size
 
 
@@ -310,10 +304,10 @@ def disarm_steps(inputs: PlanningInput) -> Iterator[DisarmNoSpace]:
     if wanted.version and set(running_releases(inputs.observed).values()) != {wanted.version}:
         return
     sizes = [status.db_size for status in etcd.answers.values()]
-    quotas = (member.quota or DEFAULT_QUOTA for member in wanted.members)
-    if any(0 < FULL * quota <= max(sizes, default=0) for quota in quotas):
+    quotas = (member.quota or space.DEFAULT_QUOTA for member in wanted.members)
+    if any(0 < space.FULL * quota <= max(sizes, default=0) for quota in quotas):
         return
     running = {name for name, host in inputs.observed.reachable.items() if host.runs} & wanted.names
-    changes = any(QUOTA_OPTION in differing_options(inputs, name) for name in running)
+    changes = any(space.QUOTA_OPTION in differing_options(inputs, name) for name in running)
     if changes or inputs.recorded.rollout is not None:
         yield DisarmNoSpace((wanted.name,))

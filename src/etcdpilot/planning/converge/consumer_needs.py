@@ -19,14 +19,9 @@ from etcdpilot.model.spec.consumers import (
     Program,
 )
 from etcdpilot.model.spec.users import ROOT, Grant
+from etcdpilot.rendering import consumer_settings
 from etcdpilot.rendering.certificate_files import server_certificate
 from etcdpilot.rendering.consumer_files import access_of
-from etcdpilot.rendering.consumer_settings import (
-    means_the_same,
-    prefix_in,
-    read_settings,
-    verifies_etcd,
-)
 from etcdpilot.rendering.consumers import ConsumerAccess, common_server_name, has_only_names
 
 
@@ -42,7 +37,7 @@ def access_for(
 def settings_now(consumer: ConsumerSpec, observed: ConsumerObservation) -> ConsumerAccess:
     """Without URLs if they cannot be read."""
     with suppress(ValueError):
-        if found := read_settings(consumer.program, observed.text(consumer.file)):
+        if found := consumer_settings.read_settings(consumer.program, observed.text(consumer.file)):
             return found
     return ConsumerAccess(())
 
@@ -58,7 +53,7 @@ def needs_restart(
     if consumer.program is not Program.PATRONI:
         return False
     without_login = replace(access, user="", password="")
-    return not means_the_same(settings_now(consumer, observed), without_login)
+    return not consumer_settings.means_the_same(settings_now(consumer, observed), without_login)
 
 
 def awaits_restart(consumer: ConsumerSpec, observed: ConsumerObservation) -> bool:
@@ -97,7 +92,7 @@ def needs_server_name(
     if consumer.program is not Program.APISIX or not inputs.wanted.encrypted:
         return False
     has_one = bool(settings_now(consumer, observed).server_name)
-    return verifies_etcd(observed.text(consumer.file)) and (
+    return consumer_settings.verifies_etcd(observed.text(consumer.file)) and (
         has_one or not has_only_names(inputs.wanted.client_urls)
     )
 
@@ -165,7 +160,7 @@ def denied_prefix(
     """The prefix in its settings, if the roles of its user give it no access to any key there."""
     auth = inputs.wanted.auth
     user = auth.user(consumer.etcd_user) if auth and auth.enabled else None
-    prefix = prefix_in(consumer.program, observed.text(consumer.file))
+    prefix = consumer_settings.prefix_in(consumer.program, observed.text(consumer.file))
     if auth is None or user is None or ROOT in user.roles or not prefix:
         return ""
     grants = (grant for role in auth.roles if role.name in user.roles for grant in role.grants)

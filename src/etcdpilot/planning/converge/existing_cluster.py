@@ -24,22 +24,8 @@ from etcdpilot.planning.checks.files import all_changes, without
 from etcdpilot.planning.checks.last_runs import as_it_was, behind, files_as_they_were, releases
 from etcdpilot.planning.checks.lifetimes import ABOUT_TO_EXPIRE, renewals_first, renewals_of_leaving
 from etcdpilot.planning.checks.versions import install_steps, preparing_steps
-from etcdpilot.planning.converge.encryption import (
-    needs_tls_migration,
-    steps_after_transition,
-    transition_steps,
-)
+from etcdpilot.planning.converge import encryption, services
 from etcdpilot.planning.converge.members import leftovers, membership_steps, needs_binary, voting
-from etcdpilot.planning.converge.services import (
-    enable_steps,
-    installs_of_leaving,
-    is_authority,
-    is_silent,
-    newer_bundle,
-    reason_to_restart,
-    rolling_steps,
-    start_steps,
-)
 from etcdpilot.platforms.registry import platform_of
 
 FILES_DIFFER = "the files on the host differ from the cluster file"
@@ -58,7 +44,7 @@ def change_steps(before: PlanningInput) -> Iterator[Step]:
     """
     wanted = before.wanted
     observed = before.observed
-    migrates = needs_tls_migration(before)
+    migrates = encryption.needs_tls_migration(before)
     lost = lost_data(before)
     last_runs = behind(before)
     old_runs = {name: run for name, run in last_runs.items() if name not in lost}
@@ -106,14 +92,14 @@ def change_steps(before: PlanningInput) -> Iterator[Step]:
     # 4. Do what needs no restart.
     yield from writes_without_restart(changes, reasons, observed)
     yield from installs_without_restart(wanted, reasons, observed)
-    yield from enable_steps(inputs)
+    yield from services.enable_steps(inputs)
     yield from (step for step in prepared if step not in joins_and_leaves)
 
     # 5. Restart members.
     if migrates:
         yield from restarts_with_tls_migration(inputs, changes, reasons)
     else:
-        yield from rolling_steps(inputs, changes, reasons)
+        yield from services.rolling_steps(inputs, changes, reasons)
 
 
 def without_untouched_adopted(
@@ -136,12 +122,12 @@ def restarts_with_tls_migration(
 
     The transition comes first, so that members which have moved still reach those which have not.
     """
-    transition, written = transition_steps(inputs)
+    transition, written = encryption.transition_steps(inputs)
     yield from transition
     leader = last_successor(transition) or inputs.handed_to
     inputs = replace(inputs, handed_to=leader)
-    changes, crossings = steps_after_transition(changes, written, inputs)
-    restarts = rolling_steps(inputs, changes, reasons | crossings)
+    changes, crossings = encryption.steps_after_transition(changes, written, inputs)
+    restarts = services.rolling_steps(inputs, changes, reasons | crossings)
     yield from (step for step in restarts if step not in transition)
 
 
@@ -158,7 +144,7 @@ def once_started(inputs: PlanningInput, old_runs: dict[str, LastRun]) -> Observa
             host = Known(host_once_started(host.value, old_runs[name]))
         hosts.append((name, host))
     membership = observed.membership
-    for step in start_steps(inputs):
+    for step in services.start_steps(inputs):
         membership = step.after(membership)
     etcd = observed.etcd
     if not isinstance(etcd.members, Known):
@@ -252,8 +238,8 @@ def start_stopped_members(
     if silent:
         yield WriteFiles(tuple(silent.items()), because=FILES_DIFFER)
     yield from stop_outdated(inputs, silent, old_runs)
-    yield from installs_of_leaving(inputs)
-    yield from start_steps(inputs)
+    yield from services.installs_of_leaving(inputs)
+    yield from services.start_steps(inputs)
     yield from later
 
 
@@ -268,7 +254,7 @@ def stop_outdated(
     outdated: dict[str, list[str]] = {}  # by reason
     for member in inputs.wanted.members:
         name = member.name
-        if not is_silent(member, inputs.observed):
+        if not services.is_silent(member, inputs.observed):
             continue
         member_inputs = inputs
         if name in old_runs:
@@ -285,9 +271,9 @@ def reason_to_stop(inputs: PlanningInput, name: str, changed: tuple[FileSpec, ..
         return ""
     if name in data_elsewhere(inputs.wanted, inputs.observed):
         return ""
-    if any(is_authority(file) for file in changed) or newer_bundle(inputs, name):
+    if any(services.is_authority(file) for file in changed) or services.newer_bundle(inputs, name):
         return "etcd reads CAs only when it starts"
-    return reason_to_restart(inputs, name, changed)
+    return services.reason_to_restart(inputs, name, changed)
 
 
 def writes_without_restart(
@@ -325,5 +311,5 @@ def restart_reasons(inputs: PlanningInput, changes: Files) -> dict[str, str]:
     for name in inputs.observed.reachable:
         state = inputs.observed.membership.state_of(name)
         if name in inputs.wanted.names and state in (MemberState.VOTING, MemberState.LEARNING):
-            reasons[name] = reason_to_restart(inputs, name, changes.get(name, ()))
+            reasons[name] = services.reason_to_restart(inputs, name, changes.get(name, ()))
     return {name: reason for name, reason in reasons.items() if reason}

@@ -19,15 +19,10 @@ from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.planning.commands.external import without_hosts
 from etcdpilot.rendering import first_release
 from etcdpilot.state.runs import RunRecord
-from etcdpilot.workflows.change import operations
+from etcdpilot.workflows.change import open_operations, operations
 from etcdpilot.workflows.change.generations import StageGenerations
 from etcdpilot.workflows.change.interface import Agreement, Change, Dialog, Goal
 from etcdpilot.workflows.change.lost_members import require_lost
-from etcdpilot.workflows.change.open_operations import (
-    close_described,
-    open_described,
-    require_allowed,
-)
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 
 # plans that are made when the cluster keeps changing, for example because members are starting
@@ -82,7 +77,7 @@ async def follow_plans(
             if attempt == attempts or is_saved_plan:
                 raise
     assert first is not None
-    close_described(context, change.command, plan)
+    open_operations.close_described(context, change.command, plan)
     return first, plan
 
 
@@ -115,7 +110,7 @@ async def plan_if_allowed(
 
     A trial is never carried out, and follows a diagnosis that has compared the copies already.
     """
-    await require_allowed(context, change.command)
+    await open_operations.require_allowed(context, change.command)
     cautions = await require_lost(context, change.lost) if change.command in RESTORES else ()
     plan = await change.limit(context, await change.plan(context))
     plan = replace(plan, warnings=(*plan.warnings, *cautions))
@@ -183,7 +178,7 @@ async def record_beginning(stage: Stage, generations: StageGenerations | None) -
         await generations.begin()
     stage.change.record(stage.context)
     if stage.change.goal is Goal.MATCH_FILE:
-        open_described(stage.context, stage.change.command)
+        open_operations.open_described(stage.context, stage.change.command)
 
 
 async def follow_plan(

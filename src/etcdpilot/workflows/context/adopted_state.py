@@ -33,17 +33,8 @@ from etcdpilot.observing.installed.adoptable_members import content_of, members_
 from etcdpilot.observing.lost_state import marker
 from etcdpilot.observing.recorded_state import operator
 from etcdpilot.rendering.certificate_files import client_authority
+from etcdpilot.state import records
 from etcdpilot.state.directory import KeptPair, StateFolder
-from etcdpilot.state.records import (
-    AUTHORITIES,
-    CLIENT_CA,
-    GENERATION,
-    IDENTITY,
-    LAST_RUNS,
-    MACHINES,
-    NEW_OPERATOR,
-    Identity,
-)
 from etcdpilot.workflows.context.machines import document_of
 
 ABOUT_TO_EXPIRE = timedelta(days=1)
@@ -69,16 +60,17 @@ async def fill_state(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHost
         raise
     if wanted.version is not None:  # of the running members, which `adopt` has found
         runs = {each.name: LastRun(wanted.version, each.paths.data) for each in wanted.members}
-        state.assume(LAST_RUNS, dict(sorted(runs.items())))
+        state.assume(records.LAST_RUNS, dict(sorted(runs.items())))
     members = map(with_http, wanted.members) if creates_first_ca(wanted) else wanted.members
-    state.assume(MACHINES, tuple(map(document_of, members)))
+    state.assume(records.MACHINES, tuple(map(document_of, members)))
     newest = (await read_generations(wanted, hosts)).newest_of({wanted.adopted.cluster_id})
     if newest is not None and not newest.has_passwords:  # all else was just read from the hosts
-        state.assume(GENERATION, newest)
+        state.assume(records.GENERATION, newest)
     ids = max((each.member_ids for each in markers), key=len, default=())
     ids = ids or tuple(each for each in wanted.adopted.member_ids if each[0] in wanted.names)
     state.assume(
-        IDENTITY, Identity(wanted.name, wanted.token, wanted.adopted.cluster_id, ids, True)
+        records.IDENTITY,
+        records.Identity(wanted.name, wanted.token, wanted.adopted.cluster_id, ids, True),
     )
 
 
@@ -117,7 +109,7 @@ async def assume_certificates(wanted: ClusterSpec, state: StateFolder, hosts: Cl
                 why=f"Its members trust the CA in {members[0][1].authority}.",
                 remedy="Correct adopted.ca-key in the cluster file.",
             )
-        place = AUTHORITIES.pair(client_authority(wanted))
+        place = records.AUTHORITIES.pair(client_authority(wanted))
         state.assume(place.key, own.key.encode())
         state.assume(place.certificate, own.certificate.encode())
         assume_operator(state, *new_operator(wanted, state, now))
@@ -145,8 +137,8 @@ def missing_ca_key(wanted: ClusterSpec) -> SpecError:
 
 
 def assume_operator(state: StateFolder, pair: KeptPair, client_ca: str) -> None:
-    state.assume(CLIENT_CA, client_ca.encode())
-    state.assume(NEW_OPERATOR, (pair.certificate, pair.key))
+    state.assume(records.CLIENT_CA, client_ca.encode())
+    state.assume(records.NEW_OPERATOR, (pair.certificate, pair.key))
 
 
 async def copy_certificate(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHosts) -> None:

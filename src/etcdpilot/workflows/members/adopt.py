@@ -48,6 +48,7 @@ from etcdpilot.observing.installed.adoptable_members import (
     with_file_owners,
 )
 from etcdpilot.observing.members.member_status import DECIDING_SECONDS, ask
+from etcdpilot.planning.commands import after_adoption
 from etcdpilot.planning.commands.adoption import (
     AdoptedMember,
     FoundIdentity,
@@ -55,11 +56,6 @@ from etcdpilot.planning.commands.adoption import (
     MissingHost,
     identify,
     identify_separate,
-)
-from etcdpilot.planning.commands.after_adoption import (
-    advice_after,
-    at_new_addresses,
-    expired_files,
 )
 from etcdpilot.releases.shelf import release_in
 from etcdpilot.rendering.marker import read_marker
@@ -122,9 +118,9 @@ async def describe_members(hosts: Hosts, asked: AdoptionOptions) -> Adoption:
     live = observed.members.value if answers else ()  # type: ignore[union-attr]
     can_join = not (missing or asked.to_leave or any(each.is_static_pod for each in members))
     separate = identify_separate(readings, live) if can_join else None
-    found = separate or at_new_addresses(identify(readings, missing, live))
+    found = separate or after_adoption.at_new_addresses(identify(readings, missing, live))
     await require_all_that_work(found, hosts, trust, asked)
-    expired = expired_files(readings, now)
+    expired = after_adoption.expired_files(readings, now)
     cluster = AdoptedCluster(
         name=asked.name or await former_name(hosts[members[0].login]),
         cluster_id=found.cluster_id,
@@ -145,7 +141,7 @@ async def describe_members(hosts: Hosts, asked: AdoptionOptions) -> Adoption:
     )
     stays_in_pods = not asked.to_leave and any(each.is_static_pod for each in members)
     text = pods_file(cluster) if stays_in_pods else adopted_file(cluster)
-    advice = advice_after(found, expired)
+    advice = after_adoption.advice_after(found, expired)
     issuer = load(text).spec.tls.issuer
     if cluster.ca_key_lost and not issuer.renews_on_hosts:
         logins = [each.login.spelled for each in cluster.members if each.is_read]
