@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.lint import option_rules
@@ -20,10 +20,6 @@ from etcdpilot.model.findings import Severity
 
 # Their errors are about lines that the rules read as they are meant, and etcd does not.
 MISREADINGS = ("LINT-003", "LINT-005", "LINT-008")
-
-
-def check(documents: Sequence[Document], releases: Releases) -> list[LintFinding]:
-    return findings_in(read(documents), releases)
 
 
 def findings_in(texts: Texts, releases: Releases) -> list[LintFinding]:
@@ -76,13 +72,6 @@ def findings(texts: Texts, releases: Releases) -> Iterator[LintFinding]:
     yield from shell_findings(texts, releases)
     yield from certificate_findings(texts)
     yield from pod_findings(texts)
-
-
-def correct(documents: Sequence[Document], releases: Releases) -> list[Document]:
-    """The texts with all corrections. A correction can show the next mistake, so it is repeated.
-    Raises UnsafeCorrection if something else would change."""
-    texts = read(documents)
-    return correct_texts(texts, findings_in(texts, releases), releases)
 
 
 def correct_texts(

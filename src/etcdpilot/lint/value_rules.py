@@ -13,14 +13,14 @@ from etcdpilot.lint.settings import EtcdStart, Setting, SettingSource
 from etcdpilot.lint.texts import Correction, LintFinding
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.etcd.etcd_option_table import Option, OptionKind
-from etcdpilot.model.etcd.etcd_options import (
-    BY_NAME,
-    available,
+from etcdpilot.model.etcd.etcd_options import BY_NAME, available, option
+from etcdpilot.model.etcd.etcd_values import (
+    NameInListenUrl,
     check_together,
     check_value,
-    option,
+    nanoseconds,
+    why_not_meant,
 )
-from etcdpilot.model.etcd.etcd_values import NameInListenUrl, nanoseconds, why_not_meant
 from etcdpilot.model.etcd.gateway import ENABLE_GATEWAY
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Severity

@@ -7,7 +7,8 @@ import re
 from collections.abc import Mapping
 
 from etcdpilot.model.etcd.etcd_option_table import OptionKind
-from etcdpilot.model.etcd.etcd_options import available, check_value, option, translated
+from etcdpilot.model.etcd.etcd_options import available, option, translated
+from etcdpilot.model.etcd.etcd_values import check_value
 from etcdpilot.model.etcd.v2_api import ENABLE_V2, serves_v2
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.state.observation import HostObservation, Process

@@ -11,12 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.lint.linter import check
 from etcdpilot.lint.texts import Document
 from etcdpilot.model.etcd.versions import Version
 from tests.etcd_versions import Etcd, usual_lines
 from tests.local.raw_etcd import free_ports
-from tests.unit.features.lint.lint_runs import with_suggestions
+from tests.unit.features.lint.lint_runs import check, with_suggestions
 
 UNIT = """\
 [Service]

@@ -9,7 +9,6 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from etcdpilot.lint.linter import check
 from etcdpilot.lint.texts import Document
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Severity
@@ -17,6 +16,7 @@ from tests.etcd_versions import usual_lines
 from tests.extent import LONG, some
 from tests.local.features.trial_start import options_of, starts
 from tests.local.raw_etcd import free_ports
+from tests.unit.features.lint.lint_runs import check
 
 pytestmark = pytest.mark.local
 

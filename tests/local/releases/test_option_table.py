@@ -11,15 +11,8 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.model.etcd.etcd_option_table import OPTIONS, Option, OptionKind, is_since
-from etcdpilot.model.etcd.etcd_options import (
-    available,
-    check_value,
-    env_name,
-    gates_for,
-    option,
-    options_for,
-    translated,
-)
+from etcdpilot.model.etcd.etcd_options import available, env_name, option, options_for, translated
+from etcdpilot.model.etcd.etcd_values import check_value, gates_for
 from etcdpilot.model.etcd.versions import Version
 from tests.etcd_versions import Etcd, all_versions, every_line, usual_lines
 from tests.local.raw_etcd import free_ports

@@ -16,16 +16,14 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.etcd_option_table import GATE_RELEASES, OPTIONS, OptionKind, is_since
 from etcdpilot.model.etcd.etcd_options import (
     available,
-    check_together,
-    check_value,
     env_name,
-    gates_for,
     nearest,
     option,
     options_for,
     translated,
     why_unavailable,
 )
+from etcdpilot.model.etcd.etcd_values import check_together, check_value, gates_for
 from etcdpilot.model.etcd.releases import (
     ENDED,
     FLAWS,

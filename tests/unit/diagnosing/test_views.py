@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.diagnosing.rules import diagnose
-from etcdpilot.lint.linter import check
 from etcdpilot.lint.texts import Document
 from etcdpilot.model.edits import Rejoin, member_edits
 from etcdpilot.model.etcd.versions import Version
@@ -30,6 +29,7 @@ from tests.unit.diagnosing.installed_files import (
     layouts,
 )
 from tests.unit.doctor_evidence import cluster_evidence, dead
+from tests.unit.features.lint.lint_runs import check
 from tests.unit.start_evidence import EMPTY, SERVES, STOPS, all_down, fatal, seen
 
 DATA = "/var/lib/etcd"

@@ -7,23 +7,8 @@ from collections.abc import Mapping
 from difflib import get_close_matches
 from functools import cache
 
-from etcdpilot.model.etcd.etcd_option_table import GATE_RELEASES, OPTIONS, Option, is_since
-from etcdpilot.model.etcd.etcd_values import check_together, check_value
+from etcdpilot.model.etcd.etcd_option_table import OPTIONS, Option, is_since
 from etcdpilot.model.etcd.versions import Version
-
-__all__ = [
-    "Option",
-    "available",
-    "check_together",
-    "check_value",
-    "env_name",
-    "gates_for",
-    "nearest",
-    "option",
-    "options_for",
-    "translated",
-    "why_unavailable",
-]
 
 TRUE = ("true", "t", "1")
 BY_NAME = {option.name: option for option in OPTIONS}
@@ -64,11 +49,6 @@ def available(name: str, version: Version) -> bool:
 def options_for(version: Version) -> tuple[Option, ...]:
     """All options of the release, including hidden ones."""
     return tuple(each for each in OPTIONS if available(each.name, version))
-
-
-def gates_for(version: Version) -> tuple[str, ...]:
-    """The feature gates of the release."""
-    return tuple(gate for gate, since in GATE_RELEASES.items() if is_since(since, version))
 
 
 @cache

@@ -308,11 +308,14 @@ def _parts(text: str) -> list[str]:
     return parts
 
 
+def gates_for(version: Version) -> tuple[str, ...]:
+    """The feature gates of the release."""
+    return tuple(gate for gate, since in GATE_RELEASES.items() if is_since(since, version))
+
+
 def _gate(text: str, version: Version | None) -> str:
     name, _, value = text.partition("=")
-    known = [
-        gate for gate, since in GATE_RELEASES.items() if version is None or is_since(since, version)
-    ]
+    known = gates_for(version) if version else tuple(GATE_RELEASES)
     if name not in known:
         raise ValueError(
             f"has an unknown feature gate {name!r}; known are {', '.join(known) or 'none'}"

@@ -2,14 +2,27 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from click.testing import CliRunner, Result
 
 from etcdpilot.cli.main import main
-from etcdpilot.lint.linter import check, correct_texts
-from etcdpilot.lint.releases import EVERY_LINE
+from etcdpilot.lint.linter import correct_texts, findings_in
+from etcdpilot.lint.releases import EVERY_LINE, Releases
 from etcdpilot.lint.starts import read
 from etcdpilot.lint.texts import Document, LintFinding
 from etcdpilot.model.etcd.versions import Version
+
+
+def check(documents: Sequence[Document], releases: Releases) -> list[LintFinding]:
+    return findings_in(read(documents), releases)
+
+
+def correct(documents: Sequence[Document], releases: Releases) -> list[Document]:
+    """The texts with all corrections. A correction can show the next mistake, so it is repeated.
+    Raises UnsafeCorrection if something else would change."""
+    texts = read(documents)
+    return correct_texts(texts, findings_in(texts, releases), releases)
 
 
 def found_in(text: str, name: str = "etcd.service", *, release: str = "") -> list[LintFinding]:

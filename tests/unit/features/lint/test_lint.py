@@ -14,7 +14,6 @@ import pytest
 
 from etcdpilot.clusterfile.load import load
 from etcdpilot.features.lint import command
-from etcdpilot.lint.linter import check, correct
 from etcdpilot.lint.releases import EVERY_LINE
 from etcdpilot.lint.starts import read
 from etcdpilot.lint.texts import Document
@@ -36,7 +35,14 @@ from etcdpilot.rendering.guard import GUARD
 from etcdpilot.rendering.options import member_options
 from tests.paths import ROOT
 from tests.unit.clusters import UNFORMED, cluster, initial
-from tests.unit.features.lint.lint_runs import corrected, found_in, run, with_suggestions
+from tests.unit.features.lint.lint_runs import (
+    check,
+    correct,
+    corrected,
+    found_in,
+    run,
+    with_suggestions,
+)
 
 CLUSTER = "a=https://10.0.0.1:2380,b=https://10.0.0.2:2380,c=https://10.0.0.3:2380"
 UNIT = f"""\
