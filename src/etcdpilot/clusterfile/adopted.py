@@ -1,7 +1,5 @@
 """Describes a cluster that something else has built as a cluster file."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any

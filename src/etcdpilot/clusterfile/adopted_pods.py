@@ -1,7 +1,5 @@
 """Describes the static pods of kubeadm as a cluster file. Their options stay in their manifests."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import yaml

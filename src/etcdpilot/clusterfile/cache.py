@@ -1,7 +1,5 @@
 """A cache of checked cluster files, by the hash of their text. Checking one takes 0.1 s."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

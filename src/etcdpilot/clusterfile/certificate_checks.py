@@ -1,7 +1,5 @@
 """Checks settings of the `tls` section for given certificates and authorities."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import asdict
 

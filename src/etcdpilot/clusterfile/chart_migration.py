@@ -1,7 +1,5 @@
 """The cluster file for the members that take the place of a chart's."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

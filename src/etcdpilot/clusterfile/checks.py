@@ -1,7 +1,5 @@
 """Checks that involve several values of a cluster file."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import asdict

@@ -1,7 +1,5 @@
 """Programs in Kubernetes: the entries of `consumers`, and the users, that get a Secret."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Adds all defaults to the content of a cluster file."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

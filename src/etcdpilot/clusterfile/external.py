@@ -1,8 +1,6 @@
 """Cluster files of external clusters (`hosts.kind: external`), which only say how to reach them,
 and where backups go."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

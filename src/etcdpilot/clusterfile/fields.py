@@ -7,8 +7,6 @@ expands), newlines, `..` or look-alike letters. `up` and `init` check their argu
 this module must import quickly.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 import unicodedata

@@ -1,7 +1,5 @@
 """The cluster file of kubeadm's static pods: its defaults, and what it cannot decide."""
 
-from __future__ import annotations
-
 from typing import TypeVar
 
 from etcdpilot.clusterfile import schema

@@ -1,8 +1,6 @@
 """Loads a cluster file, or reports all its problems with their lines. This is slow,
 so `cache.py` keeps the result."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path as FilePath
 

@@ -1,7 +1,5 @@
 """The defaults for logging in to hosts, and for paths on this machine."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -4,8 +4,6 @@ etcd does not start if an option is set twice, and a wrong value could cost a me
 its data.
 """
 
-from __future__ import annotations
-
 OWNED_OPTIONS = {
     "name": "members[].name",
     "data-dir": "hosts.paths.data",

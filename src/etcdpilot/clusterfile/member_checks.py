@@ -1,7 +1,5 @@
 """Checks members, and values that two members cannot share."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import asdict
 

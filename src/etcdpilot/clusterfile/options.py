@@ -1,7 +1,5 @@
 """Checks etcd's options in the cluster file."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ Wrong values are removed, and missing ones get a placeholder. Members with such 
 compared with others.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Iterable, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """The members of `hosts.kind: kubernetes`: their defaults, and what the file cannot decide."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import replace

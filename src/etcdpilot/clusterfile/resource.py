@@ -5,8 +5,6 @@ read it, and they may do much more. So only listed keys are accepted: none that 
 command, a login or another namespace. A new key of the cluster file is refused until it is listed.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Iterator, Mapping

@@ -5,8 +5,6 @@ unions but that of integer and string. Other keys with several types get none, a
 refuse lists and mappings. There are no defaults, because they would change stored specs.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pydantic import ValidationError

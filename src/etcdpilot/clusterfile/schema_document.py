@@ -1,7 +1,5 @@
 """The JSON schema of the cluster file for editors."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from etcdpilot.clusterfile.pods import MOST_MEMBERS

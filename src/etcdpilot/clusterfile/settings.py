@@ -1,8 +1,6 @@
 """The keys and values of a cluster file as it is written, without defaults, order or comments. They
 are the same in every clone, so they show which file is the older one."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

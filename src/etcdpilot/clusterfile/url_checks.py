@@ -1,7 +1,5 @@
 """Checks the four lists of URLs of a member."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from etcdpilot.clusterfile.draft import ClusterDraft

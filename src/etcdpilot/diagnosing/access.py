@@ -1,7 +1,5 @@
 """Access: members that refuse this client, and members that let every client in."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 

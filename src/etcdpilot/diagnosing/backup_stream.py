@@ -1,7 +1,5 @@
 """Whether `backup stream` records, by what it has noted in the state directory."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import timedelta
 

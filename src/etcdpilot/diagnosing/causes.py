@@ -1,7 +1,5 @@
 """Puts a cause before its consequence, although the consequence is the more severe finding."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Where findings about certificates stand among the others."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

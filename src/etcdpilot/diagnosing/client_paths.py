@@ -1,8 +1,6 @@
 """Where other clients fare differently from etcdpilot, which uses gRPC at the URL that it was
 given: the HTTP gateway, the v2 API, and the client URLs in the member list."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 

@@ -1,8 +1,6 @@
 """What clients do to etcd: watchers and leases that they never end, and events that they do not
 read. A high number alone is no finding, because a large Kubernetes has many of each."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import timedelta
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """Programs that use the cluster: whether they know its members, and whether they harm it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 

@@ -1,7 +1,5 @@
 """Reports data that would not outlast its container, and withholds the advice that deletes it."""
 
-from __future__ import annotations
-
 import posixpath
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Whether all members hold the same data, and how much room is left."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 

@@ -6,8 +6,6 @@ have, and a backup comes last. Without a cluster file, etcd itself builds the da
 WAL has everything. No step deletes a file.
 """
 
-from __future__ import annotations
-
 import posixpath
 
 from etcdpilot.diagnosing.cluster_state import members_of, quorum_of, standing

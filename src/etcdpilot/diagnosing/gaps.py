@@ -1,7 +1,5 @@
 """What the evidence does not show, in a few lines: silence is not a sign of health."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 

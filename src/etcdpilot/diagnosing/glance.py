@@ -1,7 +1,5 @@
 """What the rules of `doctor` find in the answers of `status`, without another question."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Any
 

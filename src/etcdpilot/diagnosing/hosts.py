@@ -1,7 +1,5 @@
 """The machines of the members: services, disks, programs. Known only with access to the hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import shared_places, statuses_of

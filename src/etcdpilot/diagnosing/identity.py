@@ -1,7 +1,5 @@
 """The cluster as a whole: whether it answers, and has a majority."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """What keeps machines from running a cluster well, before there is one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import refusal_finding

@@ -1,7 +1,5 @@
 """Fits findings to what manages the cluster. The rules themselves do not ask what that is."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Judges etcd's counters: refused requests, and the limits in metrics.toml."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

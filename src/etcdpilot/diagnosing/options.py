@@ -1,7 +1,5 @@
 """Options that endanger the cluster, as far as a member's command line shows them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, metrics_of, statuses_of

@@ -1,7 +1,5 @@
 """Members that run at another peer URL than the member list says."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, quorum_of

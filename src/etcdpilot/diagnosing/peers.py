@@ -1,7 +1,5 @@
 """Why members that run have no connection to each other."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 

@@ -1,7 +1,5 @@
 """How pods are set up, if that can cost the quorum or the data at the next drain or restart."""
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Adds what Kubernetes has reported to a diagnosis. The rules load only if there is a report."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from etcdpilot.model.advice import Advice

@@ -1,7 +1,5 @@
 """Members that are back with the data from before a restore or a recovery."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 

@@ -1,7 +1,5 @@
 """All rules, and the order of their findings."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 

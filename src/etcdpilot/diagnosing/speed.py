@@ -1,7 +1,5 @@
 """Slow disks and networks, elections, and clocks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import timedelta
 

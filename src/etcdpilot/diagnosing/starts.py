@@ -1,7 +1,5 @@
 """Members that do not start, or end again and again. Known only with access to their hosts."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterator

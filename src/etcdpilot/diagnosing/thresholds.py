@@ -1,8 +1,6 @@
 """From when on something is worth telling. Sources: etcd's documentation, its own alerts, and
 measurements."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from etcdpilot.model.etcd import space

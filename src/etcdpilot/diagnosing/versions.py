@@ -1,7 +1,5 @@
 """Releases of etcd: known bugs, unmaintained and unknown releases, and unfinished upgrades."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 

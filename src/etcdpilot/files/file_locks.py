@@ -1,7 +1,5 @@
 """Locks of the kernel on files. One lasts until its file is closed, or its process dies."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Earlier versions of a file, if it is in a Git repository."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from datetime import datetime

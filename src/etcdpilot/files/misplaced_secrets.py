@@ -1,8 +1,6 @@
 """Recognises a secret that stands in place of a path. It is refused where it enters, so that no
 message, file name or record repeats it."""
 
-from __future__ import annotations
-
 import binascii
 import os
 import re

@@ -1,8 +1,6 @@
 """The one reader for users' files of certificates and keys: their clean content, or an error that
 names the file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from etcdpilot.files.user_files import read_bytes

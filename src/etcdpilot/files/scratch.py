@@ -1,7 +1,5 @@
 """Private temporary directories for large files with secrets."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

@@ -4,8 +4,6 @@ Otherwise, that user could not use the cluster again without `sudo`. The user is
 sudo allows everything anyway.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

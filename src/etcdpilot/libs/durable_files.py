@@ -3,8 +3,6 @@
 `directory` is the descriptor of the directory at which relative paths begin.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

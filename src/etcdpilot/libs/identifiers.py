@@ -5,8 +5,6 @@ of the SHA-1 of its sorted peer URLs followed by the cluster token; a cluster's 
 members' IDs in ascending order. A member that joins later gets the time of joining mixed in, so
 only the IDs of the first members can be computed."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """For processes that run for months, and handle large pieces of data now and then."""
 
-from __future__ import annotations
-
 import ctypes
 import sys
 from contextlib import suppress

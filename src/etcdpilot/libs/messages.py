@@ -4,8 +4,6 @@ Texts are declared as bytes, which the format stores alike, so that no content f
 Source: the .proto files in etcd's api/, the same from 3.4 to 3.7 but for additions.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory

@@ -4,8 +4,6 @@ Callers name only the kind of a request. Keys, values, arguments and the texts o
 because any of them can contain a secret.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Iterator

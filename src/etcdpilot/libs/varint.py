@@ -1,8 +1,6 @@
 """Protobuf's varints: seven bits in each byte, the lowest first. The highest bit of a byte says
 that another one follows."""
 
-from __future__ import annotations
-
 ALL_64_BITS = 0xFFFF_FFFF_FFFF_FFFF
 
 

@@ -1,8 +1,6 @@
 """Reads YAML of others, and changes single values in a YAML text. Comments, order and quotes of
 everything else stay."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Writes texts as YAML, without the parser, which is slow to import."""
 
-from __future__ import annotations
-
 import json
 import re
 

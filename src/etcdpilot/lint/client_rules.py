@@ -1,7 +1,5 @@
 """Rules about etcdctl: commands and flags of the old API, and arguments that go wrong."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from difflib import get_close_matches

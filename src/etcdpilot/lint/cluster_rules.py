@@ -1,7 +1,5 @@
 """Rules about options that have to fit each other: addresses, members, TLS and timers."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator

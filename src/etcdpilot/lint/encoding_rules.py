@@ -1,8 +1,6 @@
 """Rules about how a file was saved or copied: encodings, line ends, and characters that only look
 like plain ones."""
 
-from __future__ import annotations
-
 from codecs import BOM_UTF8
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Applies all rules to all texts, and corrects the texts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

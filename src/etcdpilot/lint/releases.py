@@ -1,7 +1,5 @@
 """For which releases of etcd a text is checked, and how a finding names them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from etcdpilot.model.etcd.releases import RECOMMENDED

@@ -1,7 +1,5 @@
 """Rules about other commands around etcd: starting the service, downloads, and the v2 API."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections import defaultdict

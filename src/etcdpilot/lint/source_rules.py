@@ -1,7 +1,5 @@
 """Rules about where options are set: twice, or where etcd does not look."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

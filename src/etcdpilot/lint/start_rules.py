@@ -1,7 +1,5 @@
 """Applies the rules about files that start etcd. `doctor` uses these too."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Rules about http and https in the options of a member."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdpilot.lint.cluster_rules import LOOPBACK, host

@@ -1,7 +1,5 @@
 """Rules about systemd units that start etcd."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Rules about the values of options. Tests compare them with what real releases of etcd do."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Rules about lines of environment files that systemd reads differently than a shell."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Names and texts of other programs in sentences."""
 
-from __future__ import annotations
-
 
 def clean(text: str) -> str:
     """Remove control characters, which could change the terminal."""

@@ -1,7 +1,5 @@
 """Sizes, times and counts in sentences and tables."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 

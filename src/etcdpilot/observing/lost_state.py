@@ -1,8 +1,6 @@
 """Reads the identity of a cluster from its hosts when the state directory is lost. Only the keys of
 the authorities cannot be read there."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """All files of each member."""
 
-from __future__ import annotations
-
 import hashlib
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tells by a marker or by data whether something belongs to this cluster."""
 
-from __future__ import annotations
-
 import hashlib
 
 from etcdpilot.model.knowledge import Known

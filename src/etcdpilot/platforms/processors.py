@@ -1,7 +1,5 @@
 """Whether etcd starts on the processor of a host."""
 
-from __future__ import annotations
-
 from etcdpilot.model.etcd.processors import CONSENT, needs_consent
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.plans.plans import Refusal

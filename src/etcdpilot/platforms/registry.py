@@ -1,7 +1,5 @@
 """The platform of a cluster."""
 
-from __future__ import annotations
-
 from etcdpilot.model.spec.cluster import ClusterSpec, HostKind
 from etcdpilot.platforms.interface import Platform
 from etcdpilot.platforms.kubeadm import StaticPods

@@ -1,7 +1,5 @@
 """Compares a unit with the one on the host, and with the environment file of the user."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdpilot.libs.systemd_files import file_variables

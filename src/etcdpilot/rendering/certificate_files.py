@@ -1,7 +1,5 @@
 """The certificate files of each member. Their contents are created when a plan is applied."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterator
 from dataclasses import replace

@@ -3,8 +3,6 @@
 The keys are those of the charts apache/apisix 2.14 and zilliztech/milvus 5.0.
 """
 
-from __future__ import annotations
-
 import json
 from urllib.parse import urlsplit
 

@@ -1,8 +1,6 @@
 """Commands on the host of a program: how it reads new settings, and how to see that it reaches
 etcd."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from contextlib import suppress

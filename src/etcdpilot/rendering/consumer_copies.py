@@ -4,8 +4,6 @@ A file of the user keeps a copy when it is replaced. The record has the SHA-256 
 wrote, so that renewals do not pile up old keys.
 """
 
-from __future__ import annotations
-
 import hashlib
 import posixpath
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 Only endpoints and paths of certificates change. Everything else, and comments, stay as they are.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import replace

@@ -5,8 +5,6 @@ combined file of its own. APISIX has one trust file for all its TLS connections,
 file also has a copy of each file that it trusted before. The copies follow their originals.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Collection, Iterable

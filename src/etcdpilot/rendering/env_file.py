@@ -5,8 +5,6 @@ backticks and dollar signs, and is an ordinary character before all others. A pe
 meaning. systemd ignores values with control characters except tab and newline, so they are refused.
 """
 
-from __future__ import annotations
-
 import re
 
 from etcdpilot.rendering.options import Options, variable

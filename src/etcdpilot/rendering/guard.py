@@ -4,8 +4,6 @@ A voter that starts again with an empty disk could vote for a leader that lacks 
 which would then be lost.
 """
 
-from __future__ import annotations
-
 from etcdpilot.model.spec.cluster import MemberSpec
 
 # Hosts only need sh and coreutils. Paths are arguments of the script, so a shell never interprets

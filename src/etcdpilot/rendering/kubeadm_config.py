@@ -1,8 +1,6 @@
 """The section `etcd` of kubeadm's ClusterConfiguration. Each upgrade and each join writes it into
 the manifest of kube-apiserver."""
 
-from __future__ import annotations
-
 import yaml
 
 from etcdpilot.libs.yaml_text import read_document

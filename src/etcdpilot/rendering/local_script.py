@@ -1,7 +1,5 @@
 """The script that starts a local member, with one option in each line."""
 
-from __future__ import annotations
-
 import posixpath
 import shlex
 

@@ -1,7 +1,5 @@
 """The options with which the manifest of a static pod starts etcd."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

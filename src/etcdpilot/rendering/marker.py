@@ -11,8 +11,6 @@ The record of the last run (`last_index`, `last_run`) is written when a member s
 part of plans.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

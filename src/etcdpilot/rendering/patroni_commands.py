@@ -1,7 +1,5 @@
 """Commands on a host of Patroni: ask it, pause its failover, and restart it without PostgreSQL."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from typing import Any

@@ -4,8 +4,6 @@ A member has files like one on a host, so the planner compares them in the same 
 in its ConfigMap and its Secret. Its StatefulSet is made from them when it starts.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any

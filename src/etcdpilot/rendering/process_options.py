@@ -1,7 +1,5 @@
 """Reads the options of a running etcd, and compares them with those in its files."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Mapping

@@ -5,8 +5,6 @@ is not used, because it hides /proc/sys/net/core/somaxconn, so that Go would lis
 of 128.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from etcdpilot.model.addresses import MemberUrl

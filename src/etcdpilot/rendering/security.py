@@ -1,7 +1,5 @@
 """etcd's options for certificates."""
 
-from __future__ import annotations
-
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec, Profile
 
 

@@ -5,8 +5,6 @@ etcd takes the CN of a client certificate as the user, so whoever has the member
 root, while no other client gets in.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from etcdpilot.model.etcd.etcd_options import available, option

@@ -5,8 +5,6 @@ forever. No start timeout and no start limit, because a start can take long with
 a large log. The guard runs before every start.
 """
 
-from __future__ import annotations
-
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.rendering.env_file import HEADER
 from etcdpilot.rendering.guard import guard_words

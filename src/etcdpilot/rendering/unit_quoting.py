@@ -4,8 +4,6 @@
 backslash at the end of a line joins it with the next one.
 """
 
-from __future__ import annotations
-
 import re
 
 PLAIN = re.compile(r"[A-Za-z0-9_@+=:,./\[\]-]+")

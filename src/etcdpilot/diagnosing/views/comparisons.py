@@ -1,7 +1,5 @@
 """Finds the options of a member that another view contradicts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Turns the mistakes of each member into findings, and puts causes before their consequences."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Applies the rules of `lint` to the files of a member, and weighs them by how the member does."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Finds what a member lacks outside of its options: variables, DNS, and clients that fit it."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Finds files that a member has lost or cannot read, and takes their text from other views."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 

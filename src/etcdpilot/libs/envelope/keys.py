@@ -1,7 +1,5 @@
 """Keys of age, and SSH keys in their place, as text."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

@@ -4,8 +4,6 @@ age times a short run of scrypt to choose the work factor, and to decide which o
 busy machine that measurement can be far too low, so it is repeated.
 """
 
-from __future__ import annotations
-
 import re
 
 import pyrage

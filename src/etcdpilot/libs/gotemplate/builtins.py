@@ -1,7 +1,5 @@
 """The functions that every template has."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from etcdpilot.libs.gotemplate import comparisons, escapers, index_functions

@@ -1,8 +1,6 @@
 """eq, ne, lt, le, gt and ge. As in Go, values of different kinds, such as 1 and 1.0, cannot be
 compared."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from etcdpilot.libs.gotemplate import kinds

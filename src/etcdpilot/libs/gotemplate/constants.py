@@ -1,7 +1,5 @@
 """Numbers in a template. One constant can be used as int, uint, float and complex if it fits."""
 
-from __future__ import annotations
-
 import math
 import re
 

@@ -1,8 +1,6 @@
 """The functions html, js and urlquery, which escape text. Nothing is escaped unless a template
 calls them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from urllib.parse import quote_plus
 

@@ -1,8 +1,6 @@
 """Floats in Go's formats: e, f, g, x, b, with the shortest digits that read back as the same
 number."""
 
-from __future__ import annotations
-
 import math
 from decimal import Decimal
 from fractions import Fraction

@@ -1,7 +1,5 @@
 """Python functions for templates. Each has a Go signature, with which calls are checked."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from etcdpilot.libs.gotemplate import kinds

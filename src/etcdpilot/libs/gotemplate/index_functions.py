@@ -1,7 +1,5 @@
 """The functions index, slice, len and call."""
 
-from __future__ import annotations
-
 from typing import NoReturn
 
 from etcdpilot.libs.gotemplate import kinds

@@ -1,7 +1,5 @@
 """Go's string functions that differ from those of Python."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from etcdpilot.libs.gotemplate.string_literals import REPLACEMENT, is_escaped_byte

@@ -1,8 +1,6 @@
 """CBOR as Kubernetes writes it, to the values of JSON. Its texts are byte strings, and real bytes
 have a tag that asks for base64."""
 
-from __future__ import annotations
-
 import base64
 import io
 from collections.abc import Mapping

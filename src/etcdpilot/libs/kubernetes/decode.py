@@ -1,8 +1,6 @@
 """Messages to JSON, by the tables: what `kubectl get -o json` shows of the same bytes, and unknown
 fields by number."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Callable
 

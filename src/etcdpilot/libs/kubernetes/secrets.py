@@ -1,7 +1,5 @@
 """Shows the keys of a Secret and the lengths of their values, but never the values."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 from dataclasses import replace

@@ -6,8 +6,6 @@ pointer, [] a list, {} a map from strings, then a word or a type; ? is left out 
 and 0 also if it is an empty struct.
 """
 
-from __future__ import annotations
-
 KINDS = """
 admissionregistration.k8s.io/v1 MutatingWebhookConfiguration = admissionregistration.MutatingWebhookConfiguration
 admissionregistration.k8s.io/v1 ValidatingWebhookConfiguration = admissionregistration.ValidatingWebhookConfiguration

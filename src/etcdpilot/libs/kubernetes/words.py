@@ -1,8 +1,6 @@
 """Types that are messages in protobuf and one string or number in JSON: times, quantities, a port
 by number or name."""
 
-from __future__ import annotations
-
 import json
 import re
 from datetime import UTC, datetime, timedelta

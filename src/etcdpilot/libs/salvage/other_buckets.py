@@ -1,7 +1,5 @@
 """Completes the buckets other than the keys, so that etcd can work with the result."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from etcdpilot.libs.replay.auth import AUTH, AUTH_REVISION, ROLES, ROOT, USERS, AuthTables, Buckets

@@ -5,8 +5,6 @@ A cluster's ID is computed from the members of its first start (`libs/identifier
 still in the file, as members or as removed ones, with others that joined later. If no combination
 of them gives the ID, the snapshot is from another cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import chain, combinations
 

@@ -4,8 +4,6 @@ The records of later revisions sort after all those in a snapshot, so the new fi
 No etcd takes part: no lease can expire meanwhile, and no limit on requests applies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from itertools import chain
 from pathlib import Path

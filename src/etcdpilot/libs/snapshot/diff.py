@@ -1,8 +1,6 @@
 """Compares the keys of two snapshots. Values are compared, not revisions, so they can be from
 different clusters."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdpilot.libs.key_value import KeyValue

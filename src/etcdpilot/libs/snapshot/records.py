@@ -6,8 +6,6 @@ tombstone. Its value is the protobuf message mvccpb.KeyValue: key 1, create_revi
 than reading the file.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 

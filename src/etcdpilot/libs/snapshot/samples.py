@@ -1,7 +1,5 @@
 """Takes the newest writes of a database, to look for them in another copy of the data."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,8 +1,6 @@
 """Reads the small buckets of a snapshot: server/storage/schema of etcd, the same from 3.4 to 3.7
 but for additions."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from typing import Any, TypeVar

@@ -7,8 +7,6 @@ before. After the last record, the file is filled with zeros. Source: server/sto
 unchanged from 3.4 to 3.7.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from itertools import pairwise

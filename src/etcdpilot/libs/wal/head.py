@@ -4,8 +4,6 @@ that is killed during its first start leaves a log without any.
 The data of the metadata record are the IDs of the member (1) and the cluster (2).
 """
 
-from __future__ import annotations
-
 from etcdpilot.libs.wal.frames import CHECKSUM, METADATA, SNAPSHOT, numbers_and_texts, records
 
 HEAD = 256  # enough bytes of a file: those before the first entry are about 80

@@ -1,7 +1,5 @@
 """Finds the keys that clients have written through the v2 API. Only raft's files have them."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -4,8 +4,6 @@
 backticks is something to type or the name of an option.
 """
 
-from __future__ import annotations
-
 from etcdpilot.model.advice import Command
 from etcdpilot.model.codes.diagnosis_codes import DIAGNOSES
 from etcdpilot.model.codes.explanation import Explanation as Explanation

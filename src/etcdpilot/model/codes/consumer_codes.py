@@ -1,7 +1,5 @@
 """The codes of `doctor` about the clients of a cluster. Part of diagnosis_codes.py."""
 
-from __future__ import annotations
-
 from etcdpilot.model.advice import Command
 from etcdpilot.model.codes.explanation import Explanation
 

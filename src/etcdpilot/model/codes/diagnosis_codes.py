@@ -4,8 +4,6 @@ CLU: members and quorum. DATA: keys and space. DISK, HOST: machines. VER: releas
 TOOL: the cluster file. CONS: programs that use the cluster. AUTH: access.
 """
 
-from __future__ import annotations
-
 from etcdpilot.model.advice import Command, mention
 from etcdpilot.model.codes.consumer_codes import CONSUMER_CODES
 from etcdpilot.model.codes.explanation import Explanation

@@ -1,8 +1,6 @@
 """The codes of `lint`: what it finds in files that somebody wrote by hand. See codes.py for the
 others."""
 
-from __future__ import annotations
-
 from etcdpilot.model.advice import Command
 from etcdpilot.model.codes.explanation import Explanation
 

@@ -1,7 +1,5 @@
 """The codes of `doctor` for etcd in pods."""
 
-from __future__ import annotations
-
 from etcdpilot.model.advice import Command
 from etcdpilot.model.codes.explanation import Explanation
 from etcdpilot.model.codes.start_codes import IS_DOWN

@@ -1,7 +1,5 @@
 """The codes of `doctor` for the stores of backups."""
 
-from __future__ import annotations
-
 from etcdpilot.model.advice import Command
 from etcdpilot.model.codes.explanation import Explanation
 

@@ -1,7 +1,5 @@
 """How much longer something may take because the database is large."""
 
-from __future__ import annotations
-
 # A line of 100 Mbit/s, or a disk with 2,500 reads a second: etcd reads its database page by page.
 SLOWEST_BYTES_A_SECOND = 10 * 2**20
 

@@ -1,7 +1,5 @@
 """Answers questions about etcd's options: which release has which, and under what name."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from difflib import get_close_matches

@@ -3,8 +3,6 @@
 The facts were measured with etcd 3.1 to 3.7; tests/local/doctor/test_client_paths.py repeats that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from etcdpilot.model.etcd.versions import Version

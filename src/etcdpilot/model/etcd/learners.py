@@ -1,7 +1,5 @@
 """Which releases of etcd have learners."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 

@@ -4,8 +4,6 @@ etcd reads `initial-advertise-peer-urls` only at the first start. Afterwards, ne
 option change the list, nor `member update` the option. So either may be the outdated one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 

@@ -1,8 +1,6 @@
 """Processors on which releases of etcd do not simply run. Source: `checkSupportArch` in etcd's
 etcdmain, and its release scripts."""
 
-from __future__ import annotations
-
 from etcdpilot.model.etcd.versions import Version
 
 CONSENT = "ETCD_UNSUPPORTED_ARCH"

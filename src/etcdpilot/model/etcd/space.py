@@ -1,8 +1,6 @@
 """When a database counts as nearly full, and when its free space is worth a defragmentation.
 `status`, `doctor`, `defrag` and `recover nospace` all ask here."""
 
-from __future__ import annotations
-
 MIB = 2**20
 DEFAULT_QUOTA = 2 << 30  # bytes; etcd's own, when no option names another
 QUOTA_OPTION = "quota-backend-bytes"

@@ -1,7 +1,5 @@
 """Releases of etcd as people type them."""
 
-from __future__ import annotations
-
 from etcdpilot.model.etcd.releases import RECOMMENDED
 
 

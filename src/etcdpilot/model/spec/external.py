@@ -1,8 +1,6 @@
 """The specification of a cluster that somebody else runs: its members as etcd lists them, and
 nothing about their machines."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from etcdpilot.model.spec.cluster import (

@@ -1,7 +1,5 @@
 """Members whose address is that of a network interface, read on the host: `interface: eth0`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 

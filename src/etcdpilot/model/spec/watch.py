@@ -1,7 +1,5 @@
 """How long the first member with a new configuration or release is watched."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from etcdpilot.model.spec.backups import duration_of

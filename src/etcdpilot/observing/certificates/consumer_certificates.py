@@ -1,8 +1,6 @@
 """The client certificates of programs that use a cluster: those that the cluster file lists, and
 those that are found on the hosts of members or on this machine."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from etcdpilot.drivers.interface import Driver

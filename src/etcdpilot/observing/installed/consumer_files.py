@@ -1,7 +1,5 @@
 """Reads the settings and certificates of programs that use the cluster, on their hosts."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reads from files of a machine how other programs there use etcd: Kubernetes, Patroni, APISIX."""
 
-from __future__ import annotations
-
 import os
 import re
 import socket

@@ -3,8 +3,6 @@
 Only root's engines are asked, and only if nothing else explains the cluster: it takes a round trip.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import posixpath

@@ -1,7 +1,5 @@
 """Asks the host of an installed member what its files cannot tell. Changes nothing."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from contextlib import suppress

@@ -1,8 +1,6 @@
 """The etcd of this machine, and how clients reach a member that was found on a machine: where, and
 with which certificate."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Chooses the flags of a server of k3s or RKE2 that advice may print."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Reads what the data of members that are down says about their release and their peer URLs."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import replace

@@ -1,8 +1,6 @@
 """Connects to members in the ways of other clients: through the HTTP gateway, through the v2 API,
 and at the URLs in the member list. Sends no password, and changes nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

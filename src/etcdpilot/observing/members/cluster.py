@@ -1,7 +1,5 @@
 """Observes all hosts of a cluster and etcd at the same time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 

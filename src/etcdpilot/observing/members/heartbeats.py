@@ -4,8 +4,6 @@ When a machine loses power or its network, nothing closes its connections. The m
 `etcd_network_active_peers` of the other members counts them until TCP gives up, minutes later.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Mapping
 from contextlib import suppress

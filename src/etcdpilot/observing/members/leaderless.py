@@ -4,8 +4,6 @@ Without a quorum nobody can log in, and a member that starts then does not serve
 Its peer port still tells who it is.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

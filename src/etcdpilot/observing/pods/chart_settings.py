@@ -1,7 +1,5 @@
 """Finds what applies to the pods of a chart, and would not apply to the new members."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from etcdpilot.kube.client import KubeApi

@@ -1,7 +1,5 @@
 """Reads the StatefulSet that `migrate` takes over, and the objects around it."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 

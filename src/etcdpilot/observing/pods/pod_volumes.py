@@ -1,7 +1,5 @@
 """Finds the claims that have the data of somebody else's pods, and how to reach them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Asks the hosts that answer whether they reach members that this machine does not."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Reads when the certificate of a listener expires, with a TLS handshake."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Reads what etcd shows programs over HTTP at its client URLs: its metrics and its command line."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import defaultdict

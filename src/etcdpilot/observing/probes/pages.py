@@ -1,7 +1,5 @@
 """Fetches the pages that a member serves over HTTP, such as its metrics."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Awaitable, Callable

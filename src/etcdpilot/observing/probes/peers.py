@@ -1,7 +1,5 @@
 """Looks at the peer ports of members that run, but have no leader or no connection to another."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Copies the data directory of a member to this machine, for as long as it is read."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import stat

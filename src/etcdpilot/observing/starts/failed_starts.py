@@ -1,7 +1,5 @@
 """Reads the log and the data directory of a member that does not work. Changes nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from dataclasses import replace

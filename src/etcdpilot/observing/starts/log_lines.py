@@ -1,7 +1,5 @@
 """Parses the lines of a member's log."""
 
-from __future__ import annotations
-
 import json
 
 from etcdpilot.model.reports.logs import LogLine

@@ -4,8 +4,6 @@ Only the log of the peer contains the reason. The log of the rejected member con
 certificate`, or nothing.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Finds out whether the services of members run, and why not."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

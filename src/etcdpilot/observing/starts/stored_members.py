@@ -5,8 +5,6 @@ etcd before 3.6 goes by these. Its database may still list members that a restor
 server/etcdserver/api/membership of etcd.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Parses what systemd knows about a unit: its properties, its files and its journal."""
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import suppress

@@ -4,8 +4,6 @@
 restarts it anyway. Then it gets those that etcdpilot writes, among them the marker.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from etcdpilot.model.advice import Command, Remedy

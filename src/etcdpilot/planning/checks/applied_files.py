@@ -4,8 +4,6 @@ A file counts as made from the applied one that it differs least from. If that i
 the file would take a change back. This also recognizes an old file with new edits.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 

@@ -1,7 +1,5 @@
 """Decides which certificates must be issued: missing, wrong or expiring ones."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Checks data directories. Data is never deleted, and a member only starts with its own."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 

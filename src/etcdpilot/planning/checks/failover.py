@@ -6,8 +6,6 @@ failover is paused, the primary stays, and Patroni itself can be restarted. Afte
 interruption, the next plan resumes the failover.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from etcdpilot.model.plans.plans import PlanningInput

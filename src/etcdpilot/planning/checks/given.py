@@ -1,7 +1,5 @@
 """Refuses given certificates with which the cluster would not work."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime

@@ -4,8 +4,6 @@ A stopped member starts with its last release. Only then it gets another one, af
 checks, because a new release may reject or damage the data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Refuses to add a member unless every member is known to support learners."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.model.advice import Command, Remedy

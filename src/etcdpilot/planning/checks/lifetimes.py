@@ -5,8 +5,6 @@ certificate expires, open connections continue, but new ones fail. So the cluste
 until a member restarts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime, timedelta
 

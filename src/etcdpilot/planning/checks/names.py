@@ -1,8 +1,6 @@
 """Checks the DNS records for a first start with DNS. etcd compares addresses and ports, not
 names."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterator
 

@@ -1,8 +1,6 @@
 """Proves new services before members stop together. Unlike in a rolling change, no first member
 shows a mistake while the others still serve."""
 
-from __future__ import annotations
-
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.spec.files import FileSpec
 from etcdpilot.model.steps.adoption_steps import TryServices

@@ -1,8 +1,6 @@
 """What every plan must respect on the nodes of kubeadm: their control plane, their manifests, and
 the certificates that kubeadm has issued."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 
 from etcdpilot.model.advice import Command, Remedy

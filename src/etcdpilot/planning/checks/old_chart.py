@@ -1,7 +1,5 @@
 """While `migrate --pods` is not finished, the members of the chart need ours for their quorum."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdpilot.libs.identifiers import as_hex

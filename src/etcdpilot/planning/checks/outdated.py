@@ -1,7 +1,5 @@
 """What a machine with an outdated state or cluster file is told."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from etcdpilot.model.advice import INDENT, Command, Remedy, mention

@@ -1,7 +1,5 @@
 """Checks that the hosts can be reached, and that they do not belong to another cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.libs.identifiers import as_hex

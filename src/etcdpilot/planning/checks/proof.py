@@ -4,8 +4,6 @@ would not come back.
 The numbers are those of the promises in `model/codes/codes.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from etcdpilot.model.advice import Command, Remedy

@@ -1,7 +1,5 @@
 """Recognizes members that have sound data, but can become one cluster only through a recovery."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdpilot.model.advice import Command, Remedy

@@ -1,7 +1,5 @@
 """Checks the CAs in `tls.signer` against those that sign for the cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdpilot.model.advice import Advice, Command

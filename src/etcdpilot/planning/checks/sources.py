@@ -4,8 +4,6 @@ etcd compares them. A host with several addresses may use another one than it ad
 members connect in only one direction, although all health checks succeed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdpilot.model.plans.plans import PlanningInput, Refusal

@@ -1,7 +1,5 @@
 """Finds the members that `member stop` keeps down, and refuses the plans that need them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdpilot.model.advice import Command, Remedy, mention

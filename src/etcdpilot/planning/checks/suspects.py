@@ -1,7 +1,5 @@
 """Keeps a change with which etcd has ended away from the members that still work."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdpilot.model.plans.plans import PlanningInput, Refusal

@@ -1,7 +1,5 @@
 """Protects the keys of etcd's v2 API in upgrades."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdpilot.model.advice import Command, Remedy

@@ -4,8 +4,6 @@ Members only work with those of the next minor release. Sources: etcd's upgrade 
 with each release.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from etcdpilot.model.advice import Advice, Command, Remedy

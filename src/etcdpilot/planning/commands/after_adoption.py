@@ -1,7 +1,5 @@
 """Recognizes members whose machines have new addresses, and says what follows an adoption."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Plans `apply`: compares the desired and the observed state."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 

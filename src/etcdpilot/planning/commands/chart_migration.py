@@ -1,8 +1,6 @@
 """Plans `migrate --pods`: our members join the cluster of a chart, its Services switch to them, and
 its pods leave. The old members are the `former` ones of the cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

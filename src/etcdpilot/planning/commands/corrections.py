@@ -5,8 +5,6 @@ together, which can only help the quorum. Then one joins anew. Members that work
 time. What is left is planned after a new look, because an edit can change how a member is reached.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Plans the stop of all members, or of one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdpilot.model.advice import Command, Remedy

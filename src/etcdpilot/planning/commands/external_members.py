@@ -5,8 +5,6 @@ A new member joins as a learner and gets its vote in a second run of the same co
 until then the others need no more members for a majority than before.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 

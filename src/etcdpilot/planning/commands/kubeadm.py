@@ -1,8 +1,6 @@
 """Plans for members that kubeadm manages. It decides who is a member, and their release and
 options, so no plan changes those."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdpilot.model.advice import Advice, Command, Remedy, mention

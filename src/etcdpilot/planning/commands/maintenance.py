@@ -1,7 +1,5 @@
 """Decides which tasks of the automatic maintenance are due."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 

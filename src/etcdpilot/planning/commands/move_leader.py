@@ -1,7 +1,5 @@
 """Plans a transfer of the leadership."""
 
-from __future__ import annotations
-
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal

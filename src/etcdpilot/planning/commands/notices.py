@@ -1,8 +1,6 @@
 """Decides which messages the automatic maintenance sends: one for each cause, and one when it is
 gone."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.model.advice import Command, Remedy

@@ -1,8 +1,6 @@
 """Decides what the automatic maintenance repairs: full databases, learners that never started, and
 members whose hosts or volumes are gone."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import datetime
 

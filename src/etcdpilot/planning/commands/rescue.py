@@ -4,8 +4,6 @@ No member answers any more, so all of them stop, get new certificates, and start
 data is not changed. Another plan, once they answer, is for the programs that use the cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import takewhile

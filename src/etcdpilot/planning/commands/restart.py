@@ -1,7 +1,5 @@
 """Plans a rolling restart."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdpilot.model.advice import Command, Remedy

@@ -5,8 +5,6 @@ etcdpilot for root (`rendering/stand_in.py`). The change passes through Raft lik
 data is replaced, and authentication stays enabled all the time.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from etcdpilot.model.advice import Command, Remedy

@@ -4,8 +4,6 @@ Other changes of the cluster file have checks of their own, which need a cluster
 wait for `apply`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

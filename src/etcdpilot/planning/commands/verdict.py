@@ -1,7 +1,5 @@
 """Judges the state in which a change has left the cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

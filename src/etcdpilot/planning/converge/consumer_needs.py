@@ -1,8 +1,6 @@
 """What single programs need besides endpoints and files: Patroni a restart, APISIX a server name,
 and all of them a role for their prefix."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace

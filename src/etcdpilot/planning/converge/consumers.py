@@ -3,8 +3,6 @@
 They are updated one at a time, each only when the one before works again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

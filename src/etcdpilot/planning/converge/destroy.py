@@ -5,8 +5,6 @@ A host is touched only if its marker says that it belongs to this cluster. The m
 last, so a run that was interrupted is finished by the next one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import assert_never
 

@@ -1,7 +1,5 @@
 """Describes changes of files for users, as a diff without secrets."""
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Plans changes of an existing cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Keeps kubeadm's configuration pointing at the members, once they are not its static pods."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdpilot.model.advice import Advice, Command

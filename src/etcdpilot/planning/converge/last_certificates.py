@@ -4,8 +4,6 @@ They need them until the last member has changed to http, and that change may wa
 reads its own certificates for every handshake, so even expired ones are replaced without a restart.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ The steps depend only on the present state, not on an earlier plan. So after an 
 plan continues.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 

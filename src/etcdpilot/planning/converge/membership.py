@@ -1,7 +1,5 @@
 """Refuses changes of members that are not clear or not possible."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Plans a first start, or the rest of an interrupted one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from etcdpilot.model.plans.plans import PlanningInput, Refusal

@@ -7,8 +7,6 @@ the general checks on their own, and the rest is planned afterwards: each comman
 further. Nothing is gained by a join before that, because etcd adds no member while a voter is down.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

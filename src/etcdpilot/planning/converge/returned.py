@@ -5,8 +5,6 @@ renamed. For the rest of the plan their hosts are empty: those in the cluster fi
 members, and the others are freed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

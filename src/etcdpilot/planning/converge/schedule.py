@@ -1,7 +1,5 @@
 """Plans timers on the hosts that take snapshots."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.model.advice import Command, Remedy

@@ -1,7 +1,5 @@
 """Decides which services start or restart, and in which order."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 
 from etcdpilot.libs.identifiers import as_hex
