@@ -2,7 +2,10 @@
 PYTHON ?= python3
 VENV   := .venv
 BIN    := $(VENV)/bin
-STAMP  := $(VENV)/.installed
+# Files that record an installation: of etcdpilot, also of what tests need, and also of the tools of `make check`.
+PROGRAM := $(VENV)/.program
+STAMP   := $(VENV)/.installed
+CHECKS  := $(VENV)/.check
 
 .DEFAULT_GOAL := help
 .PHONY: help up down test test-unit test-all test-latest lab docs dist release image check format lock proto bench faults clean
@@ -12,10 +15,10 @@ help:                   ## list these targets
 	  printf '  make %-12s %s\n' "$$name" "$$text"; \
 	done
 
-up: $(STAMP)            ## start a cluster of three members on this machine
+up: $(PROGRAM)          ## start a cluster of three members on this machine
 	@$(BIN)/etcdpilot up
 
-down: $(STAMP)          ## stop this cluster; its data stays
+down: $(PROGRAM)        ## stop this cluster; its data stays
 	@$(BIN)/etcdpilot down
 
 # With `--dist loadfile`, one process runs all tests of a file, because they may share a cluster. `--no-loadscope-reorder` keeps
@@ -58,7 +61,7 @@ test-without-etcd: $(STAMP)
 
 # Gets several releases of etcd. As root on Debian or Ubuntu, also installs packages with apt-get and builds the image of the test
 # hosts. ETCDPILOT_LAB=no skips all of this. With ETCDPILOT_LAB=must, it fails if test hosts are not possible.
-lab: lab-releases lab-hosts $(VENV)/.s3-test $(VENV)/.browser-test  ## prepare this machine for all tests: releases of etcd, an S3 server, and test hosts
+lab: lab-releases lab-hosts $(VENV)/.compiled $(VENV)/.s3-test $(VENV)/.browser-test  ## prepare this machine for all tests: releases of etcd, an S3 server, and test hosts
 
 lab-releases: $(STAMP)
 	@test "$$ETCDPILOT_LAB" = no || $(BIN)/python lab/binaries
@@ -71,13 +74,18 @@ lab-hosts: $(STAMP)
 	   $(BIN)/python lab/prepare || { echo "tests on real hosts are left out"; test "$$ETCDPILOT_LAB" != must; } ;; \
 	esac
 
+# Other users, test hosts and images cannot keep what they compile.
+$(VENV)/.compiled: $(VENV)/.s3-test $(VENV)/.browser-test
+	@$(BIN)/python -m compileall -qq -x /mypy $(VENV)/lib || true
+	@touch $@
+
 $(VENV)/.s3-test: $(STAMP) requirements/s3-test.txt
-	@PYTHONDONTWRITEBYTECODE= $(BIN)/python $(INSTALL) --require-hashes -r requirements/s3-test.txt \
+	@$(ADD) --require-hashes -r requirements/s3-test.txt \
 		|| echo "There is no S3 server for this machine. Tests that need one are skipped."
 	@touch $@
 
 $(VENV)/.browser-test: $(STAMP) requirements/browser-test.txt
-	@PYTHONDONTWRITEBYTECODE= $(BIN)/python $(INSTALL) --require-hashes -r requirements/browser-test.txt \
+	@$(ADD) --require-hashes -r requirements/browser-test.txt \
 		|| echo "There is no Playwright for this machine. Tests in a browser are skipped."
 	@touch $@
 
@@ -151,19 +159,11 @@ bench: $(VENV)/.bench   ## measure speeds; fails if one is over its budget. ROUN
 	done; \
 	test -z "$$missed" || { echo "over a budget, or not measured:$$missed"; exit 1; }
 
-$(VENV)/.bench: $(STAMP) requirements/bench.txt
-	@$(BIN)/python $(INSTALL) --require-hashes -r requirements/bench.txt
-	@touch $@
-
 # The picture in the README is made by running the commands that it shows.
 docs: $(VENV)/.docs     ## build the documentation site in build/site
 	@$(BIN)/python -m docs.generate.picture docs/images/session.svg
 	@$(BIN)/python -m sphinx --quiet --fail-on-warning --keep-going docs build/site
 	@echo "open build/site/index.html"
-
-$(VENV)/.docs: $(STAMP) requirements/docs.txt
-	@$(BIN)/python $(INSTALL) --require-hashes -r requirements/docs.txt
-	@touch $@
 
 dist: $(STAMP)          ## build the wheels, the source archive and the executable in dist/; needs micromamba
 	@rm -rf dist
@@ -181,19 +181,22 @@ ENGINE ?= $(shell command -v podman || echo docker)
 image:                  ## build the image of the operator; IMAGE=NAME names it, ENGINE=docker chooses the program
 	$(ENGINE) build --file Containerfile --tag $(IMAGE) .
 
-check: $(STAMP)         ## check style, types, and the rules about imports
+check: $(CHECKS)        ## check style, types, and the rules about imports
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports --no-cache
 	$(BIN)/python -m pytest -q tests/unit/project/test_platform_seam.py
 
-format: $(STAMP)        ## correct the style of the code
+format: $(CHECKS)       ## correct the style of the code
 	$(BIN)/ruff check --fix .
 	$(BIN)/ruff format .
 
 # With --require-hashes, pip installs exactly the releases in a lock file, and compares their hashes.
 INSTALL := -m pip install --quiet --disable-pip-version-check
+ADD     := PYTHONDONTWRITEBYTECODE= $(BIN)/python requirements/install.py
+# Python compiles the few modules that it imports, unless it is told not to keep the result.
+BYTECODE := $(if $(PYTHONDONTWRITEBYTECODE),--compile,--no-compile)
 
 NEW_ENOUGH := -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null
 
@@ -212,14 +215,22 @@ $(PYTHON) $(NEW_ENOUGH) || { \
 endef
 
 # An environment of an older Python, or one whose creation has failed, is made again.
-$(STAMP): pyproject.toml requirements/dev.txt
+$(PROGRAM): pyproject.toml requirements/run.txt
 	@$(BIN)/python $(NEW_ENOUGH) && test -x $(BIN)/pip || { \
 	  $(REQUIRE_PYTHON); \
 	  $(PYTHON) -m venv $(if $(wildcard $(VENV)/pyvenv.cfg),--clear) $(VENV); \
 	}
 	@echo "setting up $(VENV) (once)"
-	@PYTHONDONTWRITEBYTECODE= $(BIN)/python $(INSTALL) --require-hashes -r requirements/dev.txt
-	@PYTHONDONTWRITEBYTECODE= $(BIN)/python $(INSTALL) --no-deps --no-build-isolation -e .
+	@$(ADD) $(BYTECODE) --require-hashes -r requirements/run.txt
+	@$(ADD) --no-deps --no-build-isolation -e .
+	@touch $@
+
+$(STAMP): $(PROGRAM) requirements/dev.txt
+	@$(ADD) $(BYTECODE) --require-hashes -r requirements/dev.txt
+	@touch $@
+
+$(CHECKS) $(VENV)/.bench $(VENV)/.docs: $(VENV)/.%: $(STAMP) requirements/%.txt
+	@$(ADD) --require-hashes -r requirements/$*.txt
 	@touch $@
 
 # The lock files are valid for every platform and for Python 3.11 or newer. They name no package index: pip uses the one that is
@@ -232,7 +243,11 @@ lock:                   ## write the lock files; UPGRADE=yes takes the newest re
 	@$(REQUIRE_PYTHON)
 	@$(PYTHON) -m venv $(LOCK_VENV)
 	@$(LOCK_VENV)/bin/python $(INSTALL) uv
-	@$(COMPILE) --extra kubernetes --extra local --extra notify --extra s3 --extra web --group dev pyproject.toml -o requirements/dev.txt
+	@$(COMPILE) --all-extras --group build --group dev pyproject.toml -o requirements/dev.txt
+	@$(COMPILE) --extra kubernetes --extra notify --extra s3 --extra web --group build pyproject.toml \
+		--constraint requirements/dev.txt -o requirements/run.txt
+	@$(COMPILE) --group check --constraint requirements/dev.txt -o requirements/check.txt
+	@$(COMPILE) --group installer -o requirements/installer.txt
 	@$(COMPILE) --group s3-test -o requirements/s3-test.txt
 	@$(COMPILE) --group browser-test --constraint requirements/dev.txt -o requirements/browser-test.txt
 	@$(COMPILE) --group docs --constraint requirements/dev.txt -o requirements/docs.txt
@@ -248,12 +263,12 @@ test-latest:            ## run all tests with the newest releases of all depende
 	@$(REQUIRE_PYTHON)
 	@$(PYTHON) -m venv $(LATEST_VENV)
 	@$(LATEST_VENV)/bin/python $(INSTALL) --upgrade 'pip>=25.1'
-	@PYTHONDONTWRITEBYTECODE= $(LATEST_VENV)/bin/python $(INSTALL) -e '.[kubernetes,local,s3,web]' --group dev
+	@PYTHONDONTWRITEBYTECODE= $(LATEST_VENV)/bin/python $(INSTALL) -e '.[kubernetes,local,s3,web]' --group build --group dev
 	@PYTHONDONTWRITEBYTECODE= $(LATEST_VENV)/bin/python $(INSTALL) --group s3-test \
 		|| echo "no S3 server for this machine: the tests that need one are left out"
 	@PYTHONDONTWRITEBYTECODE= $(LATEST_VENV)/bin/python $(INSTALL) --group browser-test \
 		|| echo "no Playwright for this machine: the tests in a browser are left out"
-	@touch $(LATEST_VENV)/.installed $(LATEST_VENV)/.s3-test $(LATEST_VENV)/.browser-test
+	@touch $(LATEST_VENV)/.program $(LATEST_VENV)/.installed $(LATEST_VENV)/.s3-test $(LATEST_VENV)/.browser-test
 	@$(MAKE) test-all VENV=$(LATEST_VENV)
 
 # The generator needs an old release of protobuf. So it gets a separate environment, which is deleted afterwards.

@@ -20,6 +20,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 from importlib import metadata
+from importlib.util import cache_from_source
 from pathlib import Path
 
 from packaging.requirements import Requirement
@@ -223,12 +224,13 @@ def _requirements(package: metadata.Distribution, extras: Iterable[str]) -> Iter
 
 
 def _dependencies() -> dict[str, Path]:
-    files = (file for each in _distributions() for file in each.files or ())
-    return {
-        f"app/{file}": Path(file.locate())
-        for file in files
-        if ".." not in file.parts and Path(file.locate()).is_file()
-    }
+    paths = {}
+    for package in _distributions():
+        names = [str(file) for file in package.files or () if ".." not in file.parts]
+        # Only pip lists the compiled modules. Without them, each start of a pod would compile all.
+        names += [cache_from_source(name) for name in names if name.endswith(".py")]
+        paths |= {f"app/{name}": Path(package.locate_file(name)) for name in names}
+    return {name: path for name, path in paths.items() if path.is_file()}
 
 
 def _own_code() -> PackedLayer:

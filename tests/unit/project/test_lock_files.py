@@ -19,8 +19,12 @@ DECLARED = {
     "dev.txt": [
         *PROJECT["project"]["dependencies"],
         *(each for extra in EXTRAS.values() for each in extra),
+        *GROUPS["build"],
         *GROUPS["dev"],
     ],
+    "run.txt": [*PROJECT["project"]["dependencies"], *EXTRAS["web"], *GROUPS["build"]],
+    "check.txt": GROUPS["check"],
+    "installer.txt": GROUPS["installer"],
     "s3-test.txt": GROUPS["s3-test"],
     "browser-test.txt": GROUPS["browser-test"],
     "executable.txt": GROUPS["executable"],
@@ -60,3 +64,9 @@ def test_every_locked_release_has_hashes(name: str):
     entries = re.split(r"^(?=\w)", text, flags=re.MULTILINE)[1:]
     assert entries
     assert [entry.split()[0] for entry in entries if "--hash=sha256:" not in entry] == []
+
+
+@pytest.mark.parametrize("name", ["run.txt", "check.txt", "browser-test.txt"])
+def test_no_installation_replaces_a_package_that_running_tests_use(name: str):
+    tested, locked = locked_releases("dev.txt"), locked_releases(name)
+    assert tested | locked == locked | tested

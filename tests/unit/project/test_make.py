@@ -1,13 +1,15 @@
-"""What `make` does with a Python that is too old. The Pythons are scripts of the test."""
+"""What `make` installs, and what it does with an old Python. The Pythons are scripts."""
 
 from __future__ import annotations
 
+import re
 import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
 
+from requirements.install import pip_settings, uv_variables
 from tests.paths import ROOT
 
 PROJECT = ROOT
@@ -59,3 +61,29 @@ def test_the_suggested_command_replaces_an_environment_of_the_old_python(clone):
     suggested = run(clone, "make test").stderr.partition("Run: ")[2].splitlines()[0]
     assert run(clone, suggested).returncode == 0
     assert (clone / ".venv/bin/python").read_text() == NEW
+
+
+@pytest.mark.parametrize(
+    ("target", "lock_files"),
+    [
+        ("up", "run"),
+        ("test", "run dev"),
+        ("check", "run dev check"),
+        ("docs", "run dev docs"),
+        ("lab", "run dev s3-test browser-test"),
+    ],
+)
+def test_a_target_installs_only_what_it_needs(clone, target, lock_files):
+    commands = run(clone, f"make --dry-run {target}").stdout
+    assert re.findall(r"-r requirements/(\S+)\.txt", commands) == lock_files.split()
+
+
+def test_uv_gets_the_index_that_pip_would_use():
+    listing = ":env:.index-url='http://127.0.0.1/a'\nglobal.index-url='b'\ninstall.cert='/ca'\n"
+    wanted = {"UV_DEFAULT_INDEX": "http://127.0.0.1/a", "SSL_CERT_FILE": "/ca"}
+    assert uv_variables(pip_settings(listing)) == wanted
+
+
+@pytest.mark.parametrize("line", ["global.proxy='127.0.0.1:1'", ":env:.no-index='1'"])
+def test_pip_installs_if_uv_would_ignore_its_way_to_the_packages(line):
+    assert uv_variables(pip_settings(line)) is None
