@@ -6,6 +6,8 @@ import sys
 
 
 def run() -> None:
+    if os.name != "posix":
+        sys.exit("etcdpilot needs Linux. On Windows, run it in WSL. To set that up: wsl --install")
     # Most commands are too short to benefit from garbage collection. The first one waits until
     # the imports are done, which make many objects and little garbage.
     gc.set_threshold(300_000)

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pytest
 
+from etcdpilot.hosts.foreign_member import RESTART_POD
 from etcdpilot.hosts.interface import Binaries
+from etcdpilot.hosts.kubeadm_config import read_config
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.files import FileToWrite
 from lab import Lab
+from lab.probes import until
 from tests.etcd_versions import all_versions
-from tests.extent import LONG
+from tests.extent import LONG, long_case, only_long
 from tests.hosts.other_systems import TCSH, labelled, make_unusual, make_usr_read_only, note_labels
 from tests.hosts.over_ssh import over_ssh, question, unit_file
 from tests.hosts.site import ETCD, Site
@@ -76,6 +80,44 @@ async def test_binaries_leave_their_former_place_at_a_start_unless_the_copy_fail
     assert seen.installed and seen.version.endswith(ETCD.version)
     h1.run(f"cd {PRESENT}/{release} && sha256sum -c SHA256SUMS")
     assert {f"{PRESENT}/{release}/etcd", "/usr/local/bin/etcd"} <= labelled(h1)
+
+
+@pytest.mark.parametrize("top", ["/opt", long_case("/snap")])
+async def test_kubectl_is_found_outside_of_usr_if_only_root_can_write_there(at_controller, top):
+    h1 = at_controller.host("h1")
+    config = {
+        "metadata": {"uid": "a", "resourceVersion": "1"},
+        "data": {"ClusterConfiguration": ""},
+    }
+    h1.run(f"mkdir -p {top}/bin /etc/kubernetes")
+    h1.write_offline(f"{top}/bin/kubectl", f"#!/bin/sh\necho '{json.dumps(config)}'\n")
+    async with over_ssh(at_controller) as host:
+        assert await read_config(host.shell) is None
+        h1.run("touch /etc/kubernetes/admin.conf")
+        for opening in (f"chown admin {top}/bin", f"chmod g+w {top}/bin", f"chmod o+w {top}"):
+            h1.run(f"chown -R root {top} && chmod -R 755 {top}")
+            assert (await read_config(host.shell)).uid == "a"
+            h1.run(opening)
+            with pytest.raises(HostFailed) as failed:
+                await read_config(host.shell)
+            assert "no kubectl" in failed.value.why
+
+
+@only_long
+@pytest.mark.parametrize(
+    ("address", "ends"), [("127.0.0.1", True), ("[::1]", True), ("10.77.0.12", False)]
+)
+async def test_an_api_server_that_waits_for_its_own_member_is_ended(at_controller, address, ends):
+    h1, manifests = at_controller.host("h1"), "/etc/kubernetes/manifests"
+    h1.write_offline("etc/systemd/system/kubelet.service", "[Service]\nExecStart=sleep 600\n")
+    h1.run(f"mkdir -p {manifests} && touch {manifests}/etcd.yaml")
+    h1.run(f"echo '- --etcd-servers=https://{address}:2379' >{manifests}/kube-apiserver.yaml")
+    h1.run("mkdir /pod && cp -L --parents $(ldd /bin/sleep | grep -o '/[^ ]*') /pod")
+    h1.run("cp /bin/sleep /pod/kube-apiserver && systemd-run chroot /pod /kube-apiserver 600")
+    until(lambda: h1.runs("kube-apiserver"), 60)
+    async with over_ssh(at_controller) as host:
+        await host.shell.run("restarting etcd", RESTART_POD)
+    assert h1.runs("kube-apiserver") is not ends
 
 
 def test_the_plan_and_check_hosts_name_what_a_system_lacks(three_hosts: Lab, tmp_path: Path):

@@ -28,7 +28,7 @@ COMMAND_SECONDS = 180.0  # a service may take 90 s to stop
 LOOK = (
     GO_TO
     + r"""
-read_file() { dd if="./$name" iflag=nofollow,nonblock status=none; }
+read_file() { dd if="./$name" iflag=fullblock,nofollow,nonblock status=none; }
 look() {
     resolve "$1"
     name=${at##*/}
@@ -90,7 +90,7 @@ put() {{
         chmod ug-s new
     else
         if [ -z "$owner" ] && [ "$mode" = 600 ]; then owner=$user; fi
-        [ -z "$owner" ] || [ "$(id -u)" != 0 ] || chown -- "$owner:" new
+        [ -z "$owner" ] || [ "$(id -u)" != 0 ] || chown -- "$(with_group "$owner")" new
         chmod "$mode" new
     fi
     [ "$mode" != 600 ] || chmod o-rwx new
@@ -156,7 +156,10 @@ FIRST_THERE = 'for path in "$@"; do [ ! -f "$path" ] || { printf %s "$path"; bre
 REMOVE = GO_TO + 'go_to "${1%/*}" && rm -f -- "./${1##*/}"'
 
 # $1 a file, $2 its new owner.
-GIVE = GO_TO + 'go_to "${1%/*}" && { [ "$(id -u)" != 0 ] || chown -h -- "$2:" "./${1##*/}"; }'
+GIVE = (
+    GO_TO
+    + 'go_to "${1%/*}" && { [ "$(id -u)" != 0 ] || chown -h -- "$(with_group "$2")" "./${1##*/}"; }'
+)
 
 UNIT_USER = 'systemctl show --value -p User -- "$1" 2>/dev/null || :'
 

@@ -30,7 +30,7 @@ for file in member/snap/db member/snap/*.snap member/snap/*.snap.db "$wal"/*.wal
     [ -f "$file" ] && [ ! -L "$file" ] || continue
     case $file in *.wal) name=member/wal/${file##*/} ;; *) name=$file ;; esac
     printf %s "$mark$name$mark"
-    dd if="$file" bs=1M iflag=nofollow,nonblock status=none || exit
+    dd if="$file" bs=1M iflag=fullblock,nofollow,nonblock status=none || exit
 done
 printf %s "$mark$mark"
 """

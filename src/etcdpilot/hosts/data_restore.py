@@ -87,7 +87,7 @@ env -i PATH="$PATH" ETCDCTL_API=3 \
 rm -- "$work/snapshot.db" "$work/said"
 mv -T -- "$work/new/member" "$work/member"
 rmdir -- "$work/new"
-[ "$user" = root ] || chown -R -- "$user:" "$work/member"
+[ "$user" = root ] || chown -R -- "$(with_group "$user")" "$work/member"
 printf '%s' "$mark" >"$work/mark"
 sync -f -- "$work"
 require_lock

@@ -164,8 +164,11 @@ exit 0
 """
 )
 
-# $1 a file, $2 the first block, $3 how many.
-READ_BLOCKS = f'[ -f "$1" ] && dd if="$1" bs={BLOCK} skip="$2" count="$3" 2>/dev/null'
+# $1 a file, $2 the first block, $3 how many. Without `fullblock`, the dd of uutils silently drops
+# what it could not write at once.
+READ_BLOCKS = (
+    f'[ -f "$1" ] && dd if="$1" bs={BLOCK} skip="$2" count="$3" iflag=fullblock 2>/dev/null'
+)
 
 
 def arguments(asked: StartQuestion) -> tuple[str, ...]:

@@ -66,7 +66,8 @@ systemctl start --no-block -- "$1" || :
 RESTART_POD = rf"""{FUNCTIONS}trap '' HUP PIPE
 ran=$(pod_process)
 ({STOP_ETCD}) && ({START_ETCD}) || exit
-[ -n "$ran" ] || ! grep -qs 'etcd-servers=https://127.0.0.1:2379$' "$manifests/kube-apiserver.yaml" ||
+[ -n "$ran" ] ||
+    ! grep -Eqs 'etcd-servers=https://(127\.0\.0\.1|\[::1\]):2379$' "$manifests/kube-apiserver.yaml" ||
     end 30 $(processes_of kube-apiserver)
 """
 

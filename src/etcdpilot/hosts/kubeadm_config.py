@@ -16,7 +16,9 @@ ask() { kubectl --kubeconfig /etc/kubernetes/admin.conf --request-timeout 5s --n
 READ = (
     KUBECTL
     + r"""
-[ -f /etc/kubernetes/admin.conf ] && command -v kubeadm >/dev/null || exit 0
+[ -f /etc/kubernetes/admin.conf ] || exit 0
+command -v kubectl >/dev/null ||
+    { echo "this node has kubeadm's admin.conf, but no kubectl in $PATH" >&2; exit 1; }
 ask get configmap kubeadm-config --ignore-not-found -o json || exit
 printf '\0'
 ask get pods --selector component=kube-apiserver -o 'jsonpath={.items[*].status.hostIP}'

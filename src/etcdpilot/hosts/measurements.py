@@ -62,15 +62,16 @@ done
 MEASURE += FIREWALL
 
 # Accepts connections on these ports until its input ends, if systemd's tool for that exists.
+# The listeners do not run under `timeout`: that of uutils 0.0.30 does not pass SIGTERM on.
 LISTEN = r"""
 listeners=''
+trap 'kill $listeners 2>/dev/null; wait' EXIT
+trap 'exit 1' INT TERM HUP PIPE
 for port; do
-    timeout 60 systemd-socket-activate --accept --listen="$port" /bin/true </dev/null >/dev/null 2>&1 &
+    systemd-socket-activate --accept --listen="$port" /bin/true </dev/null >/dev/null 2>&1 &
     listeners="$listeners $!"
 done
-cat >/dev/null
-kill $listeners 2>/dev/null
-wait
+timeout 60 cat >/dev/null
 exit 0
 """
 

@@ -20,6 +20,11 @@ for needed in {TO_LOOK}; do command -v "$needed" >/dev/null || lacking="$lacking
     echo "etcdpilot needs systemd and coreutils, but this host lacks:$lacking" >&2
     exit 1
 }}
+for needed in date stat; do
+    "$needed" --version >/dev/null 2>&1 && continue
+    echo "etcdpilot needs coreutils, but this host has another $needed, such as BusyBox's. Install coreutils." >&2
+    exit 1
+done
 for needed in {TO_CHANGE}; do command -v "$needed" >/dev/null || say lacks "$needed"; done
 command -v systemd-sysusers >/dev/null || command -v useradd >/dev/null || say lacks useradd
 for place in "${{etcd%/*}}" "${{etcd%/*/*}}/libexec/etcdpilot"; do

@@ -28,11 +28,13 @@ place=$1 etcd=$2
 shift 2
 of_root "$etcd" || exit
 rm -rf -- "$place" && mkdir -p -m 700 -- "$place" && go_into_own "$place" || exit
+# The env of uutils passes no signal on, so the shell that kills etcd runs inside of it.
+env -i PATH="$PATH" $(consent_for "$etcd" </dev/null) sh -c '
 exec 3<&0
-env -i PATH="$PATH" $(consent_for "$etcd" </dev/null) "$etcd" --data-dir data "$@" >log 2>&1 </dev/null &
+"$0" --data-dir data "$@" >log 2>&1 </dev/null &
 etcd=$!
 { timeout 20 cat <&3 >/dev/null 2>&1; kill -9 "$etcd" 2>/dev/null; } &
-wait "$etcd" 2>/dev/null
+wait "$etcd" 2>/dev/null' "$etcd" "$@"
 status=$?
 [ "$status" = 137 ] || tail -n 3 -- log >&2
 cd / && rm -rf -- "$place"

@@ -44,7 +44,7 @@ rm -rf -- "./${2##*/}.restoring"
 mkdir -- "./${2##*/}.restoring"
 go_into_own "$2.restoring"
 cp -- "$ready"/member/wal/*.wal .
-chown -R -- "$3:" .
+chown -R -- "$(with_group "$3")" .
 sync -f .
 go_into_own "$ready"
 mv -T -- member/wal wal

@@ -2,8 +2,14 @@
 
 from __future__ import annotations
 
-# su, sudo and sshd set different paths.
-PREAMBLE = "export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin; "
+# su, sudo and sshd set different paths. Flatcar has kubeadm in /opt/bin, and snaps have Docker in
+# /snap/bin. These count only if no other user, such as that of etcd, can put programs there.
+PREAMBLE = (
+    "export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin; "
+    "for _top in /opt /snap; do if [ -d $_top/bin ]; then "
+    "case $(stat -L -c %u%A $_top $_top/bin 2>/dev/null) in "
+    "0d????-??-??0d????-??-?) PATH=$PATH:$_top/bin ;; esac; fi; done; "
+)
 
 # `sudo -n` fails at once if it needs a password.
 AS_ROOT = '[ "$(id -u)" = 0 ] && exec /bin/sh -c "$@"; exec sudo -n /bin/sh -c "$@"'

@@ -7,6 +7,7 @@ same script then starts the member again.
 from __future__ import annotations
 
 import asyncio
+import os
 import tempfile
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
@@ -19,24 +20,29 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.observation import Process
 from etcdpilot.rendering.stand_in import CA, CERTIFICATE, KEY, PLACE
 
+# $0 the directory in which etcd runs; then its command. Writes to descriptor 4 before it stops
+# etcd. This must be etcd's parent, because the env and chroot of uutils pass no signal on.
+SUPERVISE = r"""
+cd -- "$0" && exec 3<&0 || exit
+"$@" </dev/null 3<&- 4>&- &
+etcd=$!
+{ cat <&3; echo >&4; kill "$etcd"; } >/dev/null 2>&1 &
+{ wait "$etcd"; kill "$!"; } 2>/dev/null
+"""
 # $1 a directory for its log; then the command. Prints the end of the log if etcd ends by itself.
 UNTIL_END_OF_INPUT = r"""
 place=$1
 shift
-exec 3<&0
-"$@" >"$place/log" 2>&1 </dev/null 3<&- &
-etcd=$!
-{ cat <&3; : >"$place/asked" && kill "$etcd"; } >/dev/null 2>&1 &
-wait "$etcd" 2>/dev/null
-[ -e "$place/asked" ] || { tail -n 3 -- "$place/log" >&2; exit 1; }
+"$@" >"$place/log" 2>&1 4>"$place/asked"
+[ -s "$place/asked" ] || { tail -n 3 -- "$place/log" >&2; exit 1; }
 """
 
-# $1 the unit, $2 its process, $3 to $5 the CA, the certificate and its key, $6 the directory in
-# which it runs; then the command. The stand-in has the user and the groups of that process, and can
-# read its files, but not replace them. Units that require the member's are not stopped with it.
+# $1 the unit, $2 its process, $3 to $5 the CA, the certificate and its key; then the command. The
+# stand-in has the user and the groups of that process, and can read its files, but not replace
+# them. Units that require the member's are not stopped with it.
 IN_PLACE_OF_UNIT = (
     rf"""
-unit=$1 status=/proc/$2/status directory=$6
+unit=$1 status=/proc/$2/status
 trap '' HUP PIPE
 field() {{ sed -n "s/^$1:[[:space:]]*//p" "$status" | tr -s '[:space:]' , | sed 's/,$//'; }}
 user=$(field Uid) group=$(field Gid) groups=$(field Groups)
@@ -47,15 +53,14 @@ trap 'rm -rf -- "$place"; systemctl start --no-block -- "$unit"' EXIT
 umask 077
 printf %s "$3" >"$place/{CA}" && printf %s "$4" >"$place/{CERTIFICATE}" &&
     printf %s "$5" >"$place/{KEY}" && chown -- "$user" "$place"/* && chmod 711 -- "$place" || exit
-shift 6
+shift 5
 for word; do
     shift
     case $word in --*={PLACE}/*) word=${{word%%=*}}=$place/${{word#*={PLACE}/}} ;; esac
     set -- "$@" "$word"
 done
 systemctl stop --job-mode=ignore-dependencies -- "$unit" </dev/null || exit
-set -- "$place" chroot --userspec="$user:$group" --groups="${{groups:-$group}}" / \
-    env -i PATH="$PATH" sh -c 'cd -- "$0" && exec env "$@"' "$directory" "$@"
+set -- "$place" chroot --userspec="$user:$group" --groups="${{groups:-$group}}" / env -i PATH="$PATH" "$@"
 """
     + UNTIL_END_OF_INPUT
 )
@@ -81,13 +86,14 @@ class StandIn:
         process = self.process
         variables = (f"{x}={y}" for x, y in process.environment if x == "ETCD_UNSUPPORTED_ARCH")
         flags = (f"--{name}={value}" for name, value in self.options.items())
-        return (*variables, process.executable.removesuffix(" (deleted)"), *flags)
+        shell = ("/bin/sh", "-c", SUPERVISE, process.directory or "/")
+        return (*variables, *shell, process.executable.removesuffix(" (deleted)"), *flags)
 
 
 def arguments(unit: str, stand_in: StandIn) -> tuple[str, ...]:
     process = stand_in.process
     texts = (each.decode() for each in (stand_in.ca, stand_in.certificate, stand_in.key))
-    return (unit, str(process.pid), *texts, process.directory or "/", *stand_in.command)
+    return (unit, str(process.pid), *texts, *stand_in.command)
 
 
 @asynccontextmanager
@@ -98,11 +104,11 @@ async def running_here(name: str, stand_in: StandIn) -> AsyncIterator[None]:
             Path(place, file).write_bytes(content)
         command = (word.replace(f"={PLACE}/", f"={place}/") for word in stand_in.command)
         script = await asyncio.create_subprocess_exec(
-            *("/bin/sh", "-c", UNTIL_END_OF_INPUT, "sh", place, "env", "-i", *command),
+            *("/bin/sh", "-c", UNTIL_END_OF_INPUT, "sh", place, "env", "-i"),
+            *(f"PATH={os.pathsep.join(os.get_exec_path())}", *command),
             stdin=PIPE,
             stdout=DEVNULL,
             stderr=PIPE,
-            cwd=stand_in.process.directory or None,
             start_new_session=True,
         )
         try:

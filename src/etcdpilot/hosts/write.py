@@ -68,7 +68,9 @@ make_folder() {
 go_into_own() {
     [ ! -L "$1" ] && go_to "$1" && [ -O . ] || { echo "$1 is not a directory that belongs to root; remove it" >&2; return 1; }
 }
-give_away() { (go_to "$1" && chmod 0700 . && chown -- "$2:" .); }
+# For `chown USER:`, uutils do not set the group.
+with_group() { printf %s: "$1" && id -g -- "$1"; }
+give_away() { (go_to "$1" && chmod 0700 . && chown -- "$(with_group "$2")" .); }
 """
 
 # Also changes the owner if a previous run was interrupted before that, or if it is an empty disk.
@@ -123,7 +125,7 @@ go_beside() { [ "$entered" = "${1%/*}/" ] || { go_to "${1%/*}" && entered=${1%/*
 # $1 the owner. Changes only the open file, because the folder's owner could put a link in its place.
 fill() {
     [ -f /proc/self/fd/4 ] && chmod "${line%% *}" /proc/self/fd/4 && printf %b "${line#* }" >&4 || return
-    [ "$1" = root ] || chown -- "$1:" /proc/self/fd/4
+    [ "$1" = root ] || chown -- "$(with_group "$1")" /proc/self/fd/4
 }
 # One `sync` for all files, because starting processes takes most of the time.
 receive() {

@@ -286,6 +286,15 @@ def own_options(scratch: Path, architecture: str) -> list[str]:
     return [word for name, value in settings.items() for word in ("-o", f"{name}={value}")]
 
 
+def first_mirror(uri: str) -> str:
+    """Resolve a source that names a file with a list of mirrors, as cloud images have it."""
+    scheme, _, path = uri.partition(":")
+    if scheme != "mirror+file" or not Path(path).is_file():
+        return uri
+    first = re.search(r"^[^#\s]+", Path(path).read_text(), re.MULTILINE)
+    return first[0] if first else uri
+
+
 def main_mirror() -> PackageMirror:
     """The mirror in the machine's apt sources, in deb822 or one-line format. Raises SpecError if
     they have none of the distribution."""
@@ -295,13 +304,13 @@ def main_mirror() -> PackageMirror:
                 line for line in stanza.splitlines() if ":" in line and not line.startswith("#")
             ]
             fields = dict(line.split(":", 1) for line in lines)
-            uri = fields.get("URIs", "").strip().split(" ")[0]
+            uri = first_mirror(fields.get("URIs", "").strip().split(" ")[0])
             if MAIN_URI.search(uri):
                 return PackageMirror(uri, fields.get("Signed-By", "").strip())
     files = [APT / "sources.list", *sorted((APT / "sources.list.d").glob("*.list"))]
     for line in (line for path in files if path.exists() for line in path.read_text().splitlines()):
         words = re.sub(r"\[.*?\]", "", line).split()
-        if words[:1] == ["deb"] and MAIN_URI.search(words[1]):
+        if words[:1] == ["deb"] and MAIN_URI.search(uri := first_mirror(words[1])):
             signed_by = re.search(r"signed-by=([^\s\]]+)", line)
-            return PackageMirror(words[1], signed_by[1] if signed_by else "")
+            return PackageMirror(uri, signed_by[1] if signed_by else "")
     raise SpecError("This machine's apt sources name no mirror of its distribution.")

@@ -2,13 +2,15 @@
 
 from contextlib import asynccontextmanager
 
+from etcdpilot.hosts.stand_in import SUPERVISE
 from etcdpilot.rendering.stand_in import CA, CERTIFICATE, KEY, PLACE
 from tests.simulation.world.machine import File, Unit
 
 
 @asynccontextmanager
-async def stand_in(host, unit, _pid, ca, certificate, key, _directory, program, *flags):
+async def stand_in(host, unit, _pid, ca, certificate, key, *command):
     """The host ends it and starts the member again, also if the command is killed."""
+    _directory, program, *flags = command[command.index(SUPERVISE) + 1 :]
     world, machine = host.world, host.machine
     service = machine.service(unit.removesuffix(".service"))
     if service.process is None:
@@ -22,7 +24,7 @@ async def stand_in(host, unit, _pid, ca, certificate, key, _directory, program, 
             world.end_process(service)
             machine.files |= files
             process = machine.new_process(
-                Unit(program, flags, (), "", "root"), world.number(), world.now
+                Unit(program, tuple(flags), (), "", "root"), world.number(), world.now
             )
             process.data, service.process = data, process
             world.processes.append(process)

@@ -6,6 +6,7 @@ import hashlib
 import shutil
 import socket
 import subprocess
+import sys
 from dataclasses import replace
 from pathlib import Path
 
@@ -132,3 +133,9 @@ def test_the_connection_of_a_consumer_is_found_without_ss(tmp_path: Path) -> Non
 
                 assert passes(client.pid, port)
                 assert not passes(other.pid, port) and not passes(client.pid, 1)
+
+
+def test_on_windows_the_program_names_wsl() -> None:
+    start = "import os; from etcdpilot.__main__ import run; os.name = 'nt'; run()"
+    done = subprocess.run([sys.executable, "-c", start, "version"], capture_output=True, text=True)
+    assert done.returncode == 1 and "WSL" in done.stderr

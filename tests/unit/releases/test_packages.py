@@ -44,3 +44,19 @@ def test_the_key_of_a_mirror_is_read_from_both_formats_of_apt_sources(
         f"Types: deb\nURIs: {wanted.uri}\nSigned-By: {wanted.signed_by}\n"
     )
     assert packages.main_mirror() == wanted
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [("a.list", "deb mirror+file:{} noble main\n"), ("a.sources", "URIs: mirror+file://{}\n")],
+)
+def test_a_list_of_mirrors_gives_its_first_one(tmp_path, monkeypatch, name, text) -> None:
+    monkeypatch.setattr(packages, "APT", tmp_path)
+    mirrors = tmp_path / "mirrors.txt"
+    mirrors.write_text("# ours\n\nhttp://a.test/ubuntu/\tpriority:1\nhttp://b.test/ubuntu/\n")
+    (tmp_path / "sources.list.d").mkdir()
+    (tmp_path / "sources.list.d" / name).write_text(text.format(mirrors))
+    assert packages.main_mirror().uri == "http://a.test/ubuntu/"
+    mirrors.unlink()
+    with pytest.raises(SpecError):
+        packages.main_mirror()
