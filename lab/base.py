@@ -1,5 +1,5 @@
-"""Builds the base image of the test hosts: a minimal distribution. All hosts use it as the lower
-layer of their overlay file system.
+"""The recipe of the base image of the test hosts: a minimal Debian. Hosts use it as the lower layer
+of their overlay file system.
 
 It has sh, coreutils, tar, sudo and sshd, but no curl, rsync or Python. So the tests fail if
 etcdpilot needs more than that on a host. Three users can log in with the lab's SSH key: `root`,
@@ -12,12 +12,8 @@ from __future__ import annotations
 import hashlib
 import os
 import platform
-import shutil
-import tempfile
 from dataclasses import dataclass
 from pathlib import Path
-
-from lab.commands import LabError, run
 
 PACKAGES = (
     "systemd",
@@ -81,69 +77,37 @@ for each in /usr/lib/systemd/system-generators/*; do ln -s /dev/null /etc/system
 systemctl enable --quiet ssh.service
 """
 
+# As in Ubuntu 25.10, uutils stand in for GNU's coreutils, and sudo-rs for sudo.
+RUST_TOOLS = """
+for each in /usr/lib/cargo/bin/coreutils/*; do
+  [ ! -e "/usr/bin/${each##*/}" ] || ln -sf "$each" "/usr/bin/${each##*/}"
+done
+ln -sf sudo-rs /usr/bin/sudo
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class System:
+    """A kind of host: a suite of Debian, and what it adds to `PACKAGES` and `SETUP`."""
+
+    name: str
+    suite: str
+    packages: tuple[str, ...] = ()
+    setup: str = ""
+
+
+DEBIAN_11 = System("Debian 11", "bullseye")
+DEBIAN_12 = System("Debian 12", "bookworm")
+DEBIAN_13 = System("Debian 13", "trixie", ("rust-coreutils", "sudo-rs", "busybox"), RUST_TOOLS)
+
 
 def cache_folder() -> Path:
     """The directory for images and programs that later test runs use again."""
     return Path(os.environ.get("ETCDPILOT_LAB_CACHE") or Path.home() / ".cache" / "etcdpilot-lab")
 
 
-def base_folder() -> Path:
-    """The directory of the base image for the present recipe, and for the release and architecture
-    of this machine's distribution. It may not exist yet."""
-    recipe = "\0".join((*PACKAGES, SETUP, _suite(), platform.machine()))
+def base_folder(system: System = DEBIAN_12) -> Path:
+    """The directory of the base image for the present recipe. It may not exist yet."""
+    packages = (*PACKAGES, *system.packages)
+    recipe = "\0".join((*packages, SETUP + system.setup, system.suite, platform.machine()))
     return cache_folder() / f"base-{hashlib.sha256(recipe.encode()).hexdigest()[:12]}"
-
-
-def build_base() -> Path:
-    """Build the image unless it exists, and return its directory.
-
-    It is built in a temporary directory, which is then renamed. So an incomplete image is never
-    used."""
-    base = base_folder()
-    if base.is_dir():
-        return base
-    base.parent.mkdir(parents=True, exist_ok=True)
-    building = Path(tempfile.mkdtemp(prefix="building-", dir=base.parent))
-    try:
-        building.chmod(0o755)
-        _debootstrap(building)
-        run(["chroot", str(building), "/bin/sh"], stdin=SETUP)
-        building.rename(base)
-    finally:
-        shutil.rmtree(building, ignore_errors=True)
-    return base
-
-
-def _debootstrap(target: Path) -> None:
-    origin = _own_origin()
-    argv = ["debootstrap", "--variant=minbase", f"--include={','.join(PACKAGES)}"]
-    argv += [f"--components={','.join(origin.components)}"]
-    run([*argv, origin.suite, str(target), origin.site], timeout=1800)
-
-
-@dataclass(frozen=True, slots=True)
-class _Origin:
-    site: str
-    suite: str
-    components: tuple[str, ...]
-
-
-def _own_origin() -> _Origin:
-    """The mirror from which this machine gets its own packages. So the project does not name
-    one."""
-    wanted = "$(SITE) $(RELEASE) $(COMPONENT)"
-    listed = run(["apt-get", "indextargets", "--format", wanted, "Created-By: Packages"])
-    ours = [
-        fields
-        for fields in map(str.split, listed.splitlines())
-        if len(fields) == 3 and fields[1] == _suite()
-    ]
-    if not ours:
-        raise LabError(f"apt has no package source for the release of this machine, {_suite()!r}")
-    site, suite = ours[0][0], ours[0][1]
-    components = tuple(dict.fromkeys(t[2] for t in ours if t[0] == site))
-    return _Origin(site, suite, components)
-
-
-def _suite() -> str:
-    return platform.freedesktop_os_release().get("VERSION_CODENAME", "")

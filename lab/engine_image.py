@@ -7,16 +7,14 @@ import hashlib
 import shutil
 from pathlib import Path
 
-from lab import cgroups
 from lab.base import base_folder, cache_folder
-from lab.commands import LabError, run
+from lab.commands import run
 from lab.etcd_binaries import beside
 from lab.kubernetes.node_image import FILES
 from lab.packages import download_packages
 from lab.readiness import why_not
 
 PACKAGES = ("docker.io", "docker-compose", "podman", "iptables")
-ONLY_V1 = "container engines need cgroups v1 here, as Kubernetes does"
 
 SETUP = """
 set -eu
@@ -49,6 +47,7 @@ END
 cat >/etc/containers/containers.conf <<END
 [containers]
 dns_servers = ["127.0.0.1"]
+pids_limit = 0  # a host may lack this controller
 default_ulimits = ["nofile=4096:4096", "nproc=4096:4096"]
 [engine]
 pull_policy = "never"
@@ -60,8 +59,6 @@ def why_no_engines() -> str | None:
     """Why Docker and Podman cannot run in test hosts on this machine. None if they can."""
     if (reason := why_not()) is not None:
         return reason
-    if cgroups.is_v2():
-        return ONLY_V1
     return None if engine_folder().is_dir() else "the image with Docker is missing: run lab/prepare"
 
 
@@ -75,8 +72,6 @@ def engine_folder() -> Path:
 
 def build() -> Path:
     """Build the image from the base image, and return its directory."""
-    if cgroups.is_v2():
-        raise LabError(ONLY_V1)
     with beside(engine_folder()) as root:
         run(["cp", "-a", f"{base_folder()}/.", str(root)], timeout=600)
         shutil.copytree(FILES, root, dirs_exist_ok=True, copy_function=shutil.copy)

@@ -10,7 +10,7 @@ repository. They come from:
 etcd 3.1, 3.2 and 3.3 come from conda-forge. They are among the other programs, such as in
 `<cache>/tools/etcd-3.3/`, so that the tests that run with every release leave them out.
 
-apt, pip and Go use the mirrors that are configured on this machine.
+pip and Go use the mirrors that are configured on this machine. `packages.py` chooses Debian's.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ from pathlib import Path
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.releases.modules import build
-from etcdpilot.releases.packages import unpack
-from lab.base import cache_folder
+from lab.base import DEBIAN_12, cache_folder
 from lab.commands import LabError, run
+from lab.packages import unpack
 
 PROGRAMS = ("etcd", "etcdctl", "etcdutl")
 PACKAGED = {"3.4.23": "bookworm", "3.5.16": "trixie", "3.5.30": "forky"}
@@ -45,7 +45,7 @@ KUBERNETES = "1.34.3"
 KUBERNETES_ON_NODES = ("kubeadm", "kubelet", "kubectl")
 KUBERNETES_IN_PODS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy")
 
-# Debian packages of other programs that tests need. They are unpacked into
+# Packages of Debian 12 with other programs that tests need. They are unpacked into
 # `<cache>/tools/<package>/` and run with their own libraries.
 TOOLS = {
     "golang-cfssl": ("golang-cfssl", "libltdl7", "libsqlite3-0"),
@@ -102,7 +102,7 @@ def ways() -> Iterator[tuple[str, Callable[[Path], None]]]:
 
 def ways_to_tools() -> Iterator[tuple[str, Callable[[Path], None]]]:
     for name, packages in TOOLS.items():
-        yield name, partial(unpack, packages, "")
+        yield name, partial(unpack, packages, DEBIAN_12.suite)
     package = partial(unpack, ("etcd-server",), PACKAGED[DEBIAN_RELEASE], version=DEBIAN_RELEASE)
     yield debian_package_folder().name, package
     for name, (packages, programs) in FROM_CONDA_FORGE.items():

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from lab import disks, injection, network
+from lab.base import DEBIAN_12, System
 from lab.commands import LabError, run
 from lab.identity import give_identity
 from lab.machine import Machine
@@ -199,11 +200,11 @@ class Host:
         self.power_cut()
         self._machine.remove()
 
-    def reset_files(self) -> None:
+    def reset_files(self, system: System = DEBIAN_12) -> None:
         """Replace the files of the host with those of the base image. The host is off
         afterwards."""
         self.delete_files()
-        self._machine.install()
+        self._machine.install(system)
         self.replug()
         record = self._machine.record
         give_identity(

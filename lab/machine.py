@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from lab import cgroups
-from lab.base import base_folder
+from lab.base import DEBIAN_12, System, base_folder
 from lab.commands import LabError, run, succeeds
 from lab.disks import disks, remove_disks
 from lab.ledger import Run
@@ -82,13 +82,13 @@ class Machine:
         remove_disks(self.folder)
         _discard(self.folder)
 
-    def install(self) -> None:
+    def install(self, system: System = DEBIAN_12) -> None:
         """Mount the root directory of the host, with the base image as the lower layer."""
         for name in ("upper", "work", "root"):
             (self.folder / name).mkdir(parents=True, exist_ok=True)
         for name in _NODE_DIRECTORIES if self.record.node_image else ():
             (self.folder / name).mkdir(exist_ok=True)
-        image = self.record.node_image or base_folder()
+        image = self.record.node_image or base_folder(system)
         layers = f"lowerdir={image},upperdir={self.folder}/upper,workdir={self.folder}/work"
         run(["mount", "-t", "overlay", "overlay", "-o", layers, str(self.mount)])
 

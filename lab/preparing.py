@@ -12,13 +12,17 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from lab import engine_image
-from lab.base import base_folder, build_base, cache_folder
+from etcdpilot.model.errors import SpecError
+from lab import engine_image, host_image
+from lab.base import DEBIAN_12, System, base_folder, cache_folder
 from lab.commands import LabError
+from lab.host import Host
 from lab.kubernetes import node_image
 from lab.readiness import TOOLS, browser, missing_tools, patroni, why_never
 
 POLICY = Path("/usr/sbin/policy-rc.d")
+# Packages with a program of the same name, which tests need and hosts do not.
+FOR_TESTS = ("faketime",)
 
 
 def prepare() -> int:
@@ -27,18 +31,27 @@ def prepare() -> int:
         print(f"lab/prepare: {reason}", file=sys.stderr)
         return 1
     try:
-        install(sorted({TOOLS[tool] for tool in missing_tools()}))
+        packages = {TOOLS[tool] for tool in missing_tools()}
+        packages |= {name for name in FOR_TESTS if shutil.which(name) is None}
+        install(sorted(packages))
         _install_unless(browser(), "browser", "chromium")
         _install_unless(
             patroni(), "Patroni", "patroni", "python3-etcd", "python3-idna", "postgresql"
         )
-        _build()
-    except (LabError, OSError, subprocess.CalledProcessError) as problem:
+        _require_image(DEBIAN_12)
+    except (LabError, SpecError, OSError, subprocess.SubprocessError) as problem:
         print(f"lab/prepare: {problem}", file=sys.stderr)
         return 1
     _build_optional("nodes for Kubernetes", node_image.node_folder(), node_image.build)
     _build_optional("hosts with Docker", engine_image.engine_folder(), engine_image.build)
     return 0
+
+
+def boot_as(host: Host, system: System) -> None:
+    """Reset a host to another system, until its lab is cleaned. The first use builds the image."""
+    _require_image(system)
+    host.reset_files(system)
+    host.power_on()
 
 
 def install(packages: list[str]) -> None:
@@ -97,15 +110,16 @@ def _build_optional(what: str, folder: Path, build: Callable[[], Path]) -> None:
             if not folder.is_dir():
                 began = time.monotonic()
                 print(f"built {build()} in {time.monotonic() - began:.0f} s")
-    except (LabError, OSError, subprocess.SubprocessError) as problem:
+    except (LabError, SpecError, OSError, subprocess.SubprocessError) as problem:
         print(f"lab/prepare: no {what}: {problem}", file=sys.stderr)
 
 
-def _build() -> None:
+def _require_image(system: System) -> None:
+    """Build the image of this kind of host, unless it exists."""
     with _one_builder():
-        if base_folder().is_dir():
+        if base_folder(system).is_dir():
             return
-        print("building the base image of the test hosts (only once, takes about a minute)")
+        print(f"building the image of hosts with {system.name} (only once, takes about a minute)")
         began = time.monotonic()
-        base = build_base()
+        base = host_image.build(system)
         print(f"built {base} in {time.monotonic() - began:.0f} s")

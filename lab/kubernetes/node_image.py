@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import hashlib
 import shutil
-import tempfile
 from pathlib import Path
 
 from lab import cgroups
@@ -20,6 +19,7 @@ from lab.etcd_binaries import (
 )
 from lab.kubernetes import images
 from lab.kubernetes.images import ContainerImage, Layer, installed, programs, write_archive
+from lab.packages import download_packages
 from lab.readiness import why_not
 
 PACKAGES = ("containerd", "runc", "containernetworking-plugins", "iptables", "procps")
@@ -66,7 +66,7 @@ def build() -> Path:
         raise LabError(reason)
     with beside(node_folder()) as root:
         run(["cp", "-a", f"{base_folder()}/.", str(root)], timeout=600)
-        _download_packages(root)
+        download_packages(root, PACKAGES)
         run(["chroot", str(root), "/bin/sh"], stdin=SETUP, timeout=600)
         shutil.copytree(FILES, root, dirs_exist_ok=True, copy_function=shutil.copy)
         for name in KUBERNETES_ON_NODES:
@@ -92,21 +92,6 @@ def _why_no_image() -> str | None:
 
 def _coredns() -> Path:
     return cache_folder() / "tools" / "coredns" / "coredns"
-
-
-def _download_packages(root: Path) -> None:
-    """With the package lists of this machine, get what the image lacks into its /packages."""
-    (root / "packages").mkdir()
-    with tempfile.TemporaryDirectory() as scratch:
-        options = (
-            f"Dir::State::status={root}/var/lib/dpkg/status",
-            f"Dir::State::extended_states={scratch}/states",
-            f"Dir::Cache={scratch}",
-            f"Dir::Cache::archives={root}/packages",
-            "Debug::NoLocking=true",
-        )
-        download = ["apt-get", "install", "--yes", "--download-only", "--no-install-recommends"]
-        run([*download, *(f"--option={each}" for each in options), *PACKAGES], timeout=600)
 
 
 def _control_plane(root: Path) -> list[ContainerImage]:

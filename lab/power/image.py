@@ -8,11 +8,12 @@ import tempfile
 from collections.abc import Iterable
 from pathlib import Path
 
-from lab.base import base_folder, cache_folder
+from lab.base import DEBIAN_12, base_folder, cache_folder
 from lab.commands import run
 from lab.etcd_binaries import beside
 from lab.forking import ETCDPILOT
 from lab.keys import make_key
+from lab.packages import apt_options, unpack
 
 ADDRESS = "10.0.2.15"  # of the guest, in a network that exists only inside of qemu
 # An fsync commits the journal of a whole file system. With a disk each, those of etcd do not save
@@ -48,11 +49,10 @@ def kernel_folder() -> Path:
     """Return the unpacked packages of the kernel and of busybox. Neither is installed."""
     folder = cache_folder() / "kernel"
     if not folder.is_dir():
-        kernel = run(["apt-cache", "depends", "linux-image-cloud-amd64"]).split()[2]
-        with beside(folder) as unpacked, tempfile.TemporaryDirectory() as scratch:
-            run(["apt-get", "download", kernel, "busybox-static"], cwd=scratch, timeout=600)
-            for package in Path(scratch).glob("*.deb"):
-                run(["dpkg-deb", "--extract", str(package), str(unpacked)], timeout=600)
+        options = apt_options(DEBIAN_12.suite)
+        kernel = run(["apt-cache", *options, "depends", "linux-image-cloud-amd64"]).split()[2]
+        with beside(folder) as unpacked:
+            unpack((kernel, "busybox-static"), DEBIAN_12.suite, unpacked)
     return folder
 
 
@@ -101,7 +101,8 @@ def _add_programs(root: Path, releases: Iterable[Path]) -> None:
     source = Path(__file__).parents[2] / "src"
     run([sys.executable, "-m", "compileall", "-q", str(source)], timeout=600)
     library = Path(sys.base_prefix, "lib")
-    python = [Path(sys.executable).resolve(), *library.glob("*python3*")]
+    libraries = {*library.glob("*python3*"), *library.glob("lib*.so*")}  # conda has its own OpenSSL
+    python = [Path(sys.executable).resolve(), *libraries]
     for path in (*python, Path(sys.prefix), source, *releases):
         run(["cp", "-a", "--parents", str(path), str(root)], cwd="/", timeout=600)
     interpreter = root / sys.executable[1:]

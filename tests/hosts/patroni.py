@@ -1,20 +1,29 @@
-"""Runs Patroni and PostgreSQL as a service on test hosts. The hosts have neither these nor Python,
-so they get those of this machine."""
+"""Runs Patroni and PostgreSQL as a service on test hosts."""
 
 from __future__ import annotations
 
-import re
-import shutil
 import subprocess
 from pathlib import Path
 from typing import Any
 
 import yaml
 
+from lab.base import DEBIAN_12, System
 from lab.host import Host
+from lab.preparing import boot_as
 from lab.probes import until
-from tests.patroni import BINARIES
 
+WITH_PATRONI = System(
+    "Patroni",
+    DEBIAN_12.suite,
+    ("patroni", "python3-etcd", "python3-idna", "postgresql-15"),
+    """
+systemctl disable --quiet postgresql patroni
+rm -rf /etc/patroni/* /etc/postgresql/* /var/lib/postgresql/*
+usermod --home /home/postgres --move-home postgres
+""",
+)
+BINARIES = "/usr/lib/postgresql/15/bin"
 FILE = "/etc/patroni/config.yml"
 # With this KillMode, which is the default, a restart of the unit ends PostgreSQL too, and deletes
 # its socket.
@@ -31,35 +40,17 @@ openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN=patroni 
     -addext subjectAltName={names} -passout pass:sesame -keyout rest.key -out rest.crt"""
 
 
-def lend(host: Host, *programs: Path) -> None:
-    """Copy the libraries that these programs need and that the host lacks."""
-    said = subprocess.run(["ldd", *programs], capture_output=True, text=True, check=False).stdout
-    for library in set(re.findall(r"=> (/\S+)", said)):
-        path = str(Path(library).parent.resolve() / Path(library).name)
-        if not (host.root / path.removeprefix("/")).exists():
-            host.put(Path(library), path, 0o755)
-
-
 def install(hosts: list[Host], folder: Path) -> None:
-    """Also a certificate for the REST API, whose key has a password."""
-    assert BINARIES is not None
+    """Reset the hosts to ones with Patroni. The key for its REST API has a password."""
     names = ",".join(f"IP:{host.address}" for host in hosts)
     command = REST_CERTIFICATE.format(names=names)
     subprocess.run(command.split(), cwd=folder, check=True, capture_output=True)
-    python, packages = Path("/usr/bin/python3").resolve(), Path("/usr/lib/python3")
-    library = Path("/usr/lib") / python.name
-    modules = (*library.glob("lib-dynload/*.so"), *packages.glob("dist-packages/[py]*/*.so"))
     for host in hosts:
-        host.share(library, packages, Path("/usr/lib/postgresql"), Path("/usr/share/postgresql"))
-        host.share(Path("/usr/share/zoneinfo"))
-        lend(host, python, *modules, *Path(BINARIES).iterdir())
-        host.put(python, "/usr/bin/python3", 0o755)
-        for name in ("patroni", "patronictl"):
-            host.put(Path(shutil.which(name) or name), f"/usr/bin/{name}", 0o755)
+        boot_as(host, WITH_PATRONI)
         for name in ("rest.crt", "rest.key"):
             host.put(folder / name, f"/etc/patroni/{name}", 0o600)
         host.write_offline("etc/systemd/system/patroni.service", UNIT)
-        host.run("useradd -m postgres && chown -R postgres: /etc/patroni")
+        host.run("chown -R postgres: /etc/patroni")
         host.run("systemctl daemon-reload")
 
 

@@ -16,9 +16,6 @@ from lab.probes import until
 from tests.extent import only_long
 from tests.hosts import patroni
 from tests.hosts.site import Site
-from tests.patroni import why_not
-
-pytestmark = pytest.mark.skipif(bool(why_not()), reason=why_not() or "Patroni runs")
 
 # Holds the command at the worst moment: the file has the new endpoints, and Patroni the old ones.
 HOLDING_SYSTEMCTL = """\
