@@ -43,14 +43,17 @@ test-all: test lab      ## run all tests but the long ones, as root also on real
 
 # Tests with real members often wait, so four files at a time keep two processors busy.
 test-local: $(STAMP)
+	@$(BIN)/python lab/require
 	@$(PYTEST) -n 4 $(WITHOUT_HOSTS) $(addprefix --ignore ,$(WITHOUT_ETCD))
 
 # These run separately, because a thread that has entered the network of a host stays in it.
 test-hosts: $(STAMP)
+	@$(BIN)/python lab/require hosts
 	@$(PYTEST) -n 4 tests/hosts
 
 # These share a cluster, which a failed test may leave broken.
 test-kubernetes: $(STAMP)
+	@$(BIN)/python lab/require kubernetes
 	@$(PYTEST) --exitfirst tests/kubernetes --ignore tests/kubernetes/pods
 	@$(PYTEST) tests/kubernetes/pods
 
@@ -60,8 +63,9 @@ test-without-etcd: $(STAMP)
 	@$(PYTEST) tests/simulation
 
 # Gets several releases of etcd. As root on Debian or Ubuntu, also installs packages with apt-get and builds the image of the test
-# hosts. ETCDPILOT_LAB=no skips all of this. With ETCDPILOT_LAB=must, it fails if test hosts are not possible.
+# hosts. ETCDPILOT_LAB=no skips all of this. With ETCDPILOT_LAB=must, it fails if a part is missing (lab/README.md).
 lab: lab-releases lab-hosts $(VENV)/.compiled $(VENV)/.s3-test $(VENV)/.browser-test  ## prepare this machine for all tests: releases of etcd, an S3 server, and test hosts
+	@$(BIN)/python lab/require
 
 lab-releases: $(STAMP)
 	@test "$$ETCDPILOT_LAB" = no || $(BIN)/python lab/binaries
@@ -71,7 +75,7 @@ lab-hosts: $(STAMP)
 	no) echo "ETCDPILOT_LAB=no: no test hosts, and no other etcd than what is here" ;; \
 	*) echo "preparing real hosts for the tests (ETCDPILOT_LAB=no leaves that out)"; \
 	   $(BIN)/python lab/binaries --only-tools; \
-	   $(BIN)/python lab/prepare || { echo "tests on real hosts are left out"; test "$$ETCDPILOT_LAB" != must; } ;; \
+	   $(BIN)/python lab/prepare || echo "tests on real hosts are left out" ;; \
 	esac
 
 # Other users, test hosts and images cannot keep what they compile.
@@ -103,9 +107,11 @@ faults-tests: $(STAMP) lab
 	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q --timeout 1800 $(WITHOUT_HOSTS)
 
 faults-tests-hosts: $(STAMP) lab
+	@$(BIN)/python lab/require hosts
 	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q --timeout 1800 tests/hosts
 
 faults-kubernetes: $(STAMP) lab
+	@$(BIN)/python lab/require kubernetes
 	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q --exitfirst tests/kubernetes --ignore tests/kubernetes/pods
 	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q tests/kubernetes/pods
 

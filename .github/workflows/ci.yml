@@ -34,15 +34,28 @@ jobs:
   test-all:
     strategy:
       fail-fast: false
-      matrix: {part: [test-without-etcd, test-local, test-hosts, test-kubernetes]}
-    runs-on: ubuntu-latest
+      matrix: {part: [test-without-etcd, test-local, test-hosts]}
+    runs-on: ubuntu-24.04
+    env: {ETCDPILOT_LAB_WITHOUT: kubernetes}
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0}  # tests run the released commits
       - uses: ./.github/actions/lab
-      # Test hosts are booted with systemd-nspawn, which needs root.
-      - run: sudo -H env "PATH=$PATH" make ${{ matrix.part }}
+      - run: .github/actions/lab/make ${{ matrix.part }}
       - if: ${{ !cancelled() }}
         uses: actions/upload-artifact@v4
-        with: {name: "durations-${{ matrix.part }}", path: build/durations.tsv}
+        with: {name: "durations-${{ matrix.part }}", path: /srv/etcdpilot/build/durations.tsv}
+
+  # The lab protects its machine from a kubelet only with cgroups v1, and hosted runners have v2. This job is shown as skipped,
+  # unless the repository's variable KUBERNETES_RUNNER is the label of disposable runners with v1.
+  kubernetes:
+    name: test-kubernetes (needs a runner with cgroups v1)
+    if: vars.KUBERNETES_RUNNER != '' && !github.event.pull_request.head.repo.fork
+    runs-on: ${{ vars.KUBERNETES_RUNNER }}
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+        with: {fetch-depth: 0}
+      - uses: ./.github/actions/lab
+      - run: .github/actions/lab/make test-kubernetes

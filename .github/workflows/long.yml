@@ -15,7 +15,6 @@ jobs:
         part:
           - faults-tests
           - faults-tests-hosts
-          - faults-kubernetes
           - faults-changes SHARE=1/3
           - faults-changes SHARE=2/3
           - faults-changes SHARE=3/3
@@ -30,16 +29,30 @@ jobs:
           - faults-simulation
           - faults-sequences
           - faults-sequences-hosts
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
+    env: {ETCDPILOT_LAB_WITHOUT: kubernetes}
     timeout-minutes: 355
     steps:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0}
       - uses: ./.github/actions/lab
-      # Test hosts need root. Each run has other seeds; a part uses up to 100 in a row.
+      # Each run has other seeds; a part uses up to 100 in a row.
       # The step ends before the job must, so that the records are also saved after a timeout.
-      - run: sudo -H env "PATH=$PATH" ETCDPILOT_LAB=must make ${{ matrix.part }} SEED=${{ github.run_number }}00
+      - run: .github/actions/lab/make ${{ matrix.part }} SEED=${{ github.run_number }}00
         timeout-minutes: 340
       - if: ${{ !cancelled() }}
         uses: actions/upload-artifact@v4
-        with: {name: "records-${{ strategy.job-index }}", path: build, if-no-files-found: ignore}
+        with: {name: "records-${{ strategy.job-index }}", path: /srv/etcdpilot/build, if-no-files-found: ignore}
+
+  # The lab protects its machine from a kubelet only with cgroups v1, and hosted runners have v2. This job is shown as skipped,
+  # unless the repository's variable KUBERNETES_RUNNER is the label of disposable runners with v1.
+  kubernetes:
+    name: faults-kubernetes (needs a runner with cgroups v1)
+    if: vars.KUBERNETES_RUNNER != ''
+    runs-on: ${{ vars.KUBERNETES_RUNNER }}
+    timeout-minutes: 355
+    steps:
+      - uses: actions/checkout@v4
+        with: {fetch-depth: 0}
+      - uses: ./.github/actions/lab
+      - run: .github/actions/lab/make faults-kubernetes
