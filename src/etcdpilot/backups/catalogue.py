@@ -110,13 +110,17 @@ class StoredBackups:
         if not (own := self.own):
             return None
         newest, now = own[-1], datetime.now(UTC)
+        past = [x for x in own if timeline_of(x) == timeline_of(newest) and x.taken_at <= now]
         later = [
             each
-            for each in own
-            if timeline_of(each) == timeline_of(newest) and each.revision < newest.revision
-            if newest.taken_at + newest.duration < each.taken_at <= now
+            for each in past
+            if each.revision < newest.revision and each.taken_at > newest.taken_at + newest.duration
             if not each.is_collected or each.taken_at - newest.taken_at > HOST_SKEW
         ]
+        if newest.taken_at > now:  # users and leases change without a revision
+            later = [
+                x for x in past[-1:] if x.revision == newest.revision and x.hash != newest.hash
+            ]
         return later[-1] if later else None
 
     @property

@@ -47,6 +47,12 @@ class NoBucket(NotThere):
     """The bucket does not exist. etcdpilot does not create buckets."""
 
 
+class StoreMissing(StoreFailed):
+    """What is at its place is not the store that has the earlier backups."""
+
+    promise = "BAK-019"
+
+
 class InUse(StoreFailed):
     """Another command reads the file, so it is not deleted."""
 
@@ -144,6 +150,7 @@ class StorePair:
     stores: tuple[SnapshotStore, ...]
     for_recorder: bool = False
     failures: dict[str, str] = field(default_factory=dict)
+    missing: set[str] = field(default_factory=set)
     detour: str = ""
     _paused_until: dict[SnapshotStore, float] = field(default_factory=dict)
 
@@ -176,6 +183,7 @@ class StorePair:
                 if self.answering == [store] or (self.for_recorder and store is self.stores[0]):
                     raise
                 self.failures[store.url] = error.summary
+                self.missing |= {store.url} if isinstance(error, StoreMissing) else set()
                 self._paused_until[store] = monotonic() + PAUSE_SECONDS
         return results
 

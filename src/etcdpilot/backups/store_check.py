@@ -36,6 +36,7 @@ class CheckedCopy:
     damaged: tuple[str, ...] = ()
     given_up: bool = False
     advice: Advice = ""
+    is_missing: bool = False  # a whole store
 
     @property
     def where(self) -> str:

@@ -11,17 +11,17 @@ import secrets
 from contextlib import suppress
 from dataclasses import dataclass
 
-from etcdpilot.backups.interface import SnapshotStore, StoreFailed, StoreGuard, files_in
+from etcdpilot.backups.interface import (
+    SnapshotStore,
+    StoreFailed,
+    StoreGuard,
+    StoreMissing,
+    files_in,
+)
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.backups import MISSING_STORE_ADVICE
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import KNOWN_STORES, LAST_BACKUP, REHEARSAL
-
-
-class StoreMissing(StoreFailed):
-    """What is at its place is not the store that has the earlier backups."""
-
-    promise = "BAK-019"
 
 
 @dataclass

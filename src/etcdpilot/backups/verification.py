@@ -298,8 +298,8 @@ def require_clear_order(stored: StoredBackups, restore: Command | None = None) -
             for x in (stored.own[-1], other)
         )
         raise UnclearLatest(
-            "The backup with the highest revision is not the one with the latest date. Nothing was changed.",
-            why="If a clock was wrong, name the first. If the cluster had lost its data in between, the second is newer.",
+            "Dates and revisions do not agree on the newest backup. Nothing was changed.",
+            why="A clock may be wrong. A higher revision is newer, unless the cluster had lost its data in between.",
             remedy=Remedy(*choices),
         ).with_facts(topic="history")
 

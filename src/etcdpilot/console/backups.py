@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from etcdpilot.backups.store_check import CheckedCopy
     from etcdpilot.libs.prefixes import PrefixSize
     from etcdpilot.libs.snapshot.bbolt import BoltFile
-    from etcdpilot.workflows.backup.pruning import Pruned
+    from etcdpilot.workflows.backup.prune import Pruned
 
 SIGNS = {
     ChangeKind.ADDED: "+",

@@ -19,7 +19,7 @@ from etcdpilot.backups.catalogue import (
 from etcdpilot.backups.interface import AlreadyThere, NotThere, SnapshotStore, read_all
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.workflows.backup.pruning import prune
+from etcdpilot.workflows.backup.prune import prune
 from tests.local.backup_stores.saving import BIG, manifest_of, save
 from tests.unit.backups.sample_manifest import TAKEN
 

@@ -24,7 +24,7 @@ from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.store_errors import StoreSilent
 from etcdpilot.rendering.schedule import Job
-from etcdpilot.workflows.backup.pruning import prune
+from etcdpilot.workflows.backup.prune import prune
 from etcdpilot.workflows.timers import systemd_timer
 from tests.local.backup_stores.saving import manifest_of, needs_s3, save, store_on
 from tests.local.cloud_mocks import ROLE_TOKEN, CloudMock, cloud_mock, error

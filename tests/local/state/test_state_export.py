@@ -163,6 +163,6 @@ def test_the_copy_of_the_last_machine_wins_with_keys_of_age_and_with_earlier_one
         for name, generation in (("1", 2), ("2", 1)):
             state.write(CONTROLLER, Controller(generation=generation))
             copies.append((name, sealed_copy.seal_state(state, public)))
-        assert newest_of_cluster(copies, sealed_copy.private_key_for(public, private))[0] == "1"
+        assert newest_of_cluster(copies, (sealed_copy.new_key()[0], private))[0] == "1"
         with pytest.raises(SpecError):
-            sealed_copy.private_key_for(public, sealed_copy.new_key()[0])
+            newest_of_cluster(copies, (sealed_copy.new_key()[0],))

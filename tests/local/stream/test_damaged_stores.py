@@ -141,9 +141,9 @@ def test_a_lost_store_is_reported_and_filled_again(cluster, store):
     shutil.rmtree(cluster.path / store)
     assert '"new"' in export(cluster, *MOMENT).out
     advice = cluster.run("backup", "verify", code=1).err
-    assert is_reported(cluster)
+    assert "BAK-019" in cluster.run("doctor", code=None).out
     follow(cluster, advice)
-    assert not is_reported(cluster)
+    assert "BAK-01" not in cluster.run("doctor", code=None).out
     copies = cluster.run(
         "backup", "verify", "--store", store, "--all-copies", "-o", "json"
     ).document

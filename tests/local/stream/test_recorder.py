@@ -40,7 +40,7 @@ from etcdpilot.model.spec.backups import BackupKeys, StreamSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RECORDING, SAVED_CLUSTER
 from etcdpilot.workflows.backup.backups import take_backup
-from etcdpilot.workflows.backup.pruning import prune
+from etcdpilot.workflows.backup.prune import prune
 from etcdpilot.workflows.context.cluster_context import open_external
 from tests.local.raw_etcd import Binaries, RawCluster, usual_binaries
 from tests.local.stream.helping import Recorded, eventually, recorded_cluster
@@ -519,7 +519,7 @@ async def test_pruning_leaves_every_kept_moment_restorable(site: Recorded) -> No
             await site.stored()
     (chain,) = await site.chains.all()
     kept = chain.stretches[2]
-    expired = await expired_segments(site.chains, kept.last.until)
+    expired = await expired_segments(site.chains, chain.stretches[-1].last.until - kept.last.until)
     assert expired.bases == {each.base.name for each in chain.stretches[2:]}
     for names in (expired.segments[:1], expired.segments):  # the first run is interrupted
         await delete_segments(site.chains, names)
@@ -528,7 +528,7 @@ async def test_pruning_leaves_every_kept_moment_restorable(site: Recorded) -> No
     assert period.first == kept.base.revision and period.gap is None
     for revision in range(period.first, period.last + 1):
         assert (await site.keys_at(PastMoment(revision=revision)))[0] == await site.live(revision)
-    everything = await expired_segments(site.chains, datetime.now(UTC) + timedelta(days=9))
+    everything = await expired_segments(site.chains, timedelta(0))
     await delete_segments(site.chains, everything.segments)
     await is_exact(site)
 
@@ -542,12 +542,11 @@ async def test_no_segment_expires_while_the_newest_base_is_damaged(site: Recorde
         await site.has_said("new base")
         await site.write(2)
         await site.stored()
-    later = datetime.now(UTC) + timedelta(days=9)
-    expired = await expired_segments(site.chains, later)
+    expired = await expired_segments(site.chains, timedelta(0))
     assert expired.segments
     (newest,) = expired.bases
     file = site.store.root / f"{newest}.db"
     file.write_bytes(bytes(file.stat().st_size))
-    expired = await expired_segments(site.chains, later)
+    expired = await expired_segments(site.chains, timedelta(0))
     assert not expired.segments
     assert expired.bases > {newest}

@@ -20,7 +20,7 @@ from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.spec.backups import BackupKeys, StreamSpec
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows.backup.pruning import prune
+from etcdpilot.workflows.backup.prune import prune
 from tests.extent import LONG
 from tests.local.backup_stores.saving import needs_s3, store_on
 from tests.local.cloud_mocks import cloud_mock

@@ -23,7 +23,7 @@ from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import IDENTITY, LINEAGE_SUFFIX, Identity
 from etcdpilot.state.restores import note_former
 from etcdpilot.state.sealed_copy import new_key
-from etcdpilot.workflows.backup.pruning import prune
+from etcdpilot.workflows.backup.prune import prune
 from etcdpilot.workflows.change.state_in_backups import renew_state_copy
 from tests.extent import LONG
 from tests.unit.backups.sample_manifest import MANIFEST

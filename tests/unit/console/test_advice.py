@@ -229,9 +229,7 @@ def said_during_restore(words, command, monkeypatch):
 
     with open("x.db", "wb") as file:
         file.write(file_of({}))
-    # First, so that this module does not keep the replacement when it is imported.
-    monkeypatch.setattr("etcdpilot.workflows.backup.restore.execute", carry_out)
-    monkeypatch.setattr("etcdpilot.workflows.change.execute.execute", carry_out)
+    monkeypatch.setattr("etcdpilot.console.restore_run.execute", carry_out)
     result = CliRunner().invoke(main, ["restore", *words])
     assert result.exit_code == 0, result.exception
     return said

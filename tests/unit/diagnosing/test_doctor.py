@@ -555,6 +555,23 @@ FAULTS: dict[str, Fault] = {
         "BAK-009",
         "cluster",
     ),
+    "a store that is not mounted": (
+        cluster_evidence(
+            **desired(backups=Backups(None, None, None, missing_stores=("file:///b",)))
+        ),
+        "BAK-019",
+        "cluster",
+    ),
+    "a restore on other hosts": (
+        cluster_evidence(**desired(backups=Backups(None, None, None, may_be_fork=True))),
+        "BAK-020",
+        "cluster",
+    ),
+    "no backup since a restore": (
+        cluster_evidence(**desired(backups=Backups(None, None, None, predates_restore=True))),
+        "BAK-001",
+        "cluster",
+    ),
     "a damaged backup": (
         cluster_evidence(**desired(backups=Backups(None, None, None, damage=(("gs://b", "cut"),)))),
         "BAK-011",

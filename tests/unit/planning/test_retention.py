@@ -9,10 +9,15 @@ from hypothesis import given
 from hypothesis import strategies as some
 
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
-from etcdpilot.planning.commands.retention import kept
+from etcdpilot.planning.commands import retention
 from tests.unit.backups.sample_manifest import MANIFEST
 
 NOW = datetime(2026, 3, 15, 12, 0, tzinfo=UTC)
+
+
+def kept(backups, policy, now, every=False):
+    """All clocks are right here. `tests/unit/backups/test_timelines.py` has wrong ones."""
+    return retention.kept(sorted(backups, key=lambda x: x.taken_at), policy, now, every=every)
 
 
 def expendable(backups, policy, now, every=False):

@@ -50,7 +50,7 @@ from etcdpilot.state.schedules import (
     note_scheduled_run,
 )
 from etcdpilot.workflows.backup.backup_schedule import collect
-from etcdpilot.workflows.backup.pruning import Pruned
+from etcdpilot.workflows.backup.prune import Pruned
 from etcdpilot.workflows.backup.store_checks import StoreCheck
 from etcdpilot.workflows.change.status import known_backups
 from etcdpilot.workflows.timers import systemd_timer
@@ -118,7 +118,7 @@ def test_a_wrong_clock_does_not_end_the_collection_of_snapshots() -> None:
 
 
 async def test_the_newest_backup_is_not_one_with_a_date_in_the_future(tmp_path: Path) -> None:
-    wrong = replace(MANIFEST, taken_at=datetime.now(UTC) + 1000 * DAY)
+    wrong = replace(MANIFEST, revision=9, taken_at=datetime.now(UTC) + 1000 * DAY)
     store, state = DirectoryStore(tmp_path / "store"), StateFolder(tmp_path / "state")
     for each in (MANIFEST, wrong):
         await store.put(each.snapshot_name, b"x" * 10)
@@ -391,7 +391,7 @@ def test_scheduled_backups_of_an_external_cluster_replace_old_ones(
     monkeypatch.setattr("etcdpilot.cli.backup.save.opened", lambda *_: nullcontext())
     monkeypatch.setattr("etcdpilot.workflows.backup.backups.take_backup", take_backup)
     monkeypatch.setattr("etcdpilot.console.backups.saved_text", str)
-    monkeypatch.setattr("etcdpilot.workflows.backup.pruning.prune", prune)
+    monkeypatch.setattr("etcdpilot.workflows.backup.prune.prune", prune)
     (tmp_path / "cluster.yaml").write_text(f"{EXTERNAL}backup: {{keep: {{daily: 7}}}}\n")
     result = run(tmp_path, "backup", "save", "--scheduled")
     assert "deleted  the-old-one" in result.output, result.exception

@@ -29,7 +29,7 @@ from etcdpilot.model.advice import Command, Remedy
 def collect(call: Invocation, url: str | None, pruning: bool) -> None:
     """Fetch the snapshots that members take with `backup schedule --on-members`, verify them, and
     store them. Exits with 1 if one cannot be stored."""
-    from etcdpilot.workflows.backup.pruning import prune_store
+    from etcdpilot.workflows.backup.prune import prune_store
 
     where = find_where(call.file, call.state, url, needs_hosts=True)
     kept, failed = asyncio.run(collect_all(where, quiet=call.wants_json))

@@ -36,7 +36,7 @@ def prune(call: Invocation, url: str | None, old_cluster_ended: bool, **keep: in
     The cluster file's `keep` applies to backups that a schedule has taken. The --keep options apply
     to all backups of this cluster.
     """
-    from etcdpilot.workflows.backup.pruning import Pruned, end_old_cluster, prune_store
+    from etcdpilot.workflows.backup.prune import Pruned, end_old_cluster, prune_store
 
     where = find_where(call.file, call.state, url)
     numbers = [keep[each] for each in RULES]

@@ -65,7 +65,7 @@ def save(
         asyncio.run(begin_new_stores(place))
     where = None
     if scheduled and chosen.state is not None and target is None:
-        from etcdpilot.workflows.backup.pruning import prune_store, with_room
+        from etcdpilot.workflows.backup.prune import prune_store, with_room
 
         where = find_where(call.file, call.state, url)
         saved = asyncio.run(with_room(take, where.store, where.chosen.wanted, where.chosen.state))

@@ -18,9 +18,9 @@ from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, opened
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.libs.snapshot.values import Expected, Verdict
-from etcdpilot.model.advice import Command
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.reports.backups import repair_advice
+from etcdpilot.model.reports.backups import MISSING_STORE_ADVICE, repair_advice
 
 if TYPE_CHECKING:
     from etcdpilot.backups.plain_snapshot import BackupInput
@@ -75,7 +75,10 @@ def verify(
     if not copies:
         empty = f"No backups in {finder.where.store.url}. To take one: " + Command("backup save")
         click.echo(shown(empty), err=call.wants_json)
-    if any(each.needs_repair for each in copies):
+    if any(each.is_missing for each in copies):
+        filling = Command("backup verify --repair {}", key_options())
+        click.echo(shown(Remedy(MISSING_STORE_ADVICE, filling)), err=True)
+    elif any(each.needs_repair for each in copies):
         settings = finder.where.chosen.wanted.backup
         is_known = settings and finder.where.store.url in (x.store for x in settings.stores)
         click.echo(shown(repair_advice(None if is_known else url, *key_options())), err=True)

@@ -171,8 +171,11 @@ class StoreCheck:
         return stored.names & (alone.names | begun | due)
 
     def _failed_stores(self) -> list[CheckedCopy]:
-        failures = StorePair.of(self.store).failures
-        return [CheckedCopy(url, unreadable(why), kind="store") for url, why in failures.items()]
+        pair = StorePair.of(self.store)
+        return [
+            CheckedCopy(url, unreadable(why), kind="store", is_missing=url in pair.missing)
+            for url, why in pair.failures.items()
+        ]
 
     def _note(
         self, stored: StoredBackups, copies: Sequence[CheckedCopy], *, is_complete: bool = False

@@ -71,7 +71,7 @@ def stores_of(wanted: ClusterSpec, root: Path) -> tuple[SnapshotStore, ...]:
 
 async def missing_directories(wanted: ClusterSpec, root: Path) -> tuple[str, ...]:
     """Return the URLs of the cluster file's stores that are not mounted."""
-    from etcdpilot.backups.store_identity import StoreMissing
+    from etcdpilot.backups.interface import StoreMissing
 
     missing = []
     for place in wanted.backup.stores if wanted.backup else ():

@@ -131,7 +131,7 @@ async def renew_own_certificates(cluster: MaintainedCluster) -> list[str]:
 
 async def back_up(cluster: MaintainedCluster) -> TaskResult:
     from etcdpilot.workflows.backup.backups import note_verified, save
-    from etcdpilot.workflows.backup.pruning import prune_both, with_room
+    from etcdpilot.workflows.backup.prune import prune_both, with_room
 
     wanted, store = cluster.wanted, store_of(cluster.wanted, cluster.root)
     async with cluster.opened() as context:
