@@ -60,13 +60,20 @@ def differences(user, document, store, group):
     if "auth" in document and store.has_auth != document["auth"].get("enabled", True):
         yield "auth is not as in the cluster file"
     elif "auth" in document and store.has_auth:
-        password = user.site.password_of("web")
-        is_state_gone = "state lost" in user.notes or user.counts["destroy", "exit 0"]
-        is_kept = is_state_gone and not password and "web" in store.users
-        if store.users.get("web", [None])[0] != password and not is_kept:
-            yield "a user has another password than its file"
+        yield from wrong_users(user, {each["name"] for each in document["auth"]["users"]}, store)
     if "consumers" in document:
         if why := why_not_served(user.site.stage.network, user.world.machines[PATRONI_HOST]):
             yield why
         if user.world.is_paused:
             yield "Patroni is still paused"
+
+
+def wrong_users(user, listed, store):
+    if "web" in store.users.keys() - listed:
+        yield "a user that was deleted from the cluster file is left"
+    is_state_gone = "state lost" in user.notes or user.counts["destroy", "exit 0"]
+    for name in sorted(listed):
+        password = user.site.password_of(name)
+        is_kept = is_state_gone and not password and name in store.users
+        if store.users.get(name, [None])[0] != password and not is_kept:
+            yield "a user has another password than its file"
