@@ -1,6 +1,6 @@
 """Sequences in which the copies of the data disagree, or the cluster file is ahead of the cluster.
 
-Each tells one of five stories with random details, and ends with a command that could do harm.
+Each tells one of six stories with random details, and ends with a command that could do harm.
 """
 
 import random
@@ -21,6 +21,7 @@ VARIANTS = {
     Variant(tls="off", in_pods=True): 2,
 }
 WITHOUT_CONSENT = ("apply", "up", "restart", "member start", "upkeep run")
+SWITCH = ("stop", "give the cluster")  # how the title of that step of a restore begins
 ALL_HOSTS = 2  # the pick with which `return` brings three hosts back
 
 
@@ -80,6 +81,16 @@ def hidden_majority(chance, minority, majority):
     yield from each("hide", majority)
 
 
+def interrupted_restore(chance, minority, majority):
+    """A restore is killed after it has stopped the old members. Somebody starts them again."""
+    yield from each("stop", chance.choice(((), minority, majority, (*minority, *majority))))
+    yield Action("restore", killed_at=chance.choice((SWITCH, SWITCH, SWITCH, "configure")))
+    started = chance.choice((minority, majority, majority, (*minority, *majority)))
+    yield from each("start", started)
+    yield from perhaps(chance, 0.8, Action("write"))
+    yield from perhaps(chance, 0.6, *each("stop", started))
+
+
 # How often each is told, and the commands beside `repair` with which it may end.
 STORIES = {
     returned_majority: (3, WITHOUT_CONSENT),
@@ -87,6 +98,7 @@ STORIES = {
     newer_backup: (2, ("recover quorum", "recover data", "apply")),
     unapplied_edits: (3, ()),
     hidden_majority: (1, ("recover quorum",)),
+    interrupted_restore: (2, (*WITHOUT_CONSENT, "recover quorum")),
 }
 
 
@@ -99,6 +111,9 @@ def draw_copies(seed):
     members = chance.sample(range(variant.members), variant.members)
     minority, majority = members[: variant.members // 2], members[variant.members // 2 :]
     actions = list(story(chance, minority, majority))
+    # `apply` would delete roles that the cluster file lacks, and the ledger would not see that.
+    writes = "only deletes" if variant.auth else chance.choice(("only roles", "only deletes"))
+    actions[:0] = perhaps(chance, 0.4, Action(writes))
     fault = Action(chance.choice(("stop", "wipe", "damage", "lose")), chance.choice(members))
     actions += perhaps(chance, 0.15, fault)
     actions += perhaps(chance, 0.1, Action(chance.choice(DRAFTS), chance.randrange(PICKS)))

@@ -10,8 +10,10 @@ from tests.simulation.world.store import User
 
 FAULTS = (
     *("image", "roll back", "start", "write", "compact", "forget log", "hide", "user by hand"),
+    *("only roles", "only deletes"),
 )
 DRAFTS = tuple(f"draft {x}" for x in ("release", "option", "auth", "users", "retention"))
+OTHER_WRITES = 60  # then clients put keys again
 CATCH_UP_ENTRIES = 100  # that a member keeps in memory after a snapshot; etcd keeps 5,000
 
 
@@ -39,6 +41,15 @@ def happen(user, name, pick):
             for leader in leaders:
                 for _ in range(2 + pick // 3):
                     world.write(leader, b"/orders/%d" % world.promises.writes)
+        case "only roles":
+            user.say("clients only add roles, which makes no revision")
+            world.next_writes = [("role", f"team-{x}") for x in range(OTHER_WRITES)]
+        case "only deletes" if world.leader:
+            user.say("clients fill a queue, and then only delete from it")
+            keys = [b"/queue/%d" % number for number in range(OTHER_WRITES)]
+            for key in keys:
+                world.write(world.leader, key)
+            world.next_writes = [("delete", key) for key in keys]
         case "compact":
             user.say("a client compacts the history")
             for leader in leaders:

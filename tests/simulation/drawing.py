@@ -62,12 +62,12 @@ DURING_COMMANDS = ("stop", "lose", "reboot", "return")
 @dataclass(frozen=True)
 class Action:
     """`pick` chooses among the members, hosts or options that there are when its turn comes.
-    `killed_at` counts the moments before and after each change. If the command does not succeed,
-    the user may `repeat` it, or follow its `advice`."""
+    `killed_at` counts the moments before and after each change, or names the last step. If the
+    command does not succeed, the user may `repeat` it, or follow its `advice`."""
 
     name: str
     pick: int = 0
-    killed_at: int = 0
+    killed_at: int | str | tuple[str, ...] = 0
     then: str = ""
     meanwhile: tuple[str, int] | None = None  # a fault, and the step after which it happens
     outdated: str = ""  # it is typed on a second machine, on which this is outdated

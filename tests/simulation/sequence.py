@@ -137,6 +137,7 @@ def followable(user, result):
     """List the advised commands that the user can complete and run."""
     filled = [filled_in(user, words) for words in advice.advised(result)]
     complete = [words for words in filled if not any(map(advice.PLACEHOLDER.fullmatch, words))]
+    complete = [words for words in complete if "later.db" not in words]  # made on a member's host
     return [
         words
         for words in complete

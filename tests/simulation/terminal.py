@@ -91,7 +91,7 @@ class Command(Controller):
             case {"event": "planned", "steps": steps}:
                 self.planned_steps = steps
             case {"event": "done", "number": number} if number <= self.planned_steps:
-                if isinstance(self.killed_at, str):
+                if not isinstance(self.killed_at, int):
                     self.has_passed_last_step |= document["title"].startswith(self.killed_at)
                 self.between_steps()
 

@@ -110,6 +110,9 @@ class User:
         world, ledger = self.world, self.world.ledger
         changes, earlier, backups = world.changes, ledger.consent, consent.backups_of(self)
         before = unapplied.before_repair(self) if name == "repair" else None
+        begun = sharing.begun(StateFolder(self.site.state)) if name == "restore" else None
+        if begun and begun.verb == name:  # the user confirms it again
+            ledger.consent = consent.EVERYTHING
         ledger.begin(consent.consent_of(world, name, words, backups), backups)
         result = self.site.run(words, killed_at, self.between_steps)
         ledger.end(result.text, is_killed=result.code == KILLED)
@@ -119,10 +122,11 @@ class User:
         if world.changes == changes and result.code != KILLED:
             ledger.consent = earlier
             return result
-        if result.code == 0 and not (earlier and sharing.begun(StateFolder(self.site.state))):
+        has_stopped = ledger.consent and sharing.begun(StateFolder(self.site.state))
+        if result.code == 0 and not (earlier and has_stopped):
             ledger.spend_consent()
-        elif earlier >= 0 and not consent.names_backup(name, words):
-            ledger.consent &= ledger.owed  # only a restore covers later writes
+        elif has_stopped or (earlier >= 0 and not consent.names_backup(name, words)):
+            ledger.consent &= ledger.owed  # a restore covers later writes until the members stop
         if name not in ("repair", *MAINTAINING):
             self.intended = unapplied.wishes_of(self.site)
         return result
@@ -147,11 +151,11 @@ class User:
         if name not in ("recover quorum", "recover data", "restore"):
             return
         chosen = consent.values_of("--member", words)
-        promises.may_return |= bool(chosen)
+        history = consent.history_of(self.world, chosen[0]) if chosen else []
+        promises.may_return |= any(each.store in history for each in self.old_data())
         if "--accept-data-loss" in words or (name == "restore" and "latest" in words):
             promises.begin_recovery({})
         elif chosen:
-            history = consent.history_of(self.world, chosen[0])
             promises.begin_recovery({x: y for x, y in self.data_of_members() if y.store in history})
         elif not sharing.begun(StateFolder(self.site.state)):
             promises.begin_recovery({} if name == "restore" else dict(self.data_of_members()))
@@ -168,6 +172,10 @@ class User:
             for path, data in machine.data.items() if not machine.is_hidden else ():
                 if data and "." not in path and data.cluster_id == self.world.promises.cluster_id:
                     yield machine, data
+
+    def old_data(self):
+        copies = consent.data_of_members(self.world)
+        return [each for each in copies if each.data.cluster_id != self.world.promises.cluster_id]
 
     def snapshot(self, command=""):
         """With the state in a Secret or a store, the local folder has only copies."""

@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -14,6 +14,7 @@ from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused, StalePlanError
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.observation import HostObservation
@@ -21,10 +22,12 @@ from etcdpilot.model.state.old_logs import UNTIL_STOP, LogEnd
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.observing.members.member_status import ask
 from etcdpilot.observing.starts.data_copies import end_of_log
+from etcdpilot.observing.starts.data_files import data_at
 from etcdpilot.state.restores import note_restore, recovery_folder
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
+    from etcdpilot.model.etcd.answers import MemberStatus
 
 Hosts = dict[str, HostObservation]
 # For the host of a lost member. Most are gone for good, and waiting prolongs the outage.
@@ -107,6 +110,18 @@ async def require_no_newer_writes(hosts: Hosts, restore: Restore, context: StepC
         raise outdated(
             f"There are newer writes on {listed(tuple(ahead))} than in {restore.source.name}."
         )
+
+
+async def last_term(name: str, statuses: Mapping[str, MemberStatus], context: StepContext) -> int:
+    """Return an old member's term, or 0 if it cannot be read."""
+    if name in statuses:
+        return statuses[name].raft_term
+    driver = context.driver(name)
+    try:
+        data = await data_at(driver.run_script, driver.start_question(), runs=False)
+    except HostFailed:
+        return 0
+    return data.value.log.term if isinstance(data, Known) else 0
 
 
 def may_have_run(host: HostObservation, restore: Restore) -> bool:

@@ -17,6 +17,7 @@ from etcdpilot.applying.members import hand_over_first
 from etcdpilot.applying.new_services import return_to_own_units
 from etcdpilot.applying.old_members import (
     Hosts,
+    last_term,
     look_again,
     refuse_strays,
     require_gone,
@@ -120,8 +121,8 @@ async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: Ste
         hosts = await look_again(restore, context)
         require_none_returned(with_old_data(hosts, restore, context), step.stopping)
         refuse_strays(listening, restore, context)
-    if step.stopping and restore.source.old_logs is None:
-        restore = await with_last_term(restore, context)
+    notes_terms = restore.source.old_logs is None and context.wanted.abilities.has_shell
+    statuses = (await ask(context.connection)).answers if notes_terms and step.stopping else {}
     await stop_leader_last(step.stopping, context)
     await require_gone(step.stopping, restore, context)
     hosts = await look_again(restore, context)
@@ -130,6 +131,10 @@ async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: Ste
     await disable(dict.fromkeys((*step.hosts, *old)), hosts, restore, context)
     await require_silence(restore, context)
     await require_no_newer_writes(hosts, restore, context)
+    if notes_terms:
+        terms = await gather_all(*(last_term(name, statuses, context) for name in old))
+        restore = replace(restore, last_terms=tuple(zip(old, terms, strict=True)))
+        note_restore(context.state, restore)
     identity = context.state.identity()
     if identity is not None and identity.formed and identity.token != restore.token:
         now, revision = context.clock.now(), restore.stored_revision or restore.source.revision
@@ -138,14 +143,6 @@ async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: Ste
     note_revision(context.state, restore)
     context.switch_to_restored_cluster(restore)
     context.connection.former_ids = former_ids(context.state)
-
-
-async def with_last_term(restore: Restore, context: StepContext) -> Restore:
-    """Record it, because a later term shows that the old cluster has run again."""
-    statuses = (await ask(context.connection)).answers.values()
-    restore = replace(restore, last_term=max((each.raft_term for each in statuses), default=0))
-    note_restore(context.state, restore)
-    return restore
 
 
 async def disable(

@@ -48,6 +48,7 @@ def answering_copies(evidence: ClusterEvidence) -> list[DataCopy]:
             status.revision,
             url=member.url,
             leader=status.leader if isinstance(member.read, Known) else 0,
+            raft_index=status.raft_index,
             started=member.metrics.value.started if isinstance(member.metrics, Known) else None,
         )
         copies.append(copy)

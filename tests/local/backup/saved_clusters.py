@@ -37,4 +37,5 @@ def require_healthy(cluster: Restoring, members: int = 3) -> None:
     rows = cluster.run("status", "-o", "json").document["members"]
     assert [row["state"] for row in rows] == ["voting"] * members
     cluster.run("health")
-    assert "Nothing to do" in cluster.run("apply", "--yes").out
+    applied = cluster.run("apply", "--yes").out
+    assert "Nothing to do" in applied, applied

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import os
+import pty
+import re
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -90,6 +93,52 @@ def test_an_old_majority_is_reported_and_stopped_only_with_consent(cluster: Rest
     assert {each.split("/")[1] for each in cluster.renamed_data_directories()} >= set(LOST)
 
 
+def next_choice(repair: subprocess.Popen[bytes]) -> str:
+    """Return its output up to the next choice, or "" if it ends without one."""
+    shown = b""
+    while b"Type a number" not in shown:
+        if not (more := repair.stdout.read1()):
+            return ""
+        shown += more
+    return shown.decode()
+
+
+@in_the_long_form
+@pytest.mark.parametrize(("kept", "other"), [(0, 1), (1, 0)])
+def test_an_answer_covers_later_reads_but_no_later_user(
+    cluster: Restoring, kept: int, other: int
+) -> None:
+    with while_the_majority_is_away(up(cluster, NEWEST)):
+        cluster.run("recover", "quorum", *WITHOUT)
+    let_the_old_cluster_write(cluster)
+    losing_side = ("ctl", "--", f"--endpoints=https://127.0.0.1:{cluster.ports[other][0]}")
+    keyboard, terminal = pty.openpty()
+    with subprocess.Popen(
+        cluster.command("repair", "--yes"),
+        cwd=cluster.path,
+        env=cluster.environment,
+        stdin=terminal,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+    ) as repair:
+        try:
+            for meanwhile in (("user", "add", "late", "--no-password"), ("user", "list")):
+                question = next_choice(repair).rpartition("\n? ")[2]
+                assert question
+                if f"etcd-{other}" in cluster.members():  # old members stop after the first answer
+                    cluster.run(*losing_side, *meanwhile)
+                ways = re.split(r"\n  \d\. ", question)
+                number = next(at for at, way in enumerate(ways) if f"--member etcd-{kept}" in way)
+                os.write(keyboard, b"%d\n" % number)
+            assert next_choice(repair) == ""
+            assert repair.wait() == 0
+        finally:
+            repair.kill()
+            os.close(keyboard)
+            os.close(terminal)
+    require_healthy(cluster)
+
+
 def test_old_members_are_no_survivors_of_a_second_recovery(cluster: Restoring) -> None:
     """Their log may have a later term than that of this cluster. Only the user can choose it."""
     with while_the_majority_is_away(up(cluster, NEWEST)):
@@ -119,6 +168,7 @@ def test_member_replace_stops_old_members_of_a_cluster_with_passwords(
         let_the_old_cluster_write(cluster, "http")
         assert "--member etcd-0" in cluster.run("member", "replace", "etcd-1", "--yes", code=3).err
         cluster.run("repair", "--yes", "--member", "etcd-0")
+        cluster.run("apply", "--yes")  # only this sets the passwords again after a recovery
         require_healthy(cluster)
         return
     boot(cluster, *back)

@@ -30,7 +30,10 @@ def database_of(store):
     return file_of(
         {
             b"alarm": {b"\x08\x01\x10\x01": b""} if store.is_full else {},
-            b"auth": {b"authEnabled": bytes([store.has_auth])},
+            b"auth": {
+                b"authEnabled": bytes([store.has_auth]),
+                b"authRevision": store.auth_revision.to_bytes(8),
+            },
             b"authRoles": {name.encode(): grants_of(role) for name, role in store.roles.items()},
             b"authUsers": {name.encode(): roles_of(user) for name, user in store.users.items()},
             b"cluster": {b"clusterVersion": b"%d.%d.0" % store.line},

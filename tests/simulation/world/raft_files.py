@@ -60,7 +60,9 @@ def report_of(data):
         "keys": len(store.keys),
         "writes": tuple(digested(KeyValue(**each._asdict())) for each in newest),
         "has_auth": store.has_auth,
-        "ends_with_keys": not store.has_auth,
+        "ends_with_keys": not (
+            store.has_auth or store.auth_index > max(0, store.index - LAST_ENTRIES)
+        ),
     }
     if data.is_damaged:
         database = {"damage": (Damage(StartFault.DATABASE, "its database is damaged"),)}

@@ -55,6 +55,8 @@ class Store:
     has_auth: bool = False
     users: dict[str, User] = field(default_factory=dict)
     roles: dict[str, frozenset[tuple[int, bytes, bytes]]] = field(default_factory=dict)
+    auth_revision: int = 1
+    auth_index: int = 0  # of the last entry that has changed users or roles
     writes: int = 0  # a bit for each write of the client that it contains
 
     def next(self, **changes):
@@ -62,6 +64,8 @@ class Store:
         new = object.__new__(Store)
         new.__dict__.update(self.__dict__, index=self.index + 1, **changes)
         new.__dict__["digests"] = (*self.digests[: self.index], hash(new.writes))
+        if "users" in changes or "roles" in changes:
+            new.__dict__.update(auth_revision=self.auth_revision + 1, auth_index=new.index)
         if new.term != self.term:
             new.__dict__["terms"] = (*self.terms, (new.index, new.term))
         return new
@@ -112,7 +116,7 @@ class Store:
             **changes,
         )
 
-    def delete(self, keys):
+    def delete(self, keys, **changes):
         if not keys:
             return self.next()
         revision = self.revision + 1
@@ -121,7 +125,10 @@ class Store:
             for place, key in enumerate(keys)
         )
         return self.next(
-            keys=without(self.keys, *keys), history=(*self.history, *tombstones), revision=revision
+            keys=without(self.keys, *keys),
+            history=(*self.history, *tombstones),
+            revision=revision,
+            **changes,
         )
 
     def revoke(self, lease):
@@ -139,6 +146,7 @@ class Store:
     def restored(self, members, bump):
         """As `etcdutl snapshot restore` leaves it."""
         new = replace(self, members=members, removed=frozenset(), term=1, index=1, terms=((1, 1),))
+        new = replace(new, auth_index=0)
         if not bump:
             return new
         last = REVISION.unpack_from(self.history[-1][0])[0] if self.history else 0

@@ -46,6 +46,7 @@ class World:
         self.is_paused = False  # the failover of Patroni
         self.kubernetes = None
         self.promises = Promises()
+        self.next_writes = []  # what clients do in place of their next puts
         self.ledger = Ledger(self)
         self.controller = Controller()
 
@@ -112,7 +113,15 @@ class World:
         if leader is not self.leader:  # only the ledger knows several histories
             self.promises.acknowledged &= ~write
         value = b"%d" % self.promises.writes
-        raft.replicate(leader, leader.store.put(key, value, writes=leader.store.writes | write))
+        store, writes = leader.store, leader.store.writes | write
+        match self.next_writes.pop() if self.next_writes else None:
+            case ("role", name):
+                store = store.next(roles=store.roles | {name: frozenset()}, writes=writes)
+            case ("delete", old) if old in store.keys:
+                store = store.delete([old], writes=writes)
+            case _:
+                store = store.put(key, value, writes=writes)
+        raft.replicate(leader, store)
 
     def database(self, store, source):
         content = database_of(store)

@@ -3,7 +3,7 @@
 import pytest
 
 from etcdpilot.libs.messages import MESSAGES
-from etcdpilot.observing.starts.log_requests import ends_with_keys, writes_in
+from etcdpilot.observing.starts.log_requests import ends_with_keys, is_write, writes_in
 
 
 def request(**fields):
@@ -32,6 +32,16 @@ def test_only_applied_writes_of_keys_show_in_a_sample(entries, applied, expected
 
 def test_entries_that_are_not_committed_do_not_count():
     assert ends_with_keys({1: PUT, 2: USER}, 1, 1)
+
+
+def v2(method, path):
+    return request(v2=MESSAGES["V2"](method=method, path=path).SerializeToString())
+
+
+def test_changes_without_a_revision_are_writes_but_reads_and_starts_are_not():
+    assert all(map(is_write, (PUT, DELETE, USER, LEASE, v2(b"PUT", b"/1/k"), b"\xff")))
+    of_members = (ELECTION, v2(b"PUT", b"/0/version"))
+    assert not any(map(is_write, (READ, request(alarm={}), v2(b"QGET", b""), *of_members)))
 
 
 def test_a_delete_is_a_write():

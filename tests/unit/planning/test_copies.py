@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from etcdpilot.libs.wal.summary import EntryMark
-from etcdpilot.model.consent import NO_CONSENT, Consent
+from etcdpilot.model.consent import NO_CONSENT, Consent, ShownCopy
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.comparison import HashOfPresentKeys, LastRevision, differences
 from etcdpilot.model.plans.plans import Plan, PlannedStep
@@ -149,10 +149,20 @@ def test_consent_allows_a_replacement_of_data_that_differs_but_no_start():
 
 
 def test_an_answer_does_not_cover_later_writes():
-    consent = Consent(("a",), (("c", 7),))
-    assert consent.covers({"c": 7})
-    assert not consent.covers({"c": 8})
-    assert not consent.covers({"b": 7})
+    shown = member("c", "xyz")
+    consent = Consent(("a",), (ShownCopy.of(shown),))
+    assert consent.covers([shown])
+    assert not consent.covers([replace(shown, revision=4)])
+    assert not consent.covers([replace(shown, name="b")])
+
+
+@pytest.mark.parametrize(
+    "shown", [member("c", "xyz"), DataCopy("c", "c1", revision=3, raft_index=3)]
+)
+def test_an_answer_covers_later_entries_only_if_they_change_no_data(shown):
+    consent = Consent(("a",), (ShownCopy.of(shown),))
+    assert consent.covers([replace(shown, log=RaftLog(2, 9, 9, written=3))])
+    assert not consent.covers([replace(shown, log=RaftLog(2, 9, 9, written=4))])
 
 
 def test_returned_members_are_given_up_only_if_their_restore_has_settled_their_writes():

@@ -31,7 +31,7 @@ from etcdpilot.console.repair.report import RepairReport
 from etcdpilot.console.restores import after_text
 from etcdpilot.console.text import indented, wrapped
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.consent import Consent
+from etcdpilot.model.consent import Consent, ShownCopy
 from etcdpilot.model.edits import BinaryEdit, member_edits, spec_edits
 from etcdpilot.model.errors import (
     Busy,
@@ -437,7 +437,8 @@ class RepairLoop:
                 raise
             consent = repair.consent
             if topic is Topic.HISTORY:
-                consent = Consent(shown=tuple(refusal.facts.get("revisions", {}).items()))
+                shown = (ShownCopy(**each) for each in refusal.facts.get("copies", ()))
+                consent = Consent(shown=tuple(shown))
             else:
                 shown_loss = tuple(refusal.why.splitlines())
             answers = (Repair(repair.cause, Remedy(x), x, consent=consent) for x in ways)

@@ -275,7 +275,7 @@ REFUSALS: dict[str, Explanation] = {
     ),
     "REF-044": Explanation(
         "An etcd still runs with the old data",
-        "A restore or a salvage needs that member stopped.",
+        "A restore, a salvage or the start of a restored cluster needs that member stopped.",
         "It could accept writes that the result would lack.",
         "Stop it, and run the same command again.",
     ),

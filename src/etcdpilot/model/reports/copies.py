@@ -40,6 +40,7 @@ class DataCopy:
     keys: int | None = None
     url: str = ""  # empty if only its files were read
     leader: int = 0  # only if it has a quorum
+    raft_index: int = 0  # by its own answer
     started: float | None = None  # of its process
     place: StartQuestion | None = None
     stop: Command | None = None

@@ -8,7 +8,7 @@ requests themselves are compared.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field, replace
+from dataclasses import field
 from enum import Enum
 from typing import TYPE_CHECKING
 
@@ -37,17 +37,12 @@ class RaftLog:
     committed: int = 0
     marks: Mapping[int, EntryMark] = field(default_factory=dict, repr=False)  # by index
     was_filled: bool = False  # its database is a snapshot that a leader has sent
-    written: int = 0  # the entries after this one are only of elections and starts
+    written: int = 0  # the entries after this one change no data
 
     @property
     def anchors(self) -> frozenset[int]:
         """Return the indexes of its last committed entries, which another log must have."""
         return frozenset(at for at in self.marks if 0 <= self.committed - at < ANCHORS)
-
-    @property
-    def up_to_last_write(self) -> RaftLog:
-        """Return it as if it ended with its last write, which may have been acknowledged."""
-        return replace(self, committed=self.written)
 
     def could_outvote(self, other: RaftLog) -> bool:
         """Tell whether the member with the `other` log would vote for this one."""

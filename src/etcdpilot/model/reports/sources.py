@@ -26,7 +26,8 @@ def continues(backup: Survivor, member: Survivor) -> bool:
     if compare(backup.copy, replace(member.copy, revision=None)) is Relation.DIFFERS:
         return False
     ahead = backup.source.revision - member.revisions_kept
-    return ahead > 0 or (ahead == 0 and not member.is_exact) or only_seems_ahead(member, backup)
+    has_more = not member.is_exact or compare(member.copy, backup.copy) is Relation.DIFFERS
+    return ahead > 0 or (ahead == 0 and has_more) or only_seems_ahead(member, backup)
 
 
 def rivals_of(

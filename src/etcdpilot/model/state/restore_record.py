@@ -133,9 +133,9 @@ class Restore:
     done: bool = False
     kept: tuple[tuple[str, str], ...] = ()  # by member, where its data from before is now
     v2_before: str = ""  # path of an export of the v2 keys that the old cluster had at its end
-    last_term: int = 0  # of the old cluster, right before its stop; 0 if no member has answered
     stored_revision: int = 0  # the highest of the old cluster that the stores have
     is_elsewhere: bool = False  # its hosts are not known to be those of the old cluster
+    last_terms: tuple[tuple[str, int], ...] = ()  # of the old members at their stop; 0 if unknown
 
     @property
     def members(self) -> tuple[str, ...]:
@@ -149,6 +149,11 @@ class Restore:
     @property
     def first_revision(self) -> int:
         return self.source.revision_after(self.bump)
+
+    def may_have_run_again(self, old_member: str, term: int) -> bool:
+        """Tell by the term of its log: after the stop, no write is possible without an election."""
+        terms = dict(self.last_terms)
+        return term > (terms.get(old_member) or max(terms.values(), default=0))
 
     def is_of(self, sha256: str) -> bool:
         return self.source.sha256 == sha256

@@ -34,7 +34,7 @@ from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.reports.raft_logs import RaftLog
 from etcdpilot.model.reports.starts import Damage, DataReport, ListedFile, StartFault, StartQuestion
 from etcdpilot.model.units import size
-from etcdpilot.observing.starts.log_requests import ends_with_keys, is_of_start, writes_in
+from etcdpilot.observing.starts.log_requests import ends_with_keys, is_write, writes_in
 from etcdpilot.observing.starts.stored_members import logged_members
 
 # Takes a path, an offset and a length, both multiples of BLOCK. Raises OSError.
@@ -97,7 +97,7 @@ class WalReading:
         committed = max((applied, *(log.committed for log in self.files)))
         was_filled = any(log.was_filled for log in self.files)
         small, written = self.small_entries, max(self.last, applied)
-        while written in small and is_of_start(small[written]):
+        while written in small and written - 1 in marks and not is_write(small[written]):
             written -= 1
         return RaftLog(term, max(self.last, applied), committed, marks, was_filled, written)
 

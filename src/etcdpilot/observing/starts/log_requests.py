@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from etcdpilot.libs.replay.machine import (
     AUTH_CHANGES,
     KEY_REQUESTS,
+    V2_WRITES,
     UnknownRequest,
     parts_of,
     request_in,
@@ -14,23 +15,24 @@ from etcdpilot.libs.replay.machine import (
 from etcdpilot.libs.wal.entries import RaftEntry
 
 WRITES = (*KEY_REQUESTS, "lease_revoke")  # each makes at most one revision
-OF_START = ("", "cluster_version", "member_attributes")
 UNKNOWN_KIND = "unknown"
 WITHOUT_REVISION = (*AUTH_CHANGES, "v2", UNKNOWN_KIND)
 
 
 def kind_of(data: bytes) -> str:
-    """Before 3.6, members publish their names and releases in the v2 store."""
+    """Before 3.6, members publish their names in the v2 store, and /health reads it."""
     try:
         kind, request, _ = request_in(RaftEntry(0, 0, False, data))
     except UnknownRequest:
         return UNKNOWN_KIND
-    return "" if kind == "v2" and request.path.startswith(b"/0/") else kind
+    if kind == "v2" and (request.path.startswith(b"/0/") or request.method not in V2_WRITES):
+        return ""
+    return kind
 
 
-def is_of_start(data: bytes) -> bool:
-    """Tell whether members write this entry by themselves, after an election or a start."""
-    return kind_of(data) in OF_START
+def is_write(data: bytes) -> bool:
+    """Tell whether it changes data. Elections, logins and lists of alarms also take an entry."""
+    return kind_of(data) in (*WRITES, "lease_grant", *WITHOUT_REVISION)
 
 
 def writes_in(requests: Mapping[int, bytes]) -> Iterator[tuple[int, tuple[bytes, ...]]]:

@@ -10,9 +10,11 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.consent import Consent
 from etcdpilot.model.member_refs import plain_name
-from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.next_step import USE_REPAIR
+from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.histories import (
     History,
@@ -22,7 +24,9 @@ from etcdpilot.model.reports.histories import (
     with_writes,
 )
 from etcdpilot.model.reports.raft_logs import Relation
+from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.returned import BEFORE, ReturnedMember
 from etcdpilot.model.steps.correction_steps import EmptyMembers
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember, StartLearner
 from etcdpilot.model.steps.restore_steps import ProveRestored
@@ -37,6 +41,7 @@ from etcdpilot.model.steps.steps import (
 from etcdpilot.planning.checks.general_checks import cut_after, preceded_by
 
 WORKING = (MemberState.VOTING, MemberState.LEARNING)
+STOPS_OR_STARTS = Trait.STARTS | Trait.MAY_COST_QUORUM
 NOT_COMPARED = "it could not be compared with the other members, whose leader may overwrite it"
 
 
@@ -70,7 +75,7 @@ def stakes_of(plan: Plan, done: Sequence[Step]) -> Stakes:
     steps = [each.step for each in plan.steps]
     if any(isinstance(each, ProveRestored) for each in steps):
         return Stakes()
-    handled = {name for step in done if stops_or_starts(step) for name in step.hosts}
+    handled = {name for step in done if step.traits & STOPS_OR_STARTS for name in step.hosts}
     starting, set_aside, removed, filled, removed_first = (set[str]() for _ in range(5))
     for step in steps:
         match step:
@@ -87,10 +92,6 @@ def stakes_of(plan: Plan, done: Sequence[Step]) -> Stakes:
         down = (x for x in started_by(step) if plan.start.state_of(x) not in WORKING)
         starting.update(set(down) - handled - set_aside)
     return Stakes(*map(frozenset, (starting, set_aside, removed, filled, removed_first)))
-
-
-def stops_or_starts(step: Step) -> bool:
-    return bool(step.traits & (Trait.STARTS | Trait.MAY_COST_QUORUM))
 
 
 def started_by(step: Step) -> set[str]:
@@ -173,6 +174,16 @@ def until_old_cluster_stops(plan: Plan, copies: Sequence[DataCopy], *, serves: b
         return None
     note = "When the old members have stopped, their data is compared again. Then a second plan follows."
     return replace(cut_after(plan, stops[-1]), warnings=(*plan.warnings, note))
+
+
+def second_cluster_refusal(stakes: Stakes, returned: Sequence[ReturnedMember]) -> Refusal | None:
+    """Refuse to start a cluster that is down, while the one from before its restore serves."""
+    serving = {each.name for each in returned if each.has_leader} - stakes.set_aside
+    if not serving:
+        return None
+    what = f"The cluster {BEFORE} has a quorum on {listed(tuple(sorted(serving)))}."
+    why = "If this one started too, both would accept writes, which etcd cannot merge."
+    return Refusal(what, why, Remedy("Stop the old members first.", USE_REPAIR), "REF-044")
 
 
 def with_copies_kept(

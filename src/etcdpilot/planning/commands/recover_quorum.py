@@ -162,7 +162,7 @@ def majority_refusal(
         f"{listed(tuple(have))} still have their data, and they are a quorum."
         if len(have) > 1
         else f"{have[0]} still has its data, and no damage was found in it.",
-        f"{len(have)} of {len(voters)} voters; {len(voters) // 2 + 1} are needed. If they start, no data is lost.",
+        f"{len(have)} of {len(voters)} voters; {len(voters) // 2 + 1} are needed. Their data is compared before they start.",
         remedy,
         "I2",
     )

@@ -270,7 +270,7 @@ class QuorumRecovery:
             elif named and gathering.rivals():
                 chosen = gathering.keep_only((named,))
             given_up = (x for x in gathering.given_up.values() if not x.copy.has_no_write)
-            if not self.consent.covers({each.name: each.source.revision for each in given_up}):
+            if not self.consent.covers(each.copy for each in given_up):
                 raise restore_plans.choice_refusal(gathering.found, self.options)
         except EtcdpilotError:
             self.show(gathering, None)
@@ -291,6 +291,8 @@ class QuorumRecovery:
         self, gathering: SurvivorCollector, inputs: PlanningInput, earlier: OldLogs | None
     ) -> bool:
         """Refuse if the cluster can get its quorum back, unless a recovery has to start it."""
+        if gathering.rivals():
+            return False  # an election would choose between their histories
         lost = restore_plans.still_lost(inputs, self.options, earlier)
         empty = gathering.failed.keys() - gathering.logs.keys()
         refusal = majority_refusal(inputs, self.options.verb, lost, {*gathering.damage, *empty})

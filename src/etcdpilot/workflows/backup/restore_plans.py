@@ -13,6 +13,7 @@ from etcdpilot.drivers.registry import driver_of
 from etcdpilot.hosts.local import LocalHost
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.consent import ShownCopy
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError, unknown_member
 from etcdpilot.model.etcd.revisions import BUMP
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
@@ -395,7 +396,8 @@ def accepted_loss(
 def choice_refusal(choices: Collection[Survivor], options: RestoreOptions) -> Refused:
     """Refuse to choose between separate histories: the longer one need not be the right one."""
     summaries = (
-        f"{x.name}: {plural(x.certain or 0, 'certain key')}, last revision {x.source.revision}"
+        f"{x.name}: {plural(x.certain or 0, 'certain key')}, last revision {x.source.revision}, "
+        f"raft index {x.index}"
         for x in choices
     )
     return Refusal(
@@ -403,7 +405,7 @@ def choice_refusal(choices: Collection[Survivor], options: RestoreOptions) -> Re
         "\n".join(summaries),
         Remedy("Choose the data to keep:", *(command_of(options, x.name) for x in choices)),
         "CLU-002",
-    ).error.with_facts(revisions={x.name: x.source.revision for x in choices})
+    ).error.with_facts(copies=[ShownCopy.of(each.copy)._asdict() for each in choices])
 
 
 def about_copies(gathering: SurvivorCollector) -> Remedy:

@@ -322,7 +322,8 @@ class SurvivorCollector:
         stored = (x for x in self.stored.ranked(chosen.copy.cluster_id) if x.revision)
         read = {each.name: each.copy.samples for each in self.backups}
         stored = (replace(x, samples=read.get(x.name, {})) for x in stored)
-        uncovered = [each for each in stored if (each.revision or 0) > covered]
+        own = chosen.source.revision  # a backup of this revision may have later users
+        uncovered = [x for x in stored if (x.revision or 0) > covered or x.revision == own]
         return list(stored_losses(chosen, self.found, uncovered))
 
     def v2_losses(self, member: str) -> list[str]:
@@ -482,6 +483,7 @@ def search(kept: Survivor, other: Survivor) -> Relation:
             has_last = has_last_change(database, own)
             is_found = has_last is True
         users, own_users = (max(1, read_tables(x).auth_revision) for x in (database, own))
-    if have_diverged(pairs) or has_last is False or (is_stored and users < own_users):
+    lacks_users = users < own_users and (is_stored or other.copy.kind is CopyKind.BACKUP)
+    if have_diverged(pairs) or has_last is False or lacks_users:
         return Relation.DIFFERS
     return Relation.CONTAINS if is_found else Relation.UNKNOWN

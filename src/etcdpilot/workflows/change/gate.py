@@ -36,6 +36,7 @@ from etcdpilot.planning.checks.copies import Stakes
 from etcdpilot.planning.checks.general_checks import preceded_by
 from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.change.inventory import Inventory, unread
+from etcdpilot.workflows.change.returned_members import answering_on_left_hosts
 
 if TYPE_CHECKING:
     from etcdpilot.model.consent import Consent
@@ -71,11 +72,15 @@ async def through_gate(
         stop := checks.until_old_cluster_stops(plan, copies, serves=serves)
     ):
         return stop
-    if given_up is None or not consent.covers({x.name: x.revision for x in given_up}):
+    if given_up is None or not consent.covers(given_up):
         return replace(plan, refusals=(choice_refusal(histories, stakes, evidence),))
 
-    if stakes.starting and not consent.accepts_loss:
-        plan = await with_backups_compared(plan, context, copies)
+    if stakes.starting and context.wanted.has_hosts and not any(each.leader for each in copies):
+        returned = (*evidence.returned, *await answering_on_left_hosts(context))
+        if refusal := checks.second_cluster_refusal(stakes, returned):
+            return replace(plan, refusals=(refusal,))
+        if not consent.accepts_loss:
+            plan = await with_backups_compared(plan, context, copies)
     if stakes.filled:
         plan = with_difference_settled(plan, stakes, evidence)
     with_data = stakes.set_aside if evidence.managed else stakes.set_aside | stakes.removed
@@ -104,8 +109,6 @@ async def with_backups_compared(
     plan: Plan, context: ClusterContext, copies: Sequence[DataCopy]
 ) -> Plan:
     """Refuse to start a cluster whose disks are older than its own backup."""
-    if not context.wanted.has_hosts or any(each.leader for each in copies):
-        return plan
     from etcdpilot.workflows.context.stored_copies import stored_copies
 
     stored = await stored_copies(context, (), STORE_SECONDS)

@@ -146,7 +146,8 @@ class Inventory:
 
         if self.context is None or copy.cluster_id not in self.connection.former_ids:
             return copy
-        copy, log = replace(copy, kind=CopyKind.RETURNED), copy.log.up_to_last_write
+        copy = replace(copy, kind=CopyKind.RETURNED)
+        log = replace(copy.log, committed=copy.log.written)  # it may have been acknowledged
         for place in self.places_of(sorted(self.context.wanted.names)):
             with suppress(HostFailed):
                 async with self.shell(place) as run, self.one_reader:

@@ -23,7 +23,7 @@ from etcdpilot.model.next_step import (
 )
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.reports.certificate_rows import is_blocking
-from etcdpilot.model.reports.copies import CopyKind
+from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.room import COMPACT_ALL, DELETE_HISTORY
 from etcdpilot.model.reports.starts import StartFault
@@ -65,6 +65,7 @@ class Situation:
     ) -> None:
         self.inputs = inputs
         self.operations = operations
+        self.returned = diagnosis.evidence.returned
         self.old_copies = [x for x in diagnosis.evidence.copies if x.kind is CopyKind.RETURNED]
         self.faults = [each for each in diagnosis.findings if each.severity.is_bad]
         self.failed = [x for x in failed_members(diagnosis.evidence) if x.faults]
@@ -261,13 +262,15 @@ class Situation:
             logs = restore.source.old_logs
             up = {name for name, host in self.inputs.observed.reachable.items() if host.is_up}
             up &= dict(logs.given_up).keys() if logs else up
-            term = restore.last_term
-            later = [x for x in self.old_copies if x.name in up or 0 < term < x.log.term]
+            ran = [x for x in self.old_copies if restore.may_have_run_again(x.name, x.log.term)]
+            later = [x for x in self.old_copies if x.name in up or (x in ran and not logs)]
+            if not (logs or self.inputs.wanted.abilities.has_shell):  # no volume was read
+                later = [DataCopy(each.name, each.cluster_id) for each in self.returned]
         if not later:
             return Repair(cause, Remedy("Finish what was interrupted:", command), command)
         newest = max(later, key=lambda each: each.revision or 0)
         keeping = Remedy(
-            f"To keep them, stop the members, save the data of {newest.name} on its host, and restore that:",
+            f"To keep them, stop the members, save the data of {newest.name} on its host or volume, and restore that:",
             Command("recover data {} --out later.db", newest.place.data if newest.place else "DIR"),
             Command("restore later.db"),
         )
