@@ -6,17 +6,19 @@ from pathlib import Path
 
 import pytest
 
-from tests.store_life import model, rules
-from tests.store_life.events import live
+from tests.extent import only_long
+from tests.store_life import model, reasons, retention, rules
+from tests.store_life.events import EVENTS, live
 from tests.store_life.sequence import WEIGHTS, draw
 from tests.store_life.simulated import simulated_hosts
 
-# In 375, only its SHA-256 shows that the backup which would displace all others is damaged.
-SAMPLE = (375, 110, *range(1, 8), *range(9, 13))
+SAMPLE = (85, 634, 763, 1678, 2931)  # together they have every kind of event
 PROMISES = (
     "what verify calls sound restores exactly",
     "restore gives exactly the keys",
     "the newest sound backup stays",
+    "a backup that is due stays",
+    "latest passes over no newer data",
     "the last copy of a CA key stays",
     "another cluster's files are not touched",
     "a client connects with its old certificate",
@@ -29,8 +31,18 @@ def hosts():
         yield opened
 
 
+def test_a_random_life_agrees_with_the_model(hosts):
+    life = live(hosts, draw(SAMPLE[0]))
+    assert not life.broken_rule, life.story
+
+
+def test_every_event_can_be_drawn():
+    assert EVENTS.keys() == WEIGHTS.keys()
+
+
+@only_long
 @pytest.mark.timeout(600)
-def test_random_lives_agree_with_the_model(hosts):
+def test_random_lives_have_every_event_and_check_every_promise(hosts):
     counts = Counter()
     for seed in SAMPLE:
         life = live(hosts, draw(seed))
@@ -40,8 +52,8 @@ def test_random_lives_agree_with_the_model(hosts):
     assert [rule for rule in PROMISES if not counts["check", rule]] == []
 
 
-@pytest.mark.parametrize("module", [model, rules], ids=["model", "rules"])
+@pytest.mark.parametrize("module", [model, reasons, retention, rules], ids=lambda x: x.__name__)
 def test_the_model_imports_nothing_of_etcdpilot(module):
     nodes = ast.walk(ast.parse(Path(module.__file__).read_text()))
     imports = [ast.unparse(x) for x in nodes if isinstance(x, ast.Import | ast.ImportFrom)]
-    assert imports and not [each for each in imports if "etcdpilot" in each]
+    assert not [each for each in imports if "etcdpilot" in each]

@@ -2,23 +2,32 @@
 
 import pytest
 
-from tests.store_life import events, losses
+from tests.store_life import events, forks, losses, outages, readers, routine
 from tests.store_life.life import KILLED, Life
-from tests.store_life.model import STORES
+from tests.store_life.model import FIRST, STORES
+from tests.store_life.restores import restore_target
+from tests.store_life.retention import DAY, HOUR
 from tests.store_life.sequence import LONGEST_WAIT, Sequence
 from tests.store_life.simulated import simulated_hosts
+from tests.store_life.targets import Target, latest_backup, latest_moment
+
+
+@pytest.fixture(scope="module")
+def hosts():
+    with simulated_hosts() as opened:
+        yield opened
 
 
 @pytest.fixture
-def life():
+def life(hosts):
     """Begin with a cluster that has one backup. No command is killed."""
     sequence = Sequence(1, (), is_encrypted=True)
-    with simulated_hosts() as hosts, hosts.fresh(sequence):
+    with hosts.fresh(sequence):
         life = Life(hosts, sequence)
         life.draw_kill = lambda latest: 0
         life.describe_site()
         life.build_cluster()
-        events.save(life)
+        routine.save(life)
         yield life
     print(life.story)
 
@@ -34,7 +43,7 @@ def test_a_backup_from_a_clone_that_has_missed_a_restore_brings_a_lost_site_back
 
 def test_the_snapshot_before_a_rotation_can_be_the_first_encrypted_backup(life):
     losses.start_empty(life)
-    events.rotate_ca(life)
+    routine.rotate_ca(life)
     assert life.stores.backups(life.site.cluster, "first")[-1].is_signed
 
 
@@ -47,12 +56,12 @@ def test_a_clone_that_lacks_only_the_new_retention_of_a_change_deletes_nothing(l
 
 
 def test_a_base_that_a_gap_has_cancelled_does_not_write_into_the_next_one(life):
-    events.record(life)
+    routine.record(life)
     segment = life.stores.segments(life.site.cluster, *STORES)[1]
     for file in life.stores.files_of(segment, *STORES):
         life.stores.damage(file, b"cut")
     life.hosts.pass_time(LONGEST_WAIT)
-    events.record(life)
+    routine.record(life)
     for backup in life.stores.backups(life.site.cluster, *STORES):
         assert life.run(f"backup verify {backup.name}").code == 0
 
@@ -82,7 +91,7 @@ def test_an_accepted_loss_of_unknown_ownership_leaves_no_mark_in_the_store(life)
         if file.kind == "manifest":
             life.stores.damage(file, b"")
     losses.start_empty(life)
-    events.save(life)
+    routine.save(life)
     assert life.run("backup verify").code == 1
     life.must("backup verify --repair")
     life.must("backup verify")
@@ -92,7 +101,7 @@ def test_an_accepted_loss_of_unknown_ownership_leaves_no_mark_in_the_store(life)
 @pytest.mark.parametrize("is_named", [False, True])
 def test_a_site_that_returns_with_a_state_from_before_a_restore_owns_later_backups(life, is_named):
     events.restore(life)
-    events.save(life)
+    routine.save(life)
     *earlier, newest = life.stores.backups(life.site.cluster, *STORES)
     for store in STORES:
         first = min((life.hosts.home / store).rglob("*.state"))
@@ -105,3 +114,160 @@ def test_a_site_that_returns_with_a_state_from_before_a_restore_owns_later_backu
     life.must(f"restore latest {lineage} --trust-state-copy --yes-i-mean prod")
     verified = life.run("backup verify -o json").document
     assert {each.name for each in (*earlier, newest)} <= {each["name"] for each in verified}
+
+
+def save_on_schedule(life):
+    life.write()
+    life.must("backup save --scheduled", may_delete=True)
+
+
+def keep_last(life, number):
+    life.site.backup["keep"] = {"last": number}
+    life.site.write_file()
+    life.must("apply --yes --allow-revert")
+
+
+def lose_hosts_and_state(life):
+    life.hosts.wipe(life.site)
+    losses.forget_state(life)
+
+
+def restore_latest(life):
+    assert restore_target(life, latest_backup(life, STORES))
+
+
+def test_a_clone_neither_prunes_production_nor_takes_its_place(life):
+    save_on_schedule(life)
+    with forks.at_spare_site(life) as production:
+        assert forks.restore_beside(life, production)
+        save_on_schedule(life)
+        life.must("backup prune --keep-last 1 --yes", may_delete=True)
+    lose_hosts_and_state(life)
+    restore_latest(life)
+    assert life.counts["event", "question: choose_history"]
+
+
+def test_a_restored_site_prunes_again_once_the_old_cluster_is_said_to_have_ended(life):
+    lose_hosts_and_state(life)
+    restore_latest(life)
+    routine.end_old_cluster(life)
+    save_on_schedule(life)
+    life.must("backup prune --keep-last 1 --yes", may_delete=True)
+    assert len(life.stores.backups(life.site.cluster, *STORES)) == 1
+
+
+def test_a_plain_rehearsal_hides_no_later_backup(life):
+    forks.plain_rehearsal(life)
+    routine.save(life)
+    lose_hosts_and_state(life)
+    restore_latest(life)
+
+
+def test_no_command_of_a_rehearsed_cluster_writes_to_a_store(life):
+    forks.rehearsal(life, forks.WRITERS)
+    assert life.counts["check", "a rehearsal changes no store"] > len(forks.WRITERS)
+
+
+def test_the_newest_backup_is_kept_and_offered_although_its_clock_was_slow(life):
+    with life.wrong_clock(-365 * DAY):
+        routine.save(life)
+    life.must("backup prune --keep-daily 1 --yes", may_delete=True)
+    restore_latest(life)
+
+
+def test_a_new_machine_with_a_slow_clock_restores_the_newest_backup(life):
+    life.hosts.pass_time(DAY)
+    routine.save(life)
+    lose_hosts_and_state(life)
+    with life.wrong_clock(-2 * HOUR):
+        restore_latest(life)
+
+
+def test_doctor_advises_the_recorded_changes_after_an_unconfirmed_restore(life):
+    routine.record(life)
+    recorded = life.keys()
+    lose_hosts_and_state(life)
+    losses.read_plan(life)
+    assert losses.follow_doctor(life)
+    assert life.keys() == recorded
+
+
+def test_deleted_copies_of_the_state_fail_verify_and_retired_cas_need_consent(life):
+    routine.rotate_ca(life)
+    life.must("backup save")
+    for file in life.stores.copies_of_ca_key(life.site.cluster, *STORES):
+        life.stores.damage(file, None)
+    assert readers.check_verify(life, STORES)
+    lose_hosts_and_state(life)
+    restore_latest(life)
+    assert life.counts["check", "retired CAs need consent"]
+
+
+@pytest.mark.parametrize("before", [(), (restore_latest,)], ids=["rotated", "restored_and_rotated"])
+def test_an_old_export_brings_no_retired_cas_back(life, before):
+    losses.return_with_export(life, [*before, routine.rotate_ca])
+    assert life.counts["check", "the present CAs return"]
+
+
+def test_a_stopped_recorder_does_not_beat_a_newer_snapshot(life):
+    routine.record(life)
+    routine.save(life)
+    assert restore_target(life, latest_moment(life, STORES))
+    assert life.counts["event", "question: choose_data"]
+
+
+def test_an_unmounted_store_is_missing_and_not_empty(life):
+    outages.unmount_store(life, FIRST)
+    outages.lose_site_and_mounts(life)
+
+
+@pytest.mark.parametrize("keeps_old", [False, True])
+def test_either_recovery_key_brings_the_cas_back_after_a_change(life, keeps_old):
+    losses.lose_site_and_key(life, keeps_old=keeps_old)
+    assert life.counts["check", "the present CAs return"]
+
+
+def test_one_run_with_a_fast_clock_deletes_no_recorded_change(life):
+    routine.record(life)
+    events.compact(life)
+    routine.record(life)
+    recorded = life.stores.segments(life.site.cluster, *STORES)
+    with life.wrong_clock(365 * DAY):
+        save_on_schedule(life)
+    assert all(life.stores.is_sound(each, FIRST) for each in recorded)
+
+
+def test_a_scheduled_backup_makes_room_in_a_full_store(life):
+    keep_last(life, 4)
+    for _ in range(4):
+        save_on_schedule(life)
+    keep_last(life, 1)
+    with outages.full(life, FIRST):
+        assert life.stores.is_sound(outages.save_without(life, FIRST), FIRST)
+
+
+def test_latest_asks_before_it_brings_back_what_a_restore_has_undone(life):
+    good = latest_backup(life, STORES).item
+    routine.save(life)
+    assert restore_target(life, Target(good.name, STORES, good))
+    assert "BAK-017" in life.run("restore latest --yes-i-mean prod").err
+    lose_hosts_and_state(life)
+    restore_latest(life)
+    assert life.counts["event", "question: choose_data"]
+
+
+def test_a_backup_whose_damage_only_its_sha256_shows_displaces_no_other(life):
+    life.write()
+    life.must("backup save")
+    for file in life.stores.files_of(latest_backup(life, STORES).item, *STORES):
+        if file.kind == "snapshot":
+            life.stores.damage(file, file.content[::-1])
+    life.must("backup prune --keep-last 1 --yes", may_delete=True)
+    assert len(life.stores.backups(life.site.cluster, *STORES)) == 2
+
+
+def test_an_empty_successor_leaves_the_files_of_the_lost_cluster_alone(life):
+    losses.start_empty(life)
+    routine.save(life)
+    readers.check_list(life, STORES)
+    life.must("backup prune --keep-last 1 --yes", may_delete=True)

@@ -1,47 +1,27 @@
-"""What the user does, and what happens to the stores. `losses.py` has the disasters."""
+"""All events of a life, and the loop that runs them. Larger groups have their own modules."""
 
 import copy
 import random
 import traceback
 
 from tests.simulation import folder
-from tests.store_life import losses
+from tests.store_life import forks, losses, outages, routine
 from tests.store_life.life import KILLED, Life
-from tests.store_life.model import SECOND, SIGNING_KEY, STORES, other_store
-from tests.store_life.readers import audit, draw_target, judge_delivery, latest_backup
+from tests.store_life.model import STORES, other_store
+from tests.store_life.readers import audit, judge_delivery
+from tests.store_life.restores import restore_target
+from tests.store_life.retention import HOUR
 from tests.store_life.rules import Violation
 from tests.store_life.sequence import LONGEST_WAIT
+from tests.store_life.targets import draw_target, latest_backup
 
-
-def save(life):
-    life.write()
-    is_scheduled = life.chance.random() < 0.6
-    line = "backup save --scheduled" if is_scheduled else "backup save"
-    if life.must(line, may_delete=is_scheduled, killed_at=life.draw_kill(36)).code == KILLED:
-        return
-    backup = latest_backup(life, STORES).item
-    for store in STORES:
-        is_there = life.stores.is_sound(backup, store) and backup.keys == life.site.timeline.keys
-        has_ca = life.stores.copies_of_ca_key(life.site.cluster, store)
-        life.require("a save brings the keys and the CA to both stores", is_there and has_ca, store)
-
-
-def record(life):
-    writes = (life.write() for _ in range(life.chance.randint(1, 5)))
-    killed_at = life.draw_kill(40)
-    ended = life.must("backup stream", may_delete=True, killed_at=killed_at, meanwhile=writes)
-    if ended.code != KILLED:
-        last = life.stores.segments(life.site.cluster, *STORES)[-1]
-        is_complete = last.keys == life.site.timeline.keys and life.stores.is_sound(last, *STORES)
-        life.require("a stopped recorder leaves its last write restorable", is_complete, last.name)
-        if not life.has_faults:
-            life.require("the second store has the last write", life.stores.is_sound(last, SECOND))
-
-
-def prune(life):
-    rule = life.chance.choice(("", "--keep-last 1", "--keep-last 2", "--keep-daily 14"))
-    store = life.option_for(life.draw_stores())
-    life.must(f"backup prune {rule} {store} --yes", may_delete=True, killed_at=life.draw_kill(8))
+UNCONFIRMED = (
+    "backup prune --keep-last 1",
+    "backup prune --keep-last 1 --old-cluster-ended",
+    "kv undo /app/ --backup latest",
+    "pki rotate-ca --again",
+    "restore latest",
+)
 
 
 def damage(life):
@@ -70,8 +50,22 @@ def damage(life):
     life.has_faults = True
 
 
+def delete_copies(life):
+    """Delete the copies of the state with the present CAs, those of the newest backup, or all."""
+    stores = life.chance.choice((STORES, STORES, STORES[:1], STORES[1:]))
+    copies = [each for each in life.stores.present(*stores) if each.kind == "state"]
+    present = [each for each in copies if life.site.ca_key in each.ca_keys]
+    backup = latest_backup(life, stores).item
+    newest = [each for each in copies if each.item is backup]
+    for file in life.chance.choice((present, present, newest, copies)):
+        life.note("missing state", f"{file.store}/{file.name}")
+        life.stores.damage(file, None)
+    life.has_faults = True
+
+
 def repair(life):
     """Each damaged copy that the other store has whole must be whole afterwards."""
+    routine.replace_lost_stores(life)
     stores = life.stores
     curable = [
         (item, store)
@@ -106,39 +100,8 @@ def undo(life):
 
 def restore(life):
     life.write()
-    if not losses.restore_target(life, draw_target(life)):
+    if not restore_target(life, draw_target(life)):
         life.require("a refused restore changes no key", life.keys() == life.site.timeline.keys)
-
-
-def change_key(life):
-    backup = life.site.backup
-    if life.chance.random() < 0.3:
-        life.note("new recovery key")
-        backup["recovery-key"] = life.new_key()
-    else:
-        is_first = "encrypt-to" not in backup
-        life.note("encryption begins" if is_first else "new key for encryption")
-        life.has_faults |= is_first  # earlier files have no signature
-        backup["encrypt-to"] = [life.new_key()]
-    life.site.write_file()
-    life.must("apply --yes --allow-revert")
-
-
-def change_signer(life):
-    """Follow the guide for a signing key that was exposed."""
-    site = life.site
-    if exposed := site.signer:
-        life.note("new signer")
-        (site.state / SIGNING_KEY).unlink()
-        life.finish(f"backup sign {exposed} --yes", 30)
-        site.backup["signed-by"].remove(exposed)
-        site.write_file()
-        life.must("apply --yes --allow-revert")
-
-
-def rotate_ca(life):
-    life.finish("pki rotate-ca --again --yes", 200)
-    life.site.hand_out_certificates()
 
 
 def other_cluster(life):
@@ -147,7 +110,7 @@ def other_cluster(life):
     if life.site.timeline is None:
         life.describe_site()
         life.build_cluster()
-    save(life)
+    routine.save(life)
     if life.chance.random() < 0.5:
         life.site, life.other_site = life.other_site, life.site
 
@@ -164,6 +127,7 @@ def put_in_place(site, settings, state):
 
 def outdated_clone(life):
     """A longer retention is applied. A clone from the cluster's first days goes on without it."""
+    routine.replace_lost_stores(life)
     site = life.site
     site.backup["keep"] = {"last": site.backup["keep"].get("last", 1) + 1}
     site.write_file()
@@ -184,10 +148,40 @@ def lose_store(life):
     losses.lose_store(life, life.chance.choice(STORES))
 
 
-USUAL = (save, record, prune, damage, wait, compact, audit, repair, undo, restore)
-RARE = (change_key, change_signer, rotate_ca, other_cluster, outdated_clone)
-DISASTERS = (lose_store, losses.lose_hosts, losses.lose_state, losses.lose_site, losses.start_empty)
-EVENTS = {each.__name__: each for each in (*USUAL, *RARE, *DISASTERS)}
+def wrong_clock(life):
+    routine.replace_lost_stores(life)
+    with life.wrong_clock(life.chance.choice(routine.CLOCK_ERRORS)):
+        life.chance.choice((routine.save, *routine.DATED))(life)
+
+
+def slow_new_machine(life):
+    """A fast clock is not drawn here: etcd would reject the certificates that it dates."""
+    with life.wrong_clock(life.chance.choice((-2 * HOUR, -600))):
+        life.chance.choice((losses.lose_site, losses.lose_site, restore))(life)
+
+
+def old_export(life):
+    meanwhile = life.chance.sample((routine.rotate_ca, routine.save, routine.record, restore), 2)
+    losses.return_with_export(life, meanwhile)
+
+
+def unconfirmed(life):
+    life.write()
+    life.run(life.chance.choice(UNCONFIRMED))
+    site = life.site
+    is_same = life.keys() == site.timeline.keys and site.ca_key == site.cluster.ca_keys[-1]
+    life.require("an unconfirmed command changes nothing", is_same and not life.changes.touched)
+
+
+GROUPS = (
+    (*routine.DATED, wait, compact, audit, repair, undo, restore, unconfirmed),
+    (routine.change_key, routine.change_signer, routine.rotate_ca, routine.end_old_cluster),
+    (other_cluster, outdated_clone, forks.staging_clone, forks.plain_rehearsal, forks.rehearsal),
+    (damage, delete_copies, wrong_clock, lose_store, outages.unmount_store, outages.fill_store),
+    (losses.lose_hosts, losses.lose_state, losses.lose_site, losses.start_empty),
+    (losses.lose_site_and_key, outages.lose_site_and_mounts, slow_new_machine, old_export),
+)
+EVENTS = {each.__name__: each for group in GROUPS for each in group}
 
 
 def live(hosts, sequence):

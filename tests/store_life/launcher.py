@@ -1,9 +1,12 @@
-"""Runs the command line for `real.py`: launcher.py SECONDS_BACK KILLED_AT PID_FILE WORD...
+"""Runs a command for `real.py`: launcher.py SECONDS_BACK KILLED_AT CAPACITIES PID_FILE WORD...
 
 The clock is set back, and the process gets SIGKILL at the sync with the number KILLED_AT.
+CAPACITIES is JSON for `quota.py`.
 """
 
+import json
 import os
+import runpy
 import signal
 import sys
 import time
@@ -24,7 +27,7 @@ def set_clock_back(seconds):
 
 
 def main():
-    seconds_back, killed_at, pid_file, *words = sys.argv[1:]
+    seconds_back, killed_at, capacities, pid_file, *words = sys.argv[1:]
     syncs = count(1)
 
     def sync(_descriptor):
@@ -38,7 +41,9 @@ def main():
 
     Path(pid_file).write_text(str(os.getpid()))
     sys.argv = ["etcdpilot", *words]
-    run()
+    quota = runpy.run_path(str(Path(__file__).with_name("quota.py")))  # `tests` is not on the path
+    with quota["limited"](json.loads(capacities)):
+        run()
 
 
 if __name__ == "__main__":

@@ -3,6 +3,7 @@
 import json
 import random
 import shlex
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from itertools import count
 from pathlib import Path
@@ -20,9 +21,12 @@ from tests.store_life.model import (
     Stores,
     Timeline,
 )
-from tests.store_life.rules import Judge, guarded
+from tests.store_life.retention import policy_of
+from tests.store_life.rules import Guard, Judge
 
-KILLED, INTERNAL_ERROR = -9, 70
+KILLED, REFUSED, INTERNAL_ERROR = -9, 3, 70
+FIRST_KEY = pyrage.x25519.Identity.generate()  # of all lives, so that they can share a beginning
+PASSPHRASE = "five words for an export"
 
 
 @dataclass
@@ -35,6 +39,11 @@ class Site:
     timeline: Timeline | None = None
     credentials: tuple[bytes, ...] = ()  # of its client: CA, certificate and key
     clone: tuple | None = None  # its settings and state at an earlier time
+    clock_error: float = 0  # seconds by which the machine with the state is ahead
+    knows_stores: bool = False  # its state has saved a backup to both of the present stores
+    has_old_export: bool = False
+    is_clone: bool = False
+    is_rehearsal: bool = False
 
     @property
     def cluster(self):
@@ -54,6 +63,15 @@ class Site:
         return file.read_bytes() if file.exists() else b""
 
     @property
+    def peer_ca(self):
+        return (self.state / "authorities/peer-ca.crt").read_bytes()
+
+    @property
+    def has_missed_restore(self):
+        identity = self.state / "identity.json"
+        return self.has_old_export and self.cluster.ids[-1] not in identity.read_text()
+
+    @property
     def signer(self):
         file = self.state / SIGNING_KEY
         return json.loads(file.read_text())["public"] if file.exists() else ""
@@ -67,6 +85,10 @@ class Site:
 
     def hand_out_certificates(self):
         self.cluster.ca_keys.append(self.ca_key)
+        self.cluster.peer_ca = self.peer_ca
+        self.take_certificates()
+
+    def take_certificates(self):
         names = ("ca.crt", "client.crt", "client.key")
         self.credentials = tuple((self.state / name).read_bytes() for name in names)
 
@@ -86,15 +108,18 @@ class Life(Judge):
         super().__init__()
         self.hosts, self.sequence = hosts, sequence
         self.stores = Stores(hosts.home)
-        self.site, self.other_site = (Site(x, hosts.home / f"site-{x}") for x in range(2))
+        self.sites = [Site(number, hosts.home / f"site-{number}") for number in range(3)]
+        self.site, self.other_site, self.spare_site = self.sites
         self.chance = random.Random(sequence.seed)
         self.values = count()
         self.transcript = []
         self.key_file = hosts.home / "keys.txt"
-        self.first_key = self.new_key()
+        self.first_key = self.new_key(FIRST_KEY)
         self.broken_rule = ""
         self.has_faults = False  # anything that a check of the stores may report
+        self.has_lost_store = False
         self.exported = set()
+        self.changes = None  # of the stores, by the last command
 
     @property
     def story(self):
@@ -105,13 +130,24 @@ class Life(Judge):
         self.counts["event", event] += 1
         self.transcript.append(f"# {event} {detail}".rstrip())
 
-    def new_key(self):
+    def new_key(self, private=None):
         """Return a public key. The user keeps all private ones in one file."""
         keys = self.stores.private_keys
-        keys.append(pyrage.x25519.Identity.generate())
+        keys.append(private or pyrage.x25519.Identity.generate())
+        self.give_keys(keys)
+        return str(keys[-1].to_public())
+
+    def give_keys(self, keys):
+        self.given_keys = list(keys)
         self.key_file.touch(0o600)
         self.key_file.write_text("".join(f"{each}\n" for each in keys))
-        return str(keys[-1].to_public())
+
+    @contextmanager
+    def wrong_clock(self, seconds):
+        site = self.site
+        site.clock_error = seconds
+        yield
+        site.clock_error = 0
 
     def describe_site(self):
         """The second site has a copy of the first cluster file, with another host."""
@@ -136,6 +172,7 @@ class Life(Judge):
         self.site.clone = None
         ended = self.must("apply --yes")
         self.site.hand_out_certificates()
+        self.site.cluster.ids.append(self.hosts.cluster_id(self.site))
         return ended
 
     def write(self, present=None):
@@ -168,17 +205,27 @@ class Life(Judge):
         return self.stores.is_sound(item, *stores) and all(map(self.site.trusts, needed))
 
     def run(self, line, *, may_delete=False, killed_at=0, meanwhile=()):
-        words = shlex.split(line)
-        environment = {"ETCDPILOT_DECRYPT_WITH": str(self.key_file)}
-        self.transcript.append(f"site-{self.site.number}$ etcdpilot {shlex.join(words)}")
-        with guarded(self, self.stores, self.site.timeline, may_delete=may_delete):
-            ended = self.hosts.run(self.site, words, environment, killed_at, meanwhile)
-            self.transcript.append(f"{ended.err}{in_one_line(ended.out)}[exit {ended.code}]")
+        site, words, began = self.site, shlex.split(line), self.hosts.now
+        environment = {
+            "ETCDPILOT_DECRYPT_WITH": str(self.key_file),
+            "ETCDPILOT_PASSPHRASE": PASSPHRASE,
+        }
+        clock = f" (clock {site.clock_error / 3600:+.4g} h)" if site.clock_error else ""
+        self.transcript.append(f"site-{site.number}{clock}$ etcdpilot {shlex.join(words)}")
+        site.is_rehearsal |= "--rehearse" in words
+        policy = policy_of(words, site.backup["keep"]) if may_delete else None
+        guard = Guard(self, self.stores, site, policy)
+        ended = self.hosts.run(site, words, environment, killed_at, meanwhile)
+        self.transcript.append(f"{ended.err}{in_one_line(ended.out)}[exit {ended.code}]")
+        self.changes = self.stores.read_changes(site.timeline, began, site.clock_error)
+        guard.judge(self.changes, self.hosts.now)
         if ended.code == KILLED:
             self.has_faults = True
             self.note(f"kill of {words[words[0] != 'restore']}")
         self.require("no command has an internal error", ended.code != INTERNAL_ERROR)
-        if signer := self.site.signer:  # as the first signed backup advises
+        if (
+            signer := site.signer
+        ) and not site.has_old_export:  # as the first signed backup advises
             self.site.trust([signer])
         return ended
 

@@ -1,61 +1,54 @@
-"""Restores, and the losses after which the user needs them: hosts, state, a store, or a site."""
+"""The losses after which the user needs a restore: hosts, state, a store, or a site."""
 
 import shutil
-from dataclasses import replace
 
-from tests.store_life.life import KILLED, printed
-from tests.store_life.model import FIRST, STORES, Cluster, Timeline
-from tests.store_life.readers import Target, judge_delivery, latest_backup, latest_moment
+from tests.store_life import reasons, routine
+from tests.store_life.life import printed
+from tests.store_life.model import FIRST, STORES
+from tests.store_life.readers import is_owed
+from tests.store_life.restores import Restore, restore_target
+from tests.store_life.targets import Target, latest_backup, latest_moment, newest_data, target_of
 
 
-def restore_target(life, target, options=""):
-    """Return whether the cluster was restored. After a kill, the same command must finish it."""
-    line = f"restore {target.words} {life.option_for(target.stores)} {options} --yes-i-mean prod"
-    site, cluster = life.site, life.site.cluster
-    copies = life.stores.copies_of_ca_key(cluster, *target.stores)
-    has_ca = bool(copies) or site.ca_key == cluster.ca_keys[-1]
-    if not site.ca_key and not any(each.signer in site.signers for each in copies):
-        if copies and not site.signers:
-            life.require("an unsigned state needs its own confirmation", life.run(line).code)
-        line += " --trust-state-copy"
-    ended = first = life.run(line, killed_at=life.draw_kill(90))
-    if first.code == KILLED:
-        ended = life.run(line)
-        ended = replace(ended, err=printed(first) + ended.err)
-    if ended.code and not has_ca and "--without-state" in ended.err:
-        ended = life.run(f"{line} --without-state")
-    if ended.code == 0:
-        check_ca(life, has_ca)
-    judge_delivery(life, target, ended, "restore", life.keys)
-    if ended.code:
+def read_plan(life, options=""):
+    """Run a restore without its confirmation."""
+    ca_key = life.site.ca_key
+    ended = life.run(f"restore {newest_data(life, STORES).words} {options}")
+    life.require("an unconfirmed restore changes no store", ended.code and not life.changes.touched)
+    life.require("an unconfirmed restore imports no state", life.site.ca_key == ca_key)
+
+
+def follow_doctor(life):
+    """Run the first restore or repair that `doctor` advises. Returns whether it has worked."""
+    newest = newest_data(life, STORES)
+    if not is_owed(life, newest):
         return False
-    if "latest" in target.words and not options and life.other_site.timeline is None:
-        check_successor(life, cluster, target.stores, ended)
-    site.timeline = Timeline(site.cluster, {0: target.keys})
-    return True
-
-
-def check_successor(life, cluster, stores, ended):
-    earlier = life.stores.backups(cluster.predecessor, *stores)
-    if any(life.can_restore(each, stores) for each in earlier):
-        life.require("a successor's latest names the lost cluster", "--lineage" in printed(ended))
-
-
-def check_ca(life, has_ca):
-    site = life.site
-    if has_ca:
-        is_accepted = life.hosts.accepts(site, site.credentials)
-        life.require("a client connects with its old certificate", is_accepted)
-    elif site.ca_key not in site.cluster.ca_keys:
-        life.note("restore without the state")
-        site.timeline, site.clone = Timeline(Cluster(), {}), None
-    site.hand_out_certificates()
+    step = life.run("doctor -o json").document["next_step"]
+    commands = (each["argv"][1:] for each in step["commands"] if each["argv"])
+    advice = [each for each in commands if each[0] in ("restore", "repair")]
+    life.require("doctor advises a restore", advice)
+    target = newest if advice[0][0] == "repair" else target_of(life, advice[0], STORES)
+    view = life.stores, life.site.timeline, STORES
+    is_unclear = reasons.has_other_history(*view) or reasons.may_have_forked(*view)
+    is_unclear = life.site.has_missed_restore if life.site.ca_key else is_unclear
+    if not is_unclear:  # else the restore has to find out which history is meant
+        meant = [newest.keys]
+        if newest.item.timeline is not life.site.timeline:
+            meant.append(life.site.timeline.writes[0])  # what the last restore has chosen
+        life.require("doctor advises the newest data", target.item and target.keys in meant)
+    life.require("doctor advises what this cluster has", target.item)
+    return Restore(life, target).carry_out(advice[0])
 
 
 def rebuild(life, options=""):
-    """Try the last recorded write, the latest backup, the newest sound one, and an empty start."""
+    """Try the advice of `doctor`, both kinds of `latest`, a sound backup, and an empty start."""
+    if life.chance.random() < 0.25:
+        read_plan(life, options)
+    if life.chance.random() < 0.4 and follow_doctor(life):
+        return
     stores = life.draw_stores()
     targets = [latest_moment(life, stores), latest_backup(life, stores)]
+    life.chance.shuffle(targets)
     backups = life.stores.backups(life.site.cluster, *STORES)
     sound = [each for each in backups if life.can_restore(each, STORES)]
     targets += [Target(each.name, STORES, each) for each in sound[-1:]]
@@ -66,7 +59,9 @@ def rebuild(life, options=""):
 
 def lose_store(life, store):
     life.note(f"loss of the {store} store")
-    life.has_faults = True
+    life.has_faults = life.has_lost_store = True
+    for site in life.sites:
+        site.knows_stores = False
     shutil.rmtree(life.hosts.home / store, ignore_errors=True)
     for file in life.stores.files.values():
         if file.store == store:
@@ -76,12 +71,13 @@ def lose_store(life, store):
 def lineage_option(life):
     """Without the state, only the user can tell which of several clusters is meant."""
     cluster = life.site.cluster
-    is_alone = all(each.cluster is cluster for each in life.stores.items.values())
+    is_alone = all(cluster in (x.cluster, x.cluster.origin) for x in life.stores.items.values())
     return "" if is_alone or not cluster.lineage else f"--lineage {cluster.lineage}"
 
 
 def forget_state(life):
     shutil.rmtree(life.site.state.parent, ignore_errors=True)
+    life.site.knows_stores = life.site.has_old_export = False
 
 
 def lose_hosts(life):
@@ -104,9 +100,38 @@ def lose_state(life):
 def lose_site(life):
     life.hosts.wipe(life.site)
     forget_state(life)
-    if life.chance.random() < 0.6:
+    if life.chance.random() < 0.4:
         lose_store(life, FIRST)
     rebuild(life, lineage_option(life))
+
+
+def lose_site_and_key(life, *, keeps_old=None):
+    """The keys are changed. After the loss, the user gives only the old ones, or the new one."""
+    routine.save(life, may_be_killed=False)
+    public, keys = life.new_key(), life.stores.private_keys
+    if "encrypt-to" in life.site.backup:
+        life.site.backup["encrypt-to"] = [public]
+    routine.change_recovery_key(life, public)
+    if life.chance.random() < 0.3:
+        routine.save(life)
+    keeps_old = life.chance.random() < 0.5 if keeps_old is None else keeps_old
+    life.note("only the old keys" if keeps_old else "only the new key")
+    life.give_keys(keys[:-1] if keeps_old else keys[-1:])
+    lose_site(life)
+    life.give_keys(keys)
+
+
+def return_with_export(life, meanwhile):
+    """The site is lost, and the user imports an export from before the events of `meanwhile`."""
+    file = life.hosts.home / f"export-{next(life.values)}"
+    life.must(f"state export {file}")
+    for event in meanwhile:
+        event(life)
+    life.hosts.wipe(life.site)
+    forget_state(life)
+    life.site.has_old_export = True
+    life.must(f"state import {file}")
+    rebuild(life)
 
 
 def start_empty(life):

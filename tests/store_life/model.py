@@ -9,6 +9,7 @@ import json
 import os
 import re
 from dataclasses import dataclass, field, replace
+from datetime import datetime
 from pathlib import Path
 
 import pyrage
@@ -33,6 +34,13 @@ class Cluster:
     ca_keys: list[bytes] = field(default_factory=list)  # the last one is in use
     lineage: str = ""  # what the user gives to --lineage
     predecessor: "Cluster | None" = None  # the lost one in whose place it was built empty
+    origin: "Cluster | None" = None  # of a clone: the one that lived on
+    peer_ca: bytes = b""
+    ids: list[str] = field(default_factory=list)  # as etcd reports them, from old to new
+    # These are numbers of timelines:
+    blind_restores: list[int] = field(default_factory=list)  # begun without the present state
+    protected: int = 0  # earlier ones may still run, as far as this cluster knows
+    confirmed: int = 0  # the user has said that all earlier ones have ended
 
 
 @dataclass(eq=False)
@@ -41,6 +49,8 @@ class Timeline:
 
     cluster: Cluster
     writes: dict[int, dict[str, str]]
+    number: int = 0
+    source: tuple[int, int] = (0, 0)  # the position from which it was restored
 
     @property
     def keys(self):
@@ -60,6 +70,21 @@ class Item:
     is_backup: bool
     needs: tuple[str, ...] = ()  # of a segment: its base, and the segments from there to itself
     is_signed: bool = False
+    is_scheduled: bool = False
+    time: float = 0  # the true one
+    clock_error: float = 0  # of its writer
+
+    def __post_init__(self):
+        self.ca_key = b"".join(self.cluster.ca_keys[-1:])
+        self.confirmed = self.cluster.confirmed
+
+    @property
+    def position(self):
+        return self.timeline.number, self.revision
+
+    @property
+    def date(self):
+        return self.time + self.clock_error
 
     @property
     def cluster(self):
@@ -77,6 +102,7 @@ class File:
     item: Item | None
     written: bytes
     content: bytes | None  # None after a fault has deleted it
+    writer: Timeline
     ca_keys: frozenset[bytes] = frozenset()  # in a copy of the state
     signer: str = ""  # of that copy
 
@@ -88,6 +114,12 @@ class File:
     def is_intact(self):
         return self.content == self.written
 
+    def opens_with(self, private_keys):
+        try:
+            return bool(pyrage.decrypt(self.written, private_keys))
+        except pyrage.DecryptError:
+            return False
+
 
 @dataclass
 class Changes:
@@ -95,15 +127,19 @@ class Changes:
     replaced: list[tuple[File, File]] = field(default_factory=list)  # old and new
     deleted: list[File] = field(default_factory=list)
 
+    @property
+    def touched(self):
+        return [*self.added, *self.deleted, *(old for old, _ in self.replaced)]
+
 
 class Stores:
     def __init__(self, folder):
-        self.folder = folder
+        self.roots = {each: folder / each for each in STORES}
         self.files = {}  # by store and name
         self.items = {}  # by name, from old to new
         self.private_keys = []
 
-    def read_changes(self, timeline):
+    def read_changes(self, timeline, began, clock_error):
         """Take note of what a command has done. New items are of this timeline."""
         changes, present = Changes(), dict(self.contents())
         for place, file in list(self.files.items()):
@@ -118,11 +154,15 @@ class Stores:
                 changes.replaced.append((old, self.files[place]))
             else:
                 changes.added.append(self.files[place])
+        for item in self.items.values():
+            if not item.time:
+                item.time = date_in(item.name) - clock_error if item.is_backup else began
+                item.clock_error = clock_error
         return changes
 
     def contents(self):
         for store in STORES:
-            root = f"{self.folder}/{store}/"
+            root = f"{self.roots[store]}/"
             for directory, folders, names in os.walk(root):
                 folders[:] = [each for each in folders if not each.startswith(".")]
                 for name in names:
@@ -134,7 +174,7 @@ class Stores:
         original = self.files.get((other_store(store), name))
         if original and original.content == content:  # a copy of damage is damage
             return replace(original, store=store)
-        file = File(store, name, None, content, content)
+        file = File(store, name, None, content, content, timeline)
         if file.kind == "segment":
             file.item = self.segment_item(name, content, timeline)
         elif named := BACKUP_NAME.match(name):
@@ -145,6 +185,7 @@ class Stores:
         if file.kind == "manifest":
             manifest = json.loads(content)
             file.item.is_signed = bool(manifest.get("signature"))
+            file.item.is_scheduled = bool(manifest.get("scheduled"))
             file.item.cluster.lineage = file.item.cluster.lineage or manifest["lineage"]
         if file.kind == "state":
             file.ca_keys, file.signer = keys_in(content, self.private_keys)
@@ -160,12 +201,32 @@ class Stores:
         return self.items.setdefault(name, segment_of(name, content, timeline))
 
     def damage(self, file, content):
-        path = self.folder / file.store / file.name
+        path = self.roots[file.store] / file.name
         file.content = content
         if content is None:
             path.unlink()
         else:
             path.write_bytes(content)
+
+    def private_key(self, public):
+        return next(each for each in self.private_keys if str(each.to_public()) == public)
+
+    def present(self, *stores):
+        """List the files with data or a state, by default of both stores."""
+        files = (each for each in self.files.values() if each.store in (stores or STORES))
+        return [each for each in files if each.content is not None and each.kind != "mark"]
+
+    def base_of(self, segment):
+        return self.items[segment.needs[0]]
+
+    def twins(self, backup):
+        """Name it, and the backups with the same data that a wrong clock has put after it."""
+        related = (x for x in self.items.values() if x.is_backup and x.timeline is backup.timeline)
+        return [x.name for x in related if x.revision == backup.revision and x.date >= backup.date]
+
+    def newest(self, cluster, *stores):
+        own = reversed(self.announced(cluster, *stores))
+        return max(own, key=lambda each: each.position, default=None)
 
     def files_of(self, item, *stores):
         return [each for each in self.files.values() if each.item is item and each.store in stores]
@@ -210,7 +271,12 @@ class Stores:
 
     def copies_of_ca_key(self, cluster, *stores):
         intact = (each for each in self.files.values() if each.store in stores and each.is_intact)
-        return [each for each in intact if cluster.ca_keys[-1] in each.ca_keys]
+        own = (each for each in intact if each.writer.cluster is cluster)
+        return [each for each in own if cluster.ca_keys[-1] in each.ca_keys]
+
+
+def date_in(name):
+    return datetime.fromisoformat(name.removeprefix("prod/").partition("-")[0]).timestamp()
 
 
 def other_store(store):

@@ -2,58 +2,11 @@
 
 import json
 import os
-from dataclasses import dataclass
 
 from tests.store_life.life import printed
-from tests.store_life.model import SECOND, STORES, Item
-
-
-@dataclass(frozen=True)
-class Target:
-    """A backup or a moment as the user names it, and the item that has it, if there is one."""
-
-    words: str
-    stores: tuple[str, ...]
-    item: Item | None
-    revision: int = 0
-
-    @property
-    def keys(self):
-        return self.item.timeline.keys_at(self.revision or self.item.revision)
-
-    @property
-    def as_option(self):
-        return self.words if self.words.startswith("--") else f"--backup {self.words}"
-
-    @property
-    def form(self):
-        return self.words if "latest" in self.words else self.as_option.split()[0]
-
-
-def latest_backup(life, stores):
-    backups = life.stores.backups(life.site.cluster, *stores)
-    return Target("latest", stores, backups[-1] if backups else None)
-
-
-def latest_moment(life, stores):
-    segments = life.stores.segments(life.site.cluster, *stores)
-    return Target("--at latest", stores, segments[-1] if segments else None)
-
-
-def draw_target(life):
-    stores, cluster = life.draw_stores(), life.site.cluster
-    targets = [latest_backup(life, stores)]
-    if backups := life.stores.backups(cluster, *stores):
-        backup = life.chance.choice(backups)
-        targets.append(Target(backup.name, stores, backup))
-    if segments := life.stores.segments(cluster, *stores):
-        segment = life.chance.choice(segments)
-        base = life.stores.items[segment.needs[0]]
-        written = [x for x in segment.timeline.writes if base.revision <= x < segment.revision]
-        revision = life.chance.choice([*written, segment.revision])
-        targets.append(Target(f"--revision {revision}", stores, segment, revision))
-        targets.append(latest_moment(life, stores))
-    return life.chance.choice(targets)
+from tests.store_life.model import SECOND, STORES
+from tests.store_life.reasons import dates_contradict
+from tests.store_life.targets import Target, draw_target, latest_backup, latest_moment
 
 
 def is_owed(life, target):
@@ -69,17 +22,39 @@ def is_owed(life, target):
             return False
         if newer.is_backup and stores.is_anonymous(newer, *target.stores):
             return False
-    return item.cluster.predecessor is None
+    return item.cluster.predecessor is None and not has_misdated_rival(life, target)
+
+
+def has_misdated_rival(life, target):
+    """Only its date can place a damaged backup without a manifest, or one of the same revision."""
+    item, stores = target.item, life.stores
+    later = (each for each in stores.items.values() if each.is_backup and each.date > item.date)
+    return item.is_backup and any(
+        stores.is_anonymous(each, *target.stores)
+        or (each.name in stores.twins(item) and not stores.is_untouched(each))
+        for each in later
+    )
+
+
+def asks_for_dates(life, target, ended):
+    """`latest` may stop if dates and revisions disagree, but must name the newest backup."""
+    if "BAK-017" not in printed(ended) or not target.item:
+        return False
+    has_reason = dates_contradict(life.stores, life.site.timeline, target.stores)
+    return has_reason and target.words == "latest" and target.item.name in printed(ended)
 
 
 def judge_delivery(life, target, ended, command, read_keys):
     """Judge a command that has brought back the keys of a target, or has refused to."""
     # Without keys and beside another cluster, it looks like an empty successor: the user chooses.
     asks_whose = target.item and not target.keys and "BAK-010" in printed(ended)
-    if is_owed(life, target) and not asks_whose:
+    if is_owed(life, target) and not asks_whose and not asks_for_dates(life, target, ended):
         life.require(f"{command} delivers what is sound", ended.code == 0, target.item.name)
-        if not life.stores.is_sound(target.item, target.stores[0]):
-            is_said = str(life.hosts.home / SECOND) in printed(ended)
+        in_first = life.stores.announced(target.item.cluster, target.stores[0])
+        same = (each for each in in_first if each.position == target.item.position)
+        if not any(life.stores.is_sound(each, target.stores[0]) for each in same):
+            signs = str(life.hosts.home / SECOND), "Only the other store is used"
+            is_said = any(each in printed(ended) for each in signs)
             life.require("it is said that the second store stands in", is_said)
     elif ended.code:
         life.note(f"{target.form} is refused")
@@ -105,19 +80,19 @@ def export(life, target, options=""):
 def check_drill(life):
     target = draw_target(life)
     ended = life.run(f"backup drill {target.words} {life.option_for(target.stores)} -o json")
-    if is_owed(life, target):
+    if is_owed(life, target) and not asks_for_dates(life, target, ended):
         life.require("drill passes what is sound", ended.code == 0, target.item.name)
     if ended.code == 0:
         is_right = target.item and ended.document["keys"] == len(target.keys)
         if is_right and target.item.is_backup:
-            is_right = ended.document["backup"] in (target.item.name, target.words)
+            is_right = ended.document["backup"] in (target.words, *life.stores.twins(target.item))
         life.require("drill tests what was asked for", is_right)
 
 
 def check_verify(life, stores):
     ended = life.run(f"backup verify --all-copies {life.option_for(stores)} -o json")
     entries = ended.document if ended.out.startswith("[") else []
-    verdicts = {(os.path.basename(x["store"]), x["name"]): x for x in entries}
+    verdicts = {(os.path.basename(x["store"]), x["name"]): x for x in entries if x["store"]}
     has_damage = False
     for store in stores:
         for item in life.stores.announced(life.site.cluster, store):
@@ -132,9 +107,9 @@ def check_verify(life, stores):
                 has_damage |= not verdict.get("given_up")
             elif item.is_backup and life.site.trusts(item) and life.stores.is_untouched(item):
                 life.require("verify calls a sound backup sound", verdict.get("sound"), place)
-        if not life.has_faults and life.stores.backups(life.site.cluster, store):
-            # An outdated clone saves no state.
-            has_damage |= not life.stores.copies_of_ca_key(life.site.cluster, store)
+        if lacks_state(life, store):
+            life.require("verify fails without a copy of the present CAs", ended.code == 1, store)
+            has_damage = True
     if has_damage:
         life.require("verify exits with 1 for a damaged copy", ended.code == 1)
     elif entries and not life.has_faults:
@@ -143,6 +118,14 @@ def check_verify(life, stores):
         if verdict["sound"]:
             check_called_sound(life, store, name, verdict["notes"])
     return has_damage
+
+
+def lacks_state(life, store):
+    stores, site = life.stores, life.site
+    has_backup = any(life.can_restore(x, (store,)) for x in stores.backups(site.cluster, store))
+    key = stores.private_key(site.backup["recovery-key"])
+    copies = (x for x in stores.present(store) if x.is_intact and site.ca_key in x.ca_keys)
+    return has_backup and not any(each.opens_with([key]) for each in copies)
 
 
 def check_called_sound(life, store, name, notes):
@@ -185,7 +168,8 @@ def audit(life):
     stores = life.draw_stores()
     export(life, latest_backup(life, stores))  # before any check has left a mark
     has_damage = check_verify(life, stores)
-    check_list(life, stores)
+    if life.stores.present(*stores):
+        check_list(life, stores)
     if life.chance.random() < 0.5:
         export(life, latest_moment(life, stores))
     if life.chance.random() < 0.3:

@@ -8,6 +8,7 @@ import shutil
 import signal
 import ssl
 import tempfile
+import time
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
@@ -20,18 +21,23 @@ from tests.local.raw_etcd import free_ports
 from tests.store_life.sequence import LONGEST_WAIT
 
 LAUNCHER = str(Path(__file__).with_name("launcher.py"))
-WRITE_SECONDS = 0.6
+WRITE_SECONDS, RECORDER_SECONDS = 0.6, 3
 
 
 class RealHosts:
     def __init__(self, home):
         self.home = home
-        self.ports = [free_ports(2), free_ports(2)]
+        self.ports = [free_ports(2) for _ in range(3)]
+
+    @property
+    def now(self):
+        return time.time() - self.seconds_back
 
     @contextmanager
     def fresh(self, sequence):
         """The commands begin in the past, so that etcd never sees a certificate of the future."""
         self.seconds_back = LONGEST_WAIT * sum(each.name == "wait" for each in sequence.events)
+        self.capacities = {}
         releases = every_line()
         self.etcd = releases[sequence.seed % len(releases)]
         self.home.mkdir(mode=0o700)
@@ -52,11 +58,13 @@ class RealHosts:
         }
 
     def run(self, site, words, environment, killed_at=0, meanwhile=()):
-        """With `meanwhile`, the command is the recorder, and is stopped after these writes."""
+        """The recorder is stopped after the writes of `meanwhile`, or else after a few seconds."""
         if words[0] == "pki":  # it tests a new CA with a certificate that expires soon
             self.seconds_back = 0
         pid_file = self.home / "pid"
-        launch = [*forking.AS_FILE, LAUNCHER, str(self.seconds_back), str(killed_at), str(pid_file)]
+        pid_file.write_text("")
+        faults = (self.seconds_back - site.clock_error, killed_at, json.dumps(self.capacities))
+        launch = [*forking.AS_FILE, LAUNCHER, *map(str, faults), str(pid_file)]
         variables = Folder.at(self.home, COLUMNS="10000", **environment).environment
         known = self.segments()
         with ThreadPoolExecutor(1) as pool:
@@ -65,6 +73,9 @@ class RealHosts:
                 until(lambda: command.done() or self.segments() - known, 120, what="a segment")
                 for _ in meanwhile:
                     wait([command], WRITE_SECONDS)
+            if words == ["backup", "stream"]:
+                until(lambda: command.done() or pid_file.read_text(), 120, what="the recorder")
+                wait([command], 0 if meanwhile else RECORDER_SECONDS)
                 with suppress(ProcessLookupError):
                     if not command.done():
                         os.kill(int(pid_file.read_text()), signal.SIGTERM)
@@ -90,6 +101,10 @@ class RealHosts:
             answer = connection.getresponse()
             assert answer.status == 200, answer.read()
             return json.load(answer)
+
+    def cluster_id(self, site):
+        header = self.call(site, "range", key=encoded("/"))["header"]
+        return f"{int(header['cluster_id']):x}"
 
     def write(self, site, key, value):
         if value is None:

@@ -3,6 +3,7 @@
 import hashlib
 import io
 import os
+import pickle
 from contextlib import contextmanager
 from dataclasses import replace
 
@@ -25,6 +26,7 @@ from tests.simulation.world.machine import Machine
 from tests.simulation.world.store import Store
 from tests.simulation.world.tls import Party, handshake
 from tests.simulation.world.world import World
+from tests.store_life.quota import limited
 
 
 class QuietWorld(World):
@@ -41,13 +43,25 @@ class QuietWorld(World):
 class SimulatedHosts:
     def __init__(self, simulation):
         self.simulation, self.home = simulation, simulation.home
+        self.clock_error = 0
+        self.beginnings = {}
+        simulation.stage.set_wall_clock = self.set_wall_clock
+
+    @property
+    def now(self):
+        return self.world.now
+
+    def set_wall_clock(self):
+        self.simulation.stage.traveller.move_to(self.now + self.clock_error)
 
     @contextmanager
     def fresh(self, sequence):
         os.chdir(self.home)
         folder.put_back(self.home, {})
-        self.world = QuietWorld(HOSTS[:2])
-        self.simulation.stage.enter(self.world, sequence.seed)
+        self.world = QuietWorld(HOSTS[:3])
+        self.capacities = {}
+        self.seed, self.clock_error = sequence.seed, 0
+        self.simulation.stage.enter(self.world, "beginning")
         yield
 
     def settings(self, site):
@@ -56,10 +70,29 @@ class SimulatedHosts:
         return {"etcd": {"version": OLD, "source": source}, "members": members}
 
     def run(self, site, words, environment, killed_at=0, meanwhile=()):
+        if self.world.seconds:
+            return self.type_in(site, words, environment, killed_at, meanwhile)
+        return self.begin(site, words, environment)
+
+    def begin(self, site, words, environment):
+        """Build the first cluster only once for each cluster file."""
+        text = (site.folder / "cluster.yaml").read_text()
+        if text not in self.beginnings:
+            ended = self.type_in(site, words, environment, 0, ())
+            self.beginnings[text] = ended, pickle.dumps(self.world), folder.copy_of(site.folder)
+        ended, world, files = self.beginnings[text]
+        folder.put_back(site.folder, files)
+        self.world = pickle.loads(world)
+        self.simulation.stage.enter(self.world, self.seed)
+        return ended
+
+    def type_in(self, site, words, environment, killed_at, meanwhile):
         os.chdir(site.folder)
         os.environ.update(environment)
         self.world.meanwhile = iter(meanwhile)
-        result = self.simulation.run(words, killed_at)
+        self.clock_error = site.clock_error
+        with limited(self.capacities):
+            result = self.simulation.run(words, killed_at)
         self.world.meanwhile = iter(())
         if result.code == terminal.KILLED:
             self.pass_time(STALE_SECONDS)  # its lock on the host expires
@@ -70,6 +103,9 @@ class SimulatedHosts:
 
     def member(self, site):
         return self.world.machines[HOSTS[site.number]].service("etcd").process
+
+    def cluster_id(self, site):
+        return f"{self.member(site).data.cluster_id:x}"
 
     def write(self, site, key, value):
         """Put a key, or delete it if the value is None. Returns the revision."""
