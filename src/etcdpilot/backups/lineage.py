@@ -199,6 +199,7 @@ class Attribution:
         if len(heads) < 2:
             return
         choices: list[str | Command] = []
+        again = again and again.without("--lineage")
         for head in heads:
             option = self.option_for(head)
             choices.append(self.description_of(head))

@@ -109,6 +109,11 @@ class Command:
         given = (str(each) for each in values if each not in (None, ""))
         return self.plus("{}", [word for each in given for word in (name, each)])
 
+    def without(self, option: str) -> Command:
+        """Leave out this option and its value."""
+        pairs = pairwise(("", *self.words))
+        return replace(self, words=tuple(pair[1] for pair in pairs if option not in pair))
+
     @property
     def verb(self) -> str:
         """`member replace`; empty for another program."""

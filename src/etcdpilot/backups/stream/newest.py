@@ -56,6 +56,7 @@ class NewestData:
     @property
     def words(self) -> tuple[str, ...]:
         """Return the arguments with which `restore` takes the newest data."""
-        if self.recorded is None or not self.recording_is_newer:
+        is_forked = len(self.stored.attribution.heads) > 1  # the other side may have no recording
+        if self.recorded is None or not self.recording_is_newer or is_forked:
             return ("latest",)
         return ("--at", "latest") if self.is_at_end else ("--revision", str(self.recorded.last))
