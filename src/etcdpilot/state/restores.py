@@ -69,14 +69,20 @@ def delete_copies(state: StateFolder) -> None:
 
 
 def note_former(
-    state: LockedState, identity: Identity, until: str, revision: int = 0, *, may_run: bool = False
+    state: LockedState,
+    identity: Identity,
+    until: str,
+    revision: int = 0,
+    *,
+    may_run: bool = False,
+    restored: int = 0,
 ) -> None:
     """Recorded before the new identity replaces it. Can be repeated."""
     before = state.read(FORMER)
     if any(each.cluster_id == identity.cluster_id for each in before):
         return
     former = Former(identity.cluster_id, token_hash(identity.token), until, revision, may_run)
-    state.write(FORMER, (*before, former))
+    state.write(FORMER, (*before, replace(former, restored=restored)))
 
 
 def note_revision(state: LockedState, restore: Restore) -> None:

@@ -174,6 +174,7 @@ class Former:
     until: str  # ISO 8601
     revision: int = 0  # up to which the stores had its data then
     may_run: bool = False  # the restore has not seen its hosts, so it may be a fork
+    restored: int = 0  # the revision with which the next cluster began, before it was raised
 
 
 def identity_of(

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from etcdpilot.backups.catalogue import StoredBackups
-from etcdpilot.backups.lineage import REQUESTED, UnclearLineage, timeline_of
+from etcdpilot.backups.lineage import REQUESTED, Lineage, UnclearLineage, timeline_of
 from etcdpilot.backups.state_labels import has_former_cas, newest_label
 from etcdpilot.backups.stream.chains import Chains
 from etcdpilot.backups.stream.newest import NewestData
@@ -20,6 +20,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.units import time_text
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import FORMER
 from etcdpilot.state.restores import has_switched, last_restore
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -54,18 +55,17 @@ async def require_newest(
         require_clear_order(stored, restore)
 
     depth, revision = max(newest.saved_to, newest.recorded_to)
-    was_restored = last is not None and last.done and last.cluster_id in attribution.own.head
-    is_before = depth < attribution.tree.depth(attribution.own.head) and not REQUESTED.get()
-    if last and was_restored and is_before and last.source.revision < revision:
-        source = last.source
-        words = ("--revision", source.revision) if source.moment else (source.name,)
-        earlier = Remedy(
-            f"What was restored, at revision {source.revision}:", restore.plus("{}", words)
-        )
+    own, former = attribution.own, target.read(FORMER)  # unlike `last`, it is in every copy
+    is_own = own == Lineage.of(target) and all(map(own.owns, stored.own[-1:]))
+    restored = former[-1].restored if former and is_own else 0
+    if depth < attribution.tree.depth(own.head) and 0 < restored < revision:
+        same = [(each.name,) for each in stored.sound if each.revision == restored]
+        words = same[-1] if same else ("--revision", restored)
+        earlier = Remedy(f"What was restored, at revision {restored}:", restore.plus("{}", words))
         what = (
             "The last restore has undone the newest stored changes, and no backup has followed it."
         )
-        remedy = Remedy(choices(newest, restore), earlier if last.verb == "restore" else None)
+        remedy = Remedy(choices(newest, restore), earlier if same or newest.recorded else None)
     elif newest.snapshot_is_newer if is_recorded else newest.recording_is_newer:
         newer, older = (
             ("A snapshot", "recording") if is_recorded else ("The recording", "snapshots")
