@@ -223,7 +223,9 @@ class Attribution:
         data = f"revision {reach.revision} of {time_text(reach.at)}" if reach else "no backup yet"
         return f"{what}{whose}, with {data}:"
 
-    def require_newest_timeline(self, manifests: Collection[Manifest]) -> None:
+    def require_newest_timeline(
+        self, manifests: Collection[Manifest], again: Command | None = None
+    ) -> None:
         """Refuse `latest` if the lineage was restored after this copy of the state was made."""
         if self.requested or not any(map(self.own.owns, manifests)):
             return
@@ -234,6 +236,7 @@ class Attribution:
                 why="The state may be an outdated copy.",
                 remedy=Remedy(
                     f"Add --lineage {name} to use the newest, or name an older backup:",
+                    again and again.option("--lineage", name),
                     Command("backup list"),
                 ),
             )

@@ -48,7 +48,7 @@ async def require_newest(
         return  # opening it says what is missing
     again = restore.plus("{}", ("--at", "latest") if is_recorded else "latest")
     require_own(stored)
-    attribution.require_newest_timeline(stored.manifests)
+    attribution.require_newest_timeline(stored.manifests, again)
     attribution.require_one_history([*attribution.heads, *attribution.rivals], again)
     check_predecessor(stored, again, tell)
     if not newest.recording_is_newer:

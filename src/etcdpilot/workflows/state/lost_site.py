@@ -56,7 +56,7 @@ async def is_site_lost(cluster: SelectedCluster) -> bool:
 
 
 async def has_only_old_export(cluster: SelectedCluster, url: str | None) -> bool:
-    """Tell whether no host shows a member, and the store knows later CAs than this state."""
+    """Tell whether no host shows a member, and the store knows later CAs or a later restore."""
     wanted, state = cluster.wanted, StateFolder(cluster.state)
     if (
         not (wanted.backup and wanted.backup.recovery_key)
@@ -65,7 +65,8 @@ async def has_only_old_export(cluster: SelectedCluster, url: str | None) -> bool
     ):
         return False
     with suppress(EtcdpilotError):
-        if has_former_cas(state, await backups(store_of(wanted, state.root, url), wanted.name)):
+        stored = await backups(store_of(wanted, state.root, url), wanted.name)
+        if has_former_cas(state, stored) or stored.attribution.later_timelines:
             return not await take_over.cluster_ids_on_hosts(wanted)
     return False
 
