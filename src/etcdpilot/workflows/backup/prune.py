@@ -241,15 +241,22 @@ async def with_room(
     saving: Callable[[], Awaitable[Saved]], store: SnapshotStore, wanted: ClusterSpec, root: Path
 ) -> Saved:
     """Take a scheduled backup. If that fails, the store may be full: prune, and try again."""
-    try:
-        return await saving()
-    except HostFailed as error:
-        pruned = Pruned((), ())
-        if wanted.backup and wanted.backup.keep:
-            with suppress(EtcdpilotError):
+
+    async def makes_room() -> bool:
+        with suppress(EtcdpilotError):
+            if wanted.backup and wanted.backup.keep:
                 pruned = await prune_both(store, wanted, wanted.backup.keep, root, delete=True)
-        if not (pruned.has_gone or (pruned.copy and pruned.copy.has_gone)):
-            raise error
+                return pruned.has_gone or bool(pruned.copy and pruned.copy.has_gone and not saved)
+        return False
+
+    saved = None
+    try:
+        saved = await saving()
+        if saved.where.startswith(f"{store.url}/") or not await makes_room():
+            return saved
+    except HostFailed:
+        if not await makes_room():
+            raise
     return await saving()
 
 
