@@ -224,12 +224,13 @@ class Attribution:
         return f"{what}{whose}, with {data}:"
 
     def require_newest_timeline(
-        self, manifests: Collection[Manifest], again: Command | None = None
+        self, manifests: Collection[Manifest], again: Command | None = None, later: bool = False
     ) -> None:
-        """Refuse `latest` if the lineage was restored after this copy of the state was made."""
+        """Refuse `latest` if the lineage was restored after this copy of the state was made.
+        `later`: a copy of the state shows that, even if no backup does."""
         if self.requested or not any(map(self.own.owns, manifests)):
             return
-        if self.later_timelines:
+        if later or self.later_timelines:
             name = next(iter(self.own.timelines))
             raise UnclearLineage(
                 "The store has newer backups, from a restore that this state does not know. Nothing was changed.",

@@ -20,13 +20,14 @@ def label_of(state: StateFolder, recovery_key: str = "") -> StateLabel:
         {state.read(family[name]) or b"" for name in state.names(family) if name.endswith(".crt")}
         for family in (AUTHORITIES, NEXT_AUTHORITIES, RETIRED_AUTHORITIES)
     )
-    generation = state.read(GENERATION)
+    generation, own = state.read(GENERATION), Lineage.of(state)
     return StateLabel(
-        timeline=Lineage.of(state).head or "0",
+        timeline=own.head or "0",
         generation=generation.number if generation else 0,
         rotation=2 * len(retired) + len(coming),
         cas=short_digest(b"".join(sorted(b"".join(each.split()) for each in present | coming))),
         recovery_key=short_digest(recovery_key.encode()),
+        follows=next((end.timeline for end in own.ends[-1:] if not end.may_run), ""),
     )
 
 
@@ -49,10 +50,19 @@ def with_origin(
     return replace(manifest, restored_from=own.ends, state=label)
 
 
+def successors(stored: StoredBackups) -> set[str]:
+    """Name the timelines that have replaced that of the state, also those without a backup."""
+    later, head = stored.attribution.later_timelines, stored.attribution.own.head
+    labels = filter(None, map(StateLabel.in_name, stored.files))
+    for label in sorted(labels, key=lambda each: each.version):
+        if label.follows and label.follows in (head, *later):
+            later.add(label.timeline)
+    return later
+
+
 def newest_label(stored: StoredBackups) -> StateLabel | None:
     """Return the newest version of this cluster's state that a manifest or a copy names."""
-    attribution = stored.attribution
-    timelines = {attribution.own.head, *attribution.later_timelines}
+    timelines = {stored.attribution.own.head, *successors(stored)}
     labels = (*(each.state for each in stored.manifests), *map(StateLabel.in_name, stored.files))
     own = (each for each in labels if each and each.timeline in timelines)
     return max(own, key=lambda each: each.version, default=None)

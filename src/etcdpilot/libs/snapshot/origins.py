@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from etcdpilot.libs.values import dataclass
 
 SKEW = timedelta(seconds=2)  # between the clocks of a recorder and a restore
-LABEL = re.compile(r"\.([0-9a-f-]+)_(\d+)_(\d+)_([0-9a-f]*)_([0-9a-f]*)\.state$")
+LABEL = re.compile(r"\.([0-9a-f-]+)_(\d+)_(\d+)_([0-9a-f]*)_([0-9a-f]*)_?([0-9a-f-]*)\.state$")
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +38,7 @@ class StateLabel:
     rotation: int  # grows with each CA that is added or retired, also where generations do not
     cas: str  # a digest of their certificates
     recovery_key: str  # a digest of the public key; empty if no copy was to be made
+    follows: str = ""  # the timeline before it, if that is known to have ended
 
     @property
     def version(self) -> tuple[int, int]:
@@ -46,13 +47,13 @@ class StateLabel:
     @property
     def ending(self) -> str:
         fields = (self.timeline, *self.version, self.cas, self.recovery_key)
-        return f".{'_'.join(map(str, fields))}.state"
+        return f".{'_'.join(map(str, fields))}{self.follows and '_'}{self.follows}.state"
 
     @classmethod
     def in_name(cls, name: str) -> StateLabel | None:
         """Read the label of a copy. Those of earlier releases have none."""
         parts = LABEL.search(name)
-        return cls(parts[1], int(parts[2]), int(parts[3]), parts[4], parts[5]) if parts else None
+        return cls(parts[1], int(parts[2]), int(parts[3]), *parts.groups()[3:]) if parts else None
 
     def replaces_cas_of(self, other: StateLabel) -> bool:
         return self.cas != other.cas and self.version > other.version

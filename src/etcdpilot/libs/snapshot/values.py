@@ -404,7 +404,9 @@ def _timeline_end(fields: Any) -> TimelineEnd:
 def _state_label(fields: Any) -> StateLabel:
     version = _whole(fields["generation"]), _whole(fields["rotation"])
     digests = _text(fields["cas"]), _text(fields["recovery_key"])
-    return StateLabel(_text(fields["timeline"]), *version, *digests)
+    return StateLabel(
+        _text(fields["timeline"]), *version, *digests, _text(fields.get("follows", ""))
+    )
 
 
 def _whole(value: object) -> int:

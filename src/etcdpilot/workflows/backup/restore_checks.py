@@ -7,7 +7,7 @@ from pathlib import Path
 
 from etcdpilot.backups.catalogue import StoredBackups
 from etcdpilot.backups.lineage import REQUESTED, Lineage, UnclearLineage, timeline_of
-from etcdpilot.backups.state_labels import has_former_cas, newest_label
+from etcdpilot.backups.state_labels import has_former_cas, newest_label, successors
 from etcdpilot.backups.stream.chains import Chains
 from etcdpilot.backups.stream.newest import NewestData
 from etcdpilot.backups.verification import (
@@ -48,7 +48,7 @@ async def require_newest(
         return  # opening it says what is missing
     again = restore.plus("{}", ("--at", "latest") if is_recorded else "latest")
     require_own(stored)
-    attribution.require_newest_timeline(stored.manifests, again)
+    attribution.require_newest_timeline(stored.manifests, again, later=bool(successors(stored)))
     attribution.require_one_history([*attribution.heads, *attribution.rivals], again)
     check_predecessor(stored, again, tell)
     if not newest.recording_is_newer:

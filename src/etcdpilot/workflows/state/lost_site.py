@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from etcdpilot.backups.catalogue import backups, is_foreign
 from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.backups.lineage import timeline_of
-from etcdpilot.backups.state_labels import has_former_cas
+from etcdpilot.backups.state_labels import has_former_cas, successors
 from etcdpilot.backups.store_urls import open_store
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
@@ -66,7 +66,7 @@ async def has_only_old_export(cluster: SelectedCluster, url: str | None) -> bool
         return False
     with suppress(EtcdpilotError):
         stored = await backups(store_of(wanted, state.root, url), wanted.name)
-        if has_former_cas(state, stored) or stored.attribution.later_timelines:
+        if has_former_cas(state, stored) or successors(stored):
             return not await take_over.cluster_ids_on_hosts(wanted)
     return False
 
