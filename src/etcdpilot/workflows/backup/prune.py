@@ -19,6 +19,7 @@ from etcdpilot.backups.catalogue import (
 from etcdpilot.backups.interface import FileLocked, InUse, Protection, SnapshotStore, StorePair
 from etcdpilot.backups.lineage import timeline_of
 from etcdpilot.backups.save import Saved
+from etcdpilot.backups.second_store import copy_backup
 from etcdpilot.backups.stream.chain_retention import delete_segments, expired_segments
 from etcdpilot.backups.verification import is_as_saved
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
@@ -246,18 +247,23 @@ async def with_room(
         with suppress(EtcdpilotError):
             if wanted.backup and wanted.backup.keep:
                 pruned = await prune_both(store, wanted, wanted.backup.keep, root, delete=True)
-                return pruned.has_gone or bool(pruned.copy and pruned.copy.has_gone and not saved)
+                return pruned.has_gone or bool(pruned.copy and pruned.copy.has_gone)
         return False
 
-    saved = None
     try:
         saved = await saving()
-        if saved.where.startswith(f"{store.url}/") or not await makes_room():
-            return saved
     except HostFailed:
         if not await makes_room():
             raise
-    return await saving()
+        return await saving()
+    first, *others = StorePair.of(store).stores
+    if others and not saved.where.startswith(f"{first.url}/") and await makes_room():
+        with suppress(HostFailed):
+            await copy_backup(saved.manifest, others[0], first)
+            note_damage(StateFolder(root), {f"{first.url}/{saved.manifest.name}": ""})
+            later = f"After pruning, {first.url} has got this backup too."
+            return replace(saved, warnings=(*saved.warnings, later))
+    return saved
 
 
 def end_old_cluster(cluster: SelectedCluster) -> None:
