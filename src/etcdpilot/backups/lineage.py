@@ -24,7 +24,7 @@ from etcdpilot.model.errors import NamedRefusal, SpecError
 from etcdpilot.model.etcd.revisions import BUMP
 from etcdpilot.model.units import time_text
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.records import FORMER, LINEAGE_SUFFIX, SAVED_CLUSTER
+from etcdpilot.state.records import LINEAGE_SUFFIX, SAVED_CLUSTER
 
 # What this command reads in place of its own backups: ANOTHER_CLUSTER, a lineage by its name or by
 # any of its timelines, or one history of a fork as LINEAGE/TIMELINE.
@@ -59,9 +59,13 @@ class Lineage:
         suffix = state.read(LINEAGE_SUFFIX)
         ends = tuple(
             TimelineEnd(
-                x.cluster_id + suffix, datetime.fromisoformat(x.until), x.revision, x.may_run
+                x.cluster_id + suffix,
+                datetime.fromisoformat(x.until),
+                x.revision,
+                bool(x.may_run),
+                x.elsewhere,
             )
-            for x in state.read(FORMER)
+            for x in state.former()
         )
         return cls.up_to(identity.cluster_id + suffix, ends, suffix)
 
@@ -168,7 +172,10 @@ class Attribution:
     def shared_timelines(self) -> set[str]:
         """Name those in which nothing may be deleted, because another cluster may need them."""
         heads = self.heads
-        return self.tree.shared_with_others(heads[0]) if len(heads) == 1 else set(self.tree.reach)
+        if len(heads) != 1:
+            return set(self.tree.reach)
+        own = () if "/" in self.requested else self.tree.shared_with_others(self.own.head)
+        return self.tree.shared_with_others(heads[0]).union(own)
 
     @property
     def relatives(self) -> set[str]:

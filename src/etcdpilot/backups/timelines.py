@@ -15,6 +15,7 @@ from typing import NamedTuple
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.origins import TimelineEnd
 from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.model.etcd.revisions import UNSEEN_BUMP
 
 Ancestors = tuple[TimelineEnd, ...]  # the oldest first
 
@@ -72,7 +73,9 @@ class Timelines:
             ancestors[timeline] = ()
             if silent:
                 _, last = max(silent)
-                ancestors[timeline] = (*ancestors[last], TimelineEnd(last, first.taken_at))
+                was_unseen = first.revision - self.reach[last].revision > UNSEEN_BUMP
+                end = TimelineEnd(last, first.taken_at, may_run=was_unseen)
+                ancestors[timeline] = (*ancestors[last], end)
         return replace(self, ancestors=ancestors)
 
     def reaching(self, timeline: str, reach: Reach) -> Timelines:

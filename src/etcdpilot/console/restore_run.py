@@ -6,7 +6,7 @@ import asyncio
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 
 import click
@@ -97,10 +97,13 @@ class RestoreRun:
         cluster, url = self.target(), self.url
         read_only = asyncio.run(lost_site.stores_of_rehearsal(cluster, url)) if rehearse else ()
         is_lost = asyncio.run(lost_site.is_site_lost(cluster))
+        ask_keys = cache(partial(given_keys, cluster.wanted))
         may_replace = not (is_lost or self.options.with_former_cas or self.is_file)
-        replaces = may_replace and asyncio.run(lost_site.has_only_old_export(cluster, url))
+        replaces = may_replace and asyncio.run(
+            lost_site.has_only_old_export(cluster, url, ask_keys)
+        )
         if is_lost or replaces:
-            keys = () if self.options.without_state else given_keys(cluster.wanted)
+            keys = () if self.options.without_state else ask_keys()
             again = self.command.plus("{} {}", key_options(), ["--rehearse"] if rehearse else [])
             decide = partial(believes, is_trusted=is_trusted)
             request = StateRequest(keys, replace(again, again=True), decide, tell, self.word)

@@ -8,11 +8,14 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.etcd.revisions import UNSEEN_BUMP
 from etcdpilot.model.state.operations import OpenOperation, OperationKind, operation_about
+from etcdpilot.model.state.restore_record import Former
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
 from etcdpilot.state.record_types import Family, Note, PairRecords, Record, Stored, Value
 from etcdpilot.state.records import (
@@ -26,6 +29,7 @@ from etcdpilot.state.records import (
     OPERATOR,
     OPERATOR_CERTIFICATE,
     OPERATOR_KEY,
+    REVISION,
     Identity,
     damaged,
 )
@@ -114,6 +118,14 @@ class StateFolder:
     def was_restored(self) -> bool:
         """Whether the cluster had another identity before a restore or a recovery."""
         return self.store.read(FORMER.name) is not None
+
+    def former(self) -> tuple[Former, ...]:
+        """Return the identities before restores. Earlier releases did not record whether they had
+        seen the old cluster, but the revision shows a restore that has not."""
+        revision = self.read(REVISION)
+        was_unseen = revision is not None and revision.highest > UNSEEN_BUMP
+        recorded = self.read(FORMER)
+        return tuple(replace(x, may_run=was_unseen) if x.may_run is None else x for x in recorded)
 
     def operator(self) -> KeptPair | None:
         """The client certificate of etcdpilot."""

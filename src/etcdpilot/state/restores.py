@@ -78,11 +78,11 @@ def note_former(
     restored: int = 0,
 ) -> None:
     """Recorded before the new identity replaces it. Can be repeated."""
-    before = state.read(FORMER)
+    before = state.former()
     if any(each.cluster_id == identity.cluster_id for each in before):
         return
     former = Former(identity.cluster_id, token_hash(identity.token), until, revision, may_run)
-    state.write(FORMER, (*before, replace(former, restored=restored)))
+    state.write(FORMER, (*before, replace(former, elsewhere=may_run, restored=restored)))
 
 
 def note_revision(state: LockedState, restore: Restore) -> None:

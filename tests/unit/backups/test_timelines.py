@@ -13,6 +13,8 @@ from etcdpilot.backups.stream.chain_retention import ages_of
 from etcdpilot.libs.snapshot.origins import StateLabel, TimelineEnd
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
 from etcdpilot.planning.commands.retention import kept
+from etcdpilot.state.records import FORMER, REVISION
+from etcdpilot.workflows.state.stored_states import state_in
 from tests.unit.backups.sample_manifest import MANIFEST
 
 
@@ -50,6 +52,28 @@ def test_the_old_cluster_counts_until_it_is_known_to_have_ended(may_run, revisio
     attribution = without_state(backup("a", revision, date), backup("b", 99, 2, end))
     assert attribution.heads == (["a", "b"] if is_fork else ["b"])
     assert replace(attribution, requested="a/b").shared_timelines == ({"a"} if is_fork else set())
+
+
+def test_writes_that_a_restore_elsewhere_has_missed_stay_after_the_old_cluster_has_ended():
+    end = TimelineEnd("a", day(5), 10, may_run=False, elsewhere=True)
+    attribution = Attribution.of(Lineage.up_to("b", (end,)), [backup("a", 11, 4)])
+    assert attribution.shared_timelines == {"a"} and attribution.rivals == ["a"]
+
+
+def test_a_clone_does_not_prune_the_original_by_naming_their_lineage():
+    clone = Lineage.up_to("b", (TimelineEnd("a", day(1), 10, may_run=True),))
+    attribution = Attribution.of(clone, [backup("a", 10, 0)])
+    assert replace(attribution, requested="a").shared_timelines == {"a"}
+
+
+@pytest.mark.parametrize(("revision", "is_fork"), [(10**9, False), (6 * 10**12, True)])
+def test_a_restore_of_an_earlier_release_that_saw_no_member_may_be_a_fork(revision, is_fork):
+    records = {
+        FORMER.name: b'[{"cluster_id": "a", "token_hash": "", "until": "2026-01-02T00:00Z"}]',
+        REVISION.name: b'{"highest": %d}' % revision,
+    }
+    assert [each.may_run for each in state_in(records).former()] == [is_fork]
+    assert ("a" in without_state(backup("a", 1, 0), backup("b", revision, 2)).heads) == is_fork
 
 
 def test_a_clone_shares_all_timelines_before_its_fork_and_none_after_it():

@@ -398,7 +398,8 @@ def moment(text: object) -> datetime:
 
 def _timeline_end(fields: Any) -> TimelineEnd:
     timeline, revision = _text(fields["timeline"]), _whole(fields["revision"])
-    return TimelineEnd(timeline, moment(fields["at"]), revision, fields["may_run"] is not False)
+    flags = (fields[name] is not False for name in ("may_run", "elsewhere"))
+    return TimelineEnd(timeline, moment(fields["at"]), revision, *flags)
 
 
 def _state_label(fields: Any) -> StateLabel:

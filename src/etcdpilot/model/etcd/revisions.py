@@ -17,6 +17,8 @@ BUMP = 1_000_000_000
 # More than etcd can write. Revisions stay below 10^14 until 2056: Lua, and so APISIX, writes larger
 # numbers with an exponent.
 REVISIONS_PER_SECOND, EPOCH = 100_000, datetime(2025, 1, 1, tzinfo=UTC)
+# Only a restore for which no old member has answered raises the revision by more.
+UNSEEN_BUMP = 1000 * BUMP
 
 
 @dataclass(frozen=True, slots=True)

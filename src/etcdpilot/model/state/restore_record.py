@@ -173,7 +173,8 @@ class Former:
     token_hash: str
     until: str  # ISO 8601
     revision: int = 0  # up to which the stores had its data then
-    may_run: bool = False  # the restore has not seen its hosts, so it may be a fork
+    may_run: bool | None = None  # it is not known to have ended; None from earlier releases
+    elsewhere: bool = False  # the restore has not seen its hosts
     restored: int = 0  # the revision with which the next cluster began, before it was raised
 
 

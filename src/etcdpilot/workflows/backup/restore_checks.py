@@ -47,6 +47,8 @@ async def require_newest(
     if not (stored.manifests and (newest.recorded or not is_recorded)):
         return  # opening it says what is missing
     again = restore.plus("{}", ("--at", "latest") if is_recorded else "latest")
+    for url in (store.url for store, alone in stored.by_store.items() if not alone.files):
+        tell(f"! {url} is empty. If it is only not mounted, it may have newer data and CAs.")
     require_own(stored)
     attribution.require_newest_timeline(stored.manifests, again, later=bool(successors(stored)))
     attribution.require_one_history([*attribution.heads, *attribution.rivals], again)

@@ -29,7 +29,6 @@ from etcdpilot.state.last_backup import predates_restore
 from etcdpilot.state.records import (
     BACKUP_SIGNING,
     DAMAGED_COPIES,
-    FORMER,
     LAST_BACKUP,
     LAST_COPY,
     RECORDING,
@@ -146,7 +145,7 @@ def known_backups(context: ClusterContext) -> Backups:
     known = Backups(
         newest, age, every, missing, on_members, copy, unencrypted, signers, recording, by_operator
     )
-    may_be_fork = any(each.may_run for each in context.state.read(FORMER))
+    may_be_fork = any(each.may_run for each in context.state.former())
     return replace(
         known,
         damage=damage,

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from etcdpilot.backups.catalogue import backups, is_foreign
 from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.backups.lineage import timeline_of
-from etcdpilot.backups.state_labels import has_former_cas, successors
+from etcdpilot.backups.state_labels import has_former_cas, label_of, successors
 from etcdpilot.backups.store_urls import open_store
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
@@ -22,12 +22,17 @@ from etcdpilot.state.places import LAST_COPY_FILE
 from etcdpilot.state.records import FORMER, IMPORTING, REHEARSAL
 from etcdpilot.state.restores import is_founding, unfinished
 from etcdpilot.state.store import standing_in
-from etcdpilot.workflows.change.state_in_backups import STORE_SECONDS
+from etcdpilot.workflows.change.state_in_backups import STORE_SECONDS, read_copy
 from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.store_survey import survey_stores, with_key
 from etcdpilot.workflows.state import take_over
-from etcdpilot.workflows.state.stored_states import NoStateCopy, StateRequest, copy_for_lost_site
+from etcdpilot.workflows.state.stored_states import (
+    NoStateCopy,
+    StateRequest,
+    copy_for_lost_site,
+    opened_states,
+)
 from etcdpilot.workflows.state.take_over import has_lost_shared_state
 
 Teller = Callable[[Advice], None]
@@ -55,7 +60,9 @@ async def is_site_lost(cluster: SelectedCluster) -> bool:
     return not await take_over.cluster_ids_on_hosts(cluster.wanted)
 
 
-async def has_only_old_export(cluster: SelectedCluster, url: str | None) -> bool:
+async def has_only_old_export(
+    cluster: SelectedCluster, url: str | None, keys: Callable[[], tuple[str, ...]]
+) -> bool:
     """Tell whether no host shows a member, and the store knows later CAs or a later restore."""
     wanted, state = cluster.wanted, StateFolder(cluster.state)
     if (
@@ -68,6 +75,12 @@ async def has_only_old_export(cluster: SelectedCluster, url: str | None) -> bool
         stored = await backups(store_of(wanted, state.root, url), wanted.name)
         if has_former_cas(state, stored) or successors(stored):
             return not await take_over.cluster_ids_on_hosts(wanted)
+        for name, label in list(stored.state_copies.items())[-1:]:
+            if label is None and not await take_over.cluster_ids_on_hosts(wanted):
+                # The copy of an earlier release tells its CAs only when it is opened.
+                copies = [(name, await read_copy(each, name)) for each in stored.by_store]
+                opened = opened_states(copies, keys()).values()
+                return any(label_of(each).replaces_cas_of(label_of(state)) for each in opened)
     return False
 
 
@@ -133,7 +146,11 @@ async def find_site_state(
 
 
 def is_rehearsal(cluster: SelectedCluster) -> bool:
-    return cluster.wanted.state is None and bool(StateFolder(cluster.state).read(REHEARSAL))
+    """It ends when the cluster gets a first store of its own."""
+    wanted = cluster.wanted
+    read_only = StateFolder(cluster.state).read(REHEARSAL) if wanted.state is None else ()
+    own = wanted.backup.store if wanted.backup else ""
+    return bool(read_only) and (not own or open_store(own).url in read_only)
 
 
 async def stores_of_rehearsal(cluster: SelectedCluster, url: str | None) -> tuple[str, ...]:

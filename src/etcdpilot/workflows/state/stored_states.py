@@ -99,7 +99,7 @@ def opened_states(copies: SealedCopies, private: PrivateKeys) -> dict[str, State
 
 def without_clones(copies: SealedCopies, private: PrivateKeys, on_hosts: set[str]) -> SealedCopies:
     """Keep the copies of the cluster that the hosts have. Its members accept a clone's too."""
-    formers = {x: (y.identity(), y.read(FORMER)) for x, y in opened_states(copies, private).items()}
+    formers = {x: (y.identity(), y.former()) for x, y in opened_states(copies, private).items()}
     same = {name for name, (own, _) in formers.items() if own and own.cluster_id in on_hosts}
     forked = {name for name, (_, former) in formers.items() if any(x.may_run for x in former)}
     others = formers.keys() - same if same else forked
@@ -163,7 +163,9 @@ def with_later_restores(found: dict[str, bytes], history: Lineage) -> dict[str, 
     assert identity is not None
     for end in history.ends:
         cluster_id, token = end.timeline.partition("-")[0], token_hash(identity.token)
-        later = Former(cluster_id, token, end.at.isoformat(), end.revision, end.may_run)
+        later = Former(
+            cluster_id, token, end.at.isoformat(), end.revision, end.may_run, end.elsewhere
+        )
         former.setdefault(cluster_id, later)
     identity = replace(identity, cluster_id=history.head.partition("-")[0])
     return found | {
