@@ -84,14 +84,12 @@ $(VENV)/.compiled: $(VENV)/.s3-test $(VENV)/.browser-test
 	@touch $@
 
 $(VENV)/.s3-test: $(STAMP) requirements/s3-test.txt
-	@$(ADD) --require-hashes -r requirements/s3-test.txt \
+	@$(ADD) --require-hashes -r requirements/s3-test.txt && touch $@ \
 		|| echo "There is no S3 server for this machine. Tests that need one are skipped."
-	@touch $@
 
 $(VENV)/.browser-test: $(STAMP) requirements/browser-test.txt
-	@$(ADD) --require-hashes -r requirements/browser-test.txt \
+	@$(ADD) --require-hashes -r requirements/browser-test.txt && touch $@ \
 		|| echo "There is no Playwright for this machine. Tests in a browser are skipped."
-	@touch $@
 
 # Each part is also a target, so that several machines can share the work (.github/workflows/long.yml). SEED selects the random
 # moments and sequences. With SHARE=2/3, faults-changes runs the second third of its runs.

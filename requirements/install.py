@@ -44,7 +44,8 @@ def install_with_uv(arguments: list[str]) -> bool:
     if variables is None:
         return False
     uv_itself = ["--only-binary=:all:", "--require-hashes", "-r", str(UV_LOCK_FILE)]
-    if not UV.exists() and not install_with_pip(uv_itself):
+    # pip makes it executable once it is complete, but may record it as installed before.
+    if not os.access(UV, os.X_OK) and not install_with_pip(["--ignore-installed", *uv_itself]):
         return False
     options = ["--quiet", "--no-config", "--link-mode=copy", f"--python={sys.executable}"]
     command = [str(UV), "pip", "install", *options, *arguments]
@@ -58,11 +59,22 @@ def install_with_pip(arguments: list[str]) -> bool:
     return subprocess.call([*PIP, "install", "--quiet", *arguments]) == 0
 
 
+def install(arguments: list[str]) -> bool:
+    """Install everything again after an interruption: pip and uv take half a package for whole."""
+    unfinished = Path(sys.prefix, f".unfinished-{Path(arguments[-1]).stem}")
+    for_uv, for_pip = (["--reinstall"], ["--ignore-installed"]) if unfinished.exists() else ([], [])
+    unfinished.touch()
+    succeeded = install_with_uv(for_uv + arguments) or install_with_pip(for_pip + arguments)
+    if succeeded:
+        unfinished.unlink()
+    return succeeded
+
+
 def main(arguments: list[str]) -> int:
     # `make -j` starts several installations at once.
     with Path(sys.prefix, ".installing").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        return 0 if install_with_uv(arguments) or install_with_pip(arguments) else 1
+        return 0 if install(arguments) else 1
 
 
 if __name__ == "__main__":

@@ -6,9 +6,11 @@ import re
 import shutil
 import subprocess
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from requirements import install
 from requirements.install import pip_settings, uv_variables
 from tests.paths import ROOT
 
@@ -87,3 +89,21 @@ def test_uv_gets_the_index_that_pip_would_use():
 @pytest.mark.parametrize("line", ["global.proxy='127.0.0.1:1'", ":env:.no-index='1'"])
 def test_pip_installs_if_uv_would_ignore_its_way_to_the_packages(line):
     assert uv_variables(pip_settings(line)) is None
+
+
+def test_an_interrupted_installation_is_repeated_in_full(tmp_path, monkeypatch):
+    uv = Mock(side_effect=[KeyboardInterrupt, True, True])
+    monkeypatch.setattr(install, "install_with_uv", uv)
+    monkeypatch.setattr(install, "sys", Mock(prefix=tmp_path))
+    with pytest.raises(KeyboardInterrupt):
+        install.main(["-r", "run.txt"])
+    assert [install.main(["-r", "run.txt"]) for _ in range(2)] == [0, 0]
+    assert ["--reinstall" in call.args[0] for call in uv.call_args_list] == [False, True, False]
+
+
+@pytest.mark.parametrize("stamp", [".venv/.s3-test", ".venv/.browser-test"])
+def test_a_tool_whose_installation_has_failed_is_tried_again(clone, stamp):
+    (clone / ".venv").mkdir()
+    for installer in ("false", "echo"):
+        assert run(clone, f"make -o .venv/.installed {stamp} ADD={installer}").returncode == 0
+        assert (clone / stamp).exists() == (installer == "echo")
