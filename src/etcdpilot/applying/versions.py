@@ -27,7 +27,7 @@ from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import InstallBinaries
 from etcdpilot.releases.binaries import is_here, provide, provide_now, require_release
 from etcdpilot.releases.glibc import ASK_GLIBC, parse_glibc, require_glibc, runs_with
-from etcdpilot.releases.local_binaries import FROM_PACKAGES
+from etcdpilot.releases.local_binaries import FROM_PACKAGES, programs_on_path
 
 
 async def install(step: InstallBinaries, context: StepContext) -> None:
@@ -106,15 +106,21 @@ async def fetch_programs(agreed: Plan, wanted: ClusterSpec, hosts: ClusterHosts)
     for architecture in sorted(set(found)):
         directory = await provide(wanted.source, version, architecture)
         hash_in_advance(str(directory))
-        for name in names if FROM_PACKAGES in directory.name else ():
+        for name in names if may_be_packaged(directory) else ():
             await programs_for(name, version, wanted, hosts)
+
+
+def may_be_packaged(directory: Path) -> bool:
+    """Tell whether these programs were unpacked from a package, or are installed here."""
+    installed = (each.resolve().parent for each in programs_on_path("etcd"))
+    return FROM_PACKAGES in directory.name or directory in installed
 
 
 async def programs_for(name: str, version: str, wanted: ClusterSpec, hosts: ClusterHosts) -> Path:
     """Return programs that its host can run. Those of packages are built for this machine."""
     architecture = await architecture_of(name, hosts)
     directory = await provide(wanted.source, version, architecture)
-    if FROM_PACKAGES not in directory.name:
+    if not may_be_packaged(directory):
         return directory
     printed = await driver_of(wanted, name, hosts).run_script("asking for glibc", ASK_GLIBC)
     glibc = parse_glibc(printed)

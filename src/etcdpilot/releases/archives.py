@@ -22,7 +22,15 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import Archive
 from etcdpilot.releases.cache import WHAT, cached_or_new, cached_programs
-from etcdpilot.releases.downloads import PIECE, MissingArchive, fetch, local_path, not_fetched
+from etcdpilot.releases.downloads import (
+    PIECE,
+    MissingArchive,
+    fetch,
+    local_path,
+    not_fetched,
+    require_no_login,
+    without_query,
+)
 from etcdpilot.releases.local_binaries import PROGRAMS, cache_root
 from etcdpilot.releases.timeouts import Patience, patient
 
@@ -47,9 +55,9 @@ def unpacked(
     def download(scratch: Path) -> Path:
         archive, programs = scratch / "archive", scratch / "programs"
         fetch(address, archive, waiting, f"Downloading etcd {version or ''}".strip())
-        require_digest(archive, digest, address)
+        require_digest(archive, digest, without_query(address))
         programs.mkdir()
-        unpack(archive, programs, address)
+        unpack(archive, programs, without_query(address))
         return programs
 
     place = cached_or_new(version, architecture, digest, download)
@@ -61,6 +69,7 @@ def unpacked(
 def address_of(url: str, version: Version | None, architecture: str) -> str:
     """The address of one release's archive. etcd publishes tar files for Linux, and zip files for
     macOS."""
+    require_no_login(url)
     system, _, processor = architecture.rpartition("_")
     if system and url == OFFICIAL:
         url = url.replace("linux-{arch}.tar.gz", f"{system}-{{arch}}.zip")
@@ -86,7 +95,7 @@ def wanted_digest(
     is_of_release = str(version) in address  # otherwise another release may be there by now
     if remembered and (is_of_release or cached_programs(version, architecture, remembered)):
         return remembered
-    return published_digest(address, patience)
+    return published_digest(without_query(address), patience)
 
 
 def record_path(address: str) -> Path:
@@ -136,7 +145,7 @@ def published_digest(address: str, patience: Patience) -> str:
             words = line.split()
             if len(words) == 2 and words[1].lstrip("*") == name and DIGEST.fullmatch(words[0]):
                 return words[0].lower()
-    raise SpecError(
+    raise MissingArchive(
         f"{folder}/{SUMS} does not name {name}.",
         remedy="Write the digest under etcd.source.sha256.",
     )

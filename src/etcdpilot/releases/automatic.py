@@ -26,7 +26,7 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import Archive
 from etcdpilot.releases import archives, modules, packages
 from etcdpilot.releases.cache import cached_programs, keep_programs, one_at_a_time
-from etcdpilot.releases.downloads import MissingArchive, local_path
+from etcdpilot.releases.downloads import MissingArchive, local_path, without_query
 from etcdpilot.releases.glibc import Glibc, require_glibc, runs_with
 from etcdpilot.releases.local_binaries import (
     HERE,
@@ -199,7 +199,9 @@ def from_archive(wanted: Version | None, architecture: str, patience: Patience) 
             if version == versions[-1]:
                 raise
         else:
-            source_text = f"from {archive}" if given else "from its official release archive"
+            source_text = (
+                f"from {without_query(archive)}" if given else "from its official release archive"
+            )
             return LocalBinary(place, Version.parse(place.name.partition("-")[0]), source_text)
     raise AssertionError("there is always a version to try")
 

@@ -6,6 +6,7 @@ from __future__ import annotations
 import http.client
 import re
 import socket
+import ssl
 import time
 import urllib.error
 import urllib.request
@@ -124,7 +125,7 @@ def open_with_retries(opener: Opener, patience: Patience, start: int = 0) -> IO[
             return first_answer(lambda: opener.open(start), patience)
         except BROKEN as error:
             pause = max(PAUSE_SECONDS * 2**retry, requested_pause(error))
-            if not may_pass(error) or pause > LONGEST_PAUSE:
+            if not may_pass(error, is_resuming=start > 0) or pause > LONGEST_PAUSE:
                 raise
             report(
                 DownloadProgress(
@@ -135,14 +136,16 @@ def open_with_retries(opener: Opener, patience: Patience, start: int = 0) -> IO[
     return first_answer(lambda: opener.open(start), patience)
 
 
-def may_pass(error: Exception) -> bool:
+def may_pass(error: Exception, *, is_resuming: bool) -> bool:
     """Tell whether the same request may succeed in a moment."""
     if isinstance(error, urllib.error.HTTPError):
         return error.code in PUT_OFF
     reason = error.reason if isinstance(error, urllib.error.URLError) else error
     if of_proxy := PROXY_STATUS.match(str(reason)):
         return int(of_proxy[1]) in PUT_OFF
-    return isinstance(reason, ConnectionResetError | http.client.HTTPException)
+    if isinstance(reason, ConnectionRefusedError):
+        return is_resuming  # the server was there a moment ago, so it may be restarting
+    return isinstance(reason, ConnectionResetError | ssl.SSLEOFError | http.client.HTTPException)
 
 
 def requested_pause(error: Exception) -> float:
@@ -224,11 +227,25 @@ def not_fetched(address: str, error: Exception, host: str = "") -> SpecError:
         isinstance(error, urllib.error.HTTPError) and error.code in NOT_FOUND
     )
     return (MissingArchive if missing else SpecError)(
-        f"{address} could not be downloaded.",
+        f"{without_query(address)} could not be downloaded.",
         why=f"{host and f'{host}: '}{reason_of(error)}.",
         remedy="Correct etcd.source.archive. If this machine has no internet access, download the archive elsewhere and "
         "write its path there, or the path of a directory with etcd, etcdctl and etcdutl as etcd.source.directory.",
     )
+
+
+def require_no_login(address: str) -> None:
+    """urllib takes a login for a part of the host's name, which goes to DNS and into errors."""
+    if re.match(r"\w+://[^/]*(@|:(?!\d+/)[^/\]]*/.*@)", address):  # a password may have a slash
+        raise SpecError(
+            "The archive's address contains a login.",
+            why="etcdpilot cannot log in to a mirror. Download the archive, and give its path.",
+        )
+
+
+def without_query(address: str) -> str:
+    """Return the address for messages. The query of a signed URL is a secret."""
+    return address.partition("?")[0] if "://" in address else address
 
 
 def local_path(address: str) -> Path | None:

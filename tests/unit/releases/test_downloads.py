@@ -1,6 +1,7 @@
 """A download survives what servers and proxies do now and then, and names the host that fails."""
 
 import socket
+import ssl
 import threading
 from email.utils import formatdate
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -8,6 +9,7 @@ from time import time
 
 import pytest
 
+from etcdpilot.applying.versions import may_be_packaged
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import Archive
@@ -127,3 +129,36 @@ def test_a_release_without_a_published_digest_says_how_to_give_one(tmp_path):
     (tmp_path / "etcd.tar.gz").touch()
     with pytest.raises(SpecError, match="#sha256="):
         archives.published_digest(str(tmp_path / "etcd.tar.gz"), Patience())
+
+
+@pytest.mark.parametrize(
+    "form", ["bob:hunter2@{}", "bob:hunter2/x@{}", "hunter2@{}", "{}?signature=hunter2"]
+)
+@pytest.mark.parametrize("answer", ["file", (403, {})])
+def test_no_error_repeats_a_secret_of_the_address(server, tmp_path, monkeypatch, form, answer):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    server.answers = [answer]
+    address = "http://" + form.format(server.url.removeprefix("http://"))
+    with pytest.raises(SpecError) as failed:
+        archives.unpacked(Archive(address, (("", "1" * 64),)), Version(3, 5, 30), "amd64")
+    assert "hunter2" not in str(failed.value)
+
+
+def test_a_release_that_the_published_digests_lack_counts_as_missing(tmp_path):
+    for name in ("etcd.tar.gz", "SHA256SUMS"):
+        (tmp_path / name).touch()
+    with pytest.raises(downloads.MissingArchive):
+        archives.published_digest(str(tmp_path / "etcd.tar.gz"), Patience())
+
+
+def test_a_dropped_handshake_and_a_restarting_server_are_retried():
+    assert downloads.may_pass(ssl.SSLEOFError(), is_resuming=False)
+    assert downloads.may_pass(ConnectionRefusedError(), is_resuming=True)
+    assert not downloads.may_pass(ConnectionRefusedError(), is_resuming=False)
+
+
+def test_the_etcd_on_path_may_need_the_glibc_of_this_machine(tmp_path, monkeypatch):
+    (tmp_path / "etcd").touch(0o755)
+    assert not may_be_packaged(tmp_path)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert may_be_packaged(tmp_path)
