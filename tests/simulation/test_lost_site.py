@@ -78,6 +78,13 @@ def test_the_advised_restore_brings_back_the_cas(begin, variant):
     assert why_unhealthy(user) == ""
 
 
+def test_a_lost_shared_state_begins_anew(begin):
+    user = begin(members=1)
+    ca = protect(user, is_shared=True)
+    lose_site(user)
+    restore(user, ca)
+
+
 @only_long
 @pytest.mark.parametrize("place", ["directory", "shared", "pods"])
 def test_the_same_command_finishes_after_a_kill_at_any_moment(begin, place):

@@ -105,23 +105,27 @@ class StoredBackups:
 
     @property
     def dated_after_latest(self) -> Manifest | None:
-        """Return a backup whose date contradicts its revision. Either a clock was wrong, or the
-        cluster has lost data and kept its ID. Only a date in the future tells which."""
-        if not (own := self.own):
-            return None
-        newest, now = own[-1], datetime.now(UTC)
-        past = [x for x in own if timeline_of(x) == timeline_of(newest) and x.taken_at <= now]
+        for newest in self.own[-1:]:
+            end = newest.taken_at + newest.duration
+            return self.dated_after(timeline_of(newest), newest.revision, end, newest.hash)
+        return None
+
+    def dated_after(
+        self, timeline: str, revision: int, at: datetime, content: int | None = None
+    ) -> Manifest | None:
+        """Return a backup that may be newer than this data, although its revision is not higher.
+        Either a clock was wrong, or the cluster has lost data and kept its ID."""
+        now = datetime.now(UTC)
+        past = [x for x in self.own if timeline_of(x) == timeline and x.taken_at <= now]
         later = [
             each
             for each in past
-            if each.revision < newest.revision and each.taken_at > newest.taken_at + newest.duration
-            if not each.is_collected or each.taken_at - newest.taken_at > HOST_SKEW
+            if each.revision < revision and each.taken_at > at
+            if not each.is_collected or each.taken_at - at > HOST_SKEW
         ]
-        if newest.taken_at > now:  # users and leases change without a revision
-            later = [
-                x for x in past[-1:] if x.revision == newest.revision and x.hash != newest.hash
-            ]
-        return later[-1] if later else None
+        if at > now + HOST_SKEW:  # users and leases change without a revision
+            later = [x for x in past[-1:] if x.revision == revision and x.hash != content]
+        return max(later, key=lambda each: each.taken_at, default=None)
 
     @property
     def state_copies(self) -> dict[str, StateLabel | None]:

@@ -18,7 +18,7 @@ from etcdpilot.backups.interface import (
     StoreMissing,
     files_in,
 )
-from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused
 from etcdpilot.model.reports.backups import MISSING_STORE_ADVICE
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import KNOWN_STORES, LAST_BACKUP, REHEARSAL
@@ -35,7 +35,7 @@ class ClusterStoreGuard(StoreGuard):
 
     def require_not_rehearsing(self, store: SnapshotStore) -> None:
         read_only: tuple[str, ...] = ()
-        with suppress(HostFailed):  # recording goes on while the state does not answer
+        with suppress(HostFailed, Refused):  # backups go on while the state cannot be read
             read_only = self.state.read(REHEARSAL)
         if store.url in read_only:
             raise StoreFailed(
@@ -67,7 +67,7 @@ class ClusterStoreGuard(StoreGuard):
     def expected_in(self, store: SnapshotStore) -> tuple[set[str], str]:
         """Return the URLs of its known identities, and that of the last backup if it is there."""
         prefix = f"{store.url}/{self.cluster}"
-        with suppress(HostFailed):
+        with suppress(EtcdpilotError):
             known = {x for x in self.state.read(KNOWN_STORES) if x.startswith(f"{prefix}.store/")}
             last = self.state.read(LAST_BACKUP)
             return known, last.where if last and last.where.startswith(f"{prefix}/") else ""
@@ -78,7 +78,7 @@ class ClusterStoreGuard(StoreGuard):
         self.require_not_rehearsing(store)
         if not self.is_named:
             return
-        with suppress(HostFailed, OSError):
+        with suppress(EtcdpilotError, OSError):
             if not (identities := await self.urls(store, ".store/")):
                 name = f"{self.cluster}.store/{secrets.token_hex(8)}"
                 await unguarded(store).put(name, b"")

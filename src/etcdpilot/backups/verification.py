@@ -297,11 +297,15 @@ def require_clear_order(stored: StoredBackups, restore: Command | None = None) -
             Remedy(snapshot_text(x), restore.plus("{}", x.name) if restore else f"    {x.name}")
             for x in (stored.own[-1], other)
         )
-        raise UnclearLatest(
-            "Dates and revisions do not agree on the newest backup. Nothing was changed.",
-            why="A clock may be wrong. A higher revision is newer, unless the cluster had lost its data in between.",
-            remedy=Remedy(*choices),
-        ).with_facts(topic="history")
+        raise unclear_order(Remedy(*choices))
+
+
+def unclear_order(choices: Remedy) -> UnclearLatest:
+    return UnclearLatest(
+        "Dates and revisions do not agree on the newest backup. Nothing was changed.",
+        why="A clock may be wrong. A higher revision is newer, unless the cluster had lost its data in between.",
+        remedy=choices,
+    ).with_facts(topic="history")
 
 
 def snapshot_text(manifest: Manifest) -> str:

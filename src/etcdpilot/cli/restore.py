@@ -108,7 +108,7 @@ def restore(
         lost=lost,
         keep_revisions=keep_revisions,
         store=None if into else url,
-        without_state=without_state or of_another,
+        without_state=without_state or of_another or bool(into),
         with_former_cas=with_former_cas,
     )
     restoring = RestoreRun(call, options, snapshot_name or "", moment, url, into, meant)

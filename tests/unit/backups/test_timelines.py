@@ -38,7 +38,7 @@ def test_no_date_changes_the_order():
         pairs = zip(places, dates, strict=True)
         manifests = [backup(x, revision, date, *ends) for (x, revision, *ends), date in pairs]
         attribution = without_state(*manifests)
-        assert sorted(manifests[::-1], key=attribution.tree.order) == manifests
+        assert sorted(manifests[2:] + manifests[1::-1], key=attribution.tree.order) == manifests
         assert attribution.heads == ["b"]
 
 

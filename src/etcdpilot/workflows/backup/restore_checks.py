@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.backups.catalogue import StoredBackups
@@ -15,12 +16,13 @@ from etcdpilot.backups.verification import (
     require_clear_order,
     require_own,
     snapshot_text,
+    unclear_order,
 )
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.units import time_text
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.records import FORMER
+from etcdpilot.state.records import FORMER, MACHINES
 from etcdpilot.state.restores import has_switched, last_restore
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -55,6 +57,10 @@ async def require_newest(
     check_predecessor(stored, again, tell)
     if not newest.recording_is_newer:
         require_clear_order(stored, restore)
+    elif (end := newest.recorded) and (
+        other := stored.dated_after(end.cluster_id, end.last, end.until)
+    ):
+        raise unclear_order(choices(replace(newest, snapshot=other, is_at_end=False), restore))
 
     depth, revision = max(newest.saved_to, newest.recorded_to)
     own, former = attribution.own, target.read(FORMER)  # unlike `last`, it is in every copy
@@ -131,6 +137,10 @@ def refusal_of_cas(
     elif has_former_cas(context.state, stored) and not options.with_former_cas:
         what = "The cluster would get CAs back that were replaced."
         why = "The store names later ones. Their clients would be locked out, and the retired CAs trusted again."
+        if context.state.read(MACHINES):  # this state is not from the store
+            with_key = Remedy(
+                "If the hosts have members, set those aside:", Command("destroy"), with_key
+            )
         has_copy = newest_label(stored) in stored.state_copies.values()
         remedy = Remedy(
             with_key
