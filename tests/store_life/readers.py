@@ -22,18 +22,21 @@ def is_owed(life, target):
             return False
         if newer.is_backup and stores.is_anonymous(newer, *target.stores):
             return False
-    return item.cluster.predecessor is None and not has_misdated_rival(life, target)
+    return item.cluster.predecessor is None and not has_damaged_rival(life, target)
 
 
-def has_misdated_rival(life, target):
-    """Only its date can place a damaged backup without a manifest, or one of the same revision."""
+def has_damaged_rival(life, target):
+    """Tell whether a damaged backup may be newer, for all that its name shows."""
     item, stores = target.item, life.stores
-    later = (each for each in stores.items.values() if each.is_backup and each.date > item.date)
-    return item.is_backup and any(
-        stores.is_anonymous(each, *target.stores)
-        or (each.name in stores.twins(item) and not stores.is_untouched(each))
-        for each in later
-    )
+    for other in (each for each in stores.items.values() if each.is_backup and item.is_backup):
+        is_later = other.date > item.date
+        if stores.is_anonymous(other, *target.stores) and (
+            is_later or other.revision > item.revision
+        ):
+            return True
+        if is_later and other.name in stores.twins(item) and not stores.is_untouched(other):
+            return True
+    return False
 
 
 def asks_for_dates(life, target, ended):
