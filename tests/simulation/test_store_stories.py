@@ -140,6 +140,10 @@ def test_a_clone_neither_prunes_production_nor_takes_its_place(life):
     save_on_schedule(life)
     with forks.at_spare_site(life) as production:
         assert forks.restore_beside(life, production)
+    life.write()
+    life.must("backup save")
+    with forks.at_spare_site(life):
+        assert life.must("backup list -o json").document["foreign"]
         save_on_schedule(life)
         life.must("backup prune --keep-last 1 --yes", may_delete=True)
     lose_hosts_and_state(life)
