@@ -60,7 +60,9 @@ def restore(user, ca):
     "variant",
     [
         {"auth": True},
-        pytest.param({"in_pods": True}, marks=only_long),
+        {"in_pods": True, "members": 1},
+        {"tls": "requested", "members": 1},
+        pytest.param({"tls": "given"}, marks=only_long),
         pytest.param({"tls": "off", "auth": True}, marks=only_long),
         pytest.param({"origin": "adopted"}, marks=only_long),
         pytest.param({"tls": "signer"}, marks=only_long),

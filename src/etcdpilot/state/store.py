@@ -80,13 +80,23 @@ def keep_here(root: Path) -> None:
 
 
 @contextmanager
-def standing_in(root: Path, contents: Mapping[str, bytes]) -> Iterator[None]:
-    """Let these records stand for those of `root`, which stay as they are, while the block runs."""
-    STAND_INS[root.resolve()] = RecordsInMemory(root, contents)
-    try:
-        yield
-    finally:
-        del STAND_INS[root.resolve()]
+def standing_in(
+    root: Path, contents: Mapping[str, bytes], files: tuple[str, ...]
+) -> Iterator[None]:
+    """Let these records stand for those of `root`, which stay as they are, while the block runs.
+    Those whose names begin with one of `files` are written to a temporary folder."""
+    from tempfile import TemporaryDirectory
+
+    with TemporaryDirectory(prefix="etcdpilot-") as folder:
+        stand_in = RecordsInMemory(Path(folder), contents)
+        stand_in.places.is_shared = store_at(root).places.is_shared
+        for name in (each for each in contents if each.startswith(files)):
+            stand_in.write(name, contents[name])
+        STAND_INS[root.resolve()] = stand_in
+        try:
+            yield
+        finally:
+            del STAND_INS[root.resolve()]
 
 
 def store_at(root: Path) -> RecordStore:

@@ -44,13 +44,15 @@ async def require_newest(
     last = last_restore(target)
     if last is not None and not last.done and has_switched(target, last):
         return  # the same command finishes it
-    newest = NewestData.of(*await chains.own())
-    stored, attribution = newest.stored, newest.stored.attribution
+    stored, own_chains = await chains.own()
+    newest, attribution = NewestData.of(stored, own_chains), stored.attribution
     if not (stored.manifests and (newest.recorded or not is_recorded)):
         return  # opening it says what is missing
     again = restore.plus("{}", ("--at", "latest") if is_recorded else "latest")
     for url in (store.url for store, alone in stored.by_store.items() if not alone.files):
         tell(f"! {url} is empty. If it is only not mounted, it may have newer data and CAs.")
+    for problem in own_chains[-1].problems[-1:] if own_chains and not newest.is_at_end else ():
+        tell(f"! The end of the recording is damaged, and may have had later writes. {problem}")
     require_own(stored)
     attribution.require_newest_timeline(stored.manifests, again, later=bool(successors(stored)))
     attribution.require_one_history([*attribution.heads, *attribution.rivals], again)

@@ -161,7 +161,7 @@ def with_provided(context: ClusterContext, recorded: RecordedState) -> RecordedS
         return recorded
     from etcdpilot.observing.certificates.given_certificates import with_given
 
-    return with_given(recorded, context.wanted, context.state.root, context.clock.now())
+    return with_given(recorded, context.wanted, context.state.places.root, context.clock.now())
 
 
 def is_outside(state: StateFolder, authority: str) -> bool:

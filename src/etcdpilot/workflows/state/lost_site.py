@@ -25,6 +25,7 @@ from etcdpilot.state.store import standing_in
 from etcdpilot.workflows.change.state_in_backups import STORE_SECONDS, read_copy
 from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.shared_places import COPIED
 from etcdpilot.workflows.context.store_survey import survey_stores, with_key
 from etcdpilot.workflows.state import take_over
 from etcdpilot.workflows.state.stored_states import (
@@ -108,7 +109,8 @@ class SiteState:
         """Let a plan see the state as it will be."""
         state = StateFolder(self.cluster.state)
         records = self.records or (exported_records(state) if knows_cluster(state) else {})
-        return standing_in(state.root, records | self.rehearsal)
+        files = COPIED if self.cluster.wanted.tls.issuer.provided_files else ()
+        return standing_in(state.root, records | self.rehearsal, files)
 
     def install(self) -> None:
         cluster, tell = self.cluster, self.request.tell
