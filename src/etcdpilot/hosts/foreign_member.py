@@ -21,6 +21,7 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.containers import OWN_ENGINE
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.releases.binaries import replacement_for
+from etcdpilot.releases.glibc import ASK_GLIBC, parse_glibc
 
 STARTING = "starting"
 READ = '[ ! -e "$1" ] || cat -- "$1"'
@@ -140,7 +141,8 @@ class ForeignMember:
         for edit in correction.edits:
             if isinstance(edit, BinaryEdit):
                 processor = await self.run(f"replacing {edit.path}", PROCESSOR, edit.path)
-                content = await asyncio.to_thread(replacement_for, edit, processor.decode())
+                glibc = parse_glibc(await self.run("asking for glibc", ASK_GLIBC))
+                content = await asyncio.to_thread(replacement_for, edit, processor.decode(), glibc)
                 await self.write(f"{correction.copy_of(edit.path)}.new", content, mode="755")
             elif isinstance(edit, SwapEdit):
                 for path, other in (edit.paths, edit.paths[::-1]):

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import IO
 
-from etcdpilot.files.atomic_writes import write_private
+from etcdpilot.files.atomic_writes import write_private, writing
 from etcdpilot.files.permissions import is_trusted, make_private_directory, require_trusted
 from etcdpilot.files.user_files import digest_of
 from etcdpilot.model.errors import SpecError
@@ -28,7 +28,7 @@ from etcdpilot.releases.downloads import (
     fetch,
     local_path,
     not_fetched,
-    require_no_login,
+    require_usable_address,
     without_query,
 )
 from etcdpilot.releases.local_binaries import PROGRAMS, cache_root
@@ -69,7 +69,7 @@ def unpacked(
 def address_of(url: str, version: Version | None, architecture: str) -> str:
     """The address of one release's archive. etcd publishes tar files for Linux, and zip files for
     macOS."""
-    require_no_login(url)
+    require_usable_address(url)
     system, _, processor = architecture.rpartition("_")
     if system and url == OFFICIAL:
         url = url.replace("linux-{arch}.tar.gz", f"{system}-{{arch}}.zip")
@@ -174,7 +174,7 @@ def unpack(archive: Path, folder: Path, address: str) -> None:
     try:
         for name, size, stream in files_in(archive):
             if name in PROGRAMS and size <= LARGEST:
-                with (folder / name).open("wb") as file:
+                with writing(folder / name), (folder / name).open("wb") as file:
                     shutil.copyfileobj(stream, file)
     except DAMAGED as error:
         raise SpecError(

@@ -13,6 +13,7 @@ from etcdpilot.model.edits import BinaryEdit
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.spec.cluster import Archive, Automatic, Directory, Package, Source, Wheel
+from etcdpilot.releases.glibc import Glibc, require_glibc
 from etcdpilot.releases.local_binaries import (
     ARCHITECTURES,
     HERE,
@@ -60,17 +61,26 @@ def provide_now(source: Source, version: Version, architecture: str) -> Path:
             assert_never(source)
 
 
-def replacement_for(edit: BinaryEdit, processor: str) -> bytes:
+def replacement_for(edit: BinaryEdit, processor: str, glibc: Glibc | None) -> bytes:
     """Return a binary of the member's release. `processor` is the output of `uname -m`."""
     architecture = ARCHITECTURES.get(processor.strip(), processor.strip())
+    directory = replacement_directory(edit, architecture, glibc)
+    remedy = "Unpack etcd's release archive, which needs no glibc, and name it with `--etcd-dir`."
+    require_glibc(directory, glibc, edit.target.name, remedy)
+    return (directory / "etcd").read_bytes()
+
+
+def replacement_directory(edit: BinaryEdit, architecture: str, glibc: Glibc | None) -> Path:
+    from etcdpilot.releases.automatic import find_release
+
     if edit.folder and architecture == HERE:
         given = named(edit.folder)
         if not edit.release or str(given.version).split(".")[:2] == edit.release.split(".")[:2]:
-            return (given.directory / "etcd").read_bytes()
+            return given.directory
     elif PATTERN.fullmatch(edit.release):
-        source = Directory(edit.folder) if edit.folder else Automatic()
-        folder = provide_now(source, Version.parse(edit.release), architecture)
-        return (folder / "etcd").read_bytes()
+        if edit.folder:
+            return checked_directory(Path(edit.folder), Version.parse(edit.release), architecture)
+        return find_release(Version.parse(edit.release), architecture, glibc).directory
     what = f"{edit.target.name} needs the binary of etcd {edit.release or 'in its release'}."
     raise SpecError(what, remedy="Repeat this with `--etcd-dir` and a directory that has it.")
 

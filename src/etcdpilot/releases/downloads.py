@@ -33,6 +33,7 @@ PIECE = 1024 * 1024
 NOT_FOUND = (404, 410)
 PUT_OFF = (408, 429, *range(500, 600))
 PROXY_STATUS = re.compile(r"Tunnel connection failed: (\d+)")  # http.client gives only this text
+LOGIN = re.compile(r"\s*\w+://[^/]*(@|:(?!\d+/)[^/\]]*/.*@)")  # a password may have a slash
 
 
 class MissingArchive(SpecError):
@@ -70,7 +71,9 @@ class Opener(urllib.request.HTTPRedirectHandler):
         self, req: Request, fp: IO[bytes], code: int, msg: str, headers: Any, newurl: str
     ) -> Any:
         if req.full_url.startswith("https:") and not newurl.startswith("https:"):
-            raise urllib.error.URLError(f"it redirects from https to {newurl}")
+            raise urllib.error.URLError(f"it redirects from https to {urlsplit(newurl).scheme}")
+        if LOGIN.match(newurl):
+            raise urllib.error.URLError("it redirects to an address with a login")
         self.last, self.was_redirected = newurl, True
         return super().redirect_request(req, fp, code, msg, headers, newurl)
 
@@ -90,7 +93,8 @@ def proxy_for(address: str) -> str:
     proxy = urllib.request.getproxies().get(parts.scheme, "")
     if not proxy or urllib.request.proxy_bypass(parts.netloc):
         return ""
-    return urlsplit(proxy if "://" in proxy else f"//{proxy}").hostname or ""
+    # urlsplit takes a part of a password with `#`, `/` or `[` for the host.
+    return re.sub(r"^.*(@|://)|(:\d+)?(/.*)?$", "", proxy)
 
 
 def open_remote(opener: Opener, patience: Patience) -> IO[bytes]:
@@ -161,7 +165,7 @@ def requested_pause(error: Exception) -> float:
 
 def copy(opener: Opener, stream: IO[bytes], file: IO[bytes], what: str) -> None:
     """Lasts as long as bytes arrive. After a broken or silent connection, it asks for the rest."""
-    total = int(header(stream, "Content-Length") or 0)
+    total = int(header(stream, "Content-Length").partition(",")[0] or 0)  # proxies may repeat it
     furthest = fruitless = 0
     try:
         problem = receive(stream, file, DownloadProgress(what, 0, total))
@@ -206,7 +210,12 @@ def receive(stream: Any, file: IO[bytes], progress: DownloadProgress) -> str:
 
 
 def reason_of(error: Exception) -> str:
+    """Describe the error. urllib's own texts about addresses quote them, with their secrets."""
+    if isinstance(error, ValueError | http.client.InvalidURL):
+        return "the address, a header of the answer or the proxy's URL is malformed"
     if isinstance(error, urllib.error.HTTPError):
+        if error.code < http.HTTPStatus.BAD_REQUEST:
+            return f"it answers {error.code}, and redirects in a loop or to no usable address"
         pause = requested_pause(error)
         wait = f", and asks to wait {pause:.0f} s" if pause > LONGEST_PAUSE else ""
         return f"it answers {error.code} {error.reason}{wait}"
@@ -234,13 +243,18 @@ def not_fetched(address: str, error: Exception, host: str = "") -> SpecError:
     )
 
 
-def require_no_login(address: str) -> None:
-    """urllib takes a login for a part of the host's name, which goes to DNS and into errors."""
-    if re.match(r"\w+://[^/]*(@|:(?!\d+/)[^/\]]*/.*@)", address):  # a password may have a slash
+def require_usable_address(address: str) -> None:
+    """Refuse a malformed URL, and a login: urllib would send it to DNS as a part of the name."""
+    if LOGIN.match(address):
         raise SpecError(
             "The archive's address contains a login.",
             why="etcdpilot cannot log in to a mirror. Download the archive, and give its path.",
         )
+    try:
+        urlsplit(address)
+    except ValueError:
+        why = "Its host is malformed. Write an IPv6 address as in https://[fd00::1]/etcd.tar.gz."
+        raise SpecError("The archive's address is not a URL.", why=why) from None
 
 
 def without_query(address: str) -> str:

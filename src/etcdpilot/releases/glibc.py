@@ -9,6 +9,7 @@ from etcdpilot.model.errors import SpecError
 
 Glibc = tuple[int, int]
 ASK_GLIBC = "getconf GNU_LIBC_VERSION 2>/dev/null || :"
+USE_ARCHIVE = "Name etcd's release archive as etcd.source.archive. It needs no glibc."
 NEEDED = re.compile(rb"\0GLIBC_(\d+)\.(\d+)")  # among the names of an ELF file's dynamic section
 
 
@@ -27,11 +28,13 @@ def runs_with(directory: Path, glibc: Glibc | None) -> bool:
     return glibc is None or (needed_glibc(directory) or glibc) <= glibc
 
 
-def require_glibc(directory: Path, glibc: Glibc | None, host: str) -> None:
+def require_glibc(
+    directory: Path, glibc: Glibc | None, host: str, remedy: str = USE_ARCHIVE
+) -> None:
     if not runs_with(directory, glibc):
         needed, has = (".".join(map(str, x or ())) for x in (needed_glibc(directory), glibc))
         raise SpecError(
             f"The etcd in {directory} does not run on {host}.",
             why=f"It needs glibc {needed}, and {host} has {has}.",
-            remedy="Name etcd's release archive as etcd.source.archive. It needs no glibc.",
+            remedy=remedy,
         )

@@ -1,19 +1,26 @@
 """A download survives what servers and proxies do now and then, and names the host that fails."""
 
+import errno
 import socket
 import ssl
 import threading
 from email.utils import formatdate
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from time import time
+from unittest.mock import Mock
+from urllib.request import Request
+from zipfile import ZipFile
 
 import pytest
 
 from etcdpilot.applying.versions import may_be_packaged
-from etcdpilot.model.errors import SpecError
+from etcdpilot.model.edits import BinaryEdit
+from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import Archive
-from etcdpilot.releases import archives, downloads
+from etcdpilot.releases import archives, automatic, downloads
+from etcdpilot.releases.binaries import replacement_for
+from etcdpilot.releases.local_binaries import HERE, LocalBinary
 from etcdpilot.releases.timeouts import Patience
 
 CONTENT = b"archive" * 1000
@@ -132,7 +139,8 @@ def test_a_release_without_a_published_digest_says_how_to_give_one(tmp_path):
 
 
 @pytest.mark.parametrize(
-    "form", ["bob:hunter2@{}", "bob:hunter2/x@{}", "hunter2@{}", "{}?signature=hunter2"]
+    "form",
+    ["bob:hunter2@{}", "bob:hunter2/x@{}", "hunter2@{}", "{}?signature=hunter2", "{} x?s=hunter2"],
 )
 @pytest.mark.parametrize("answer", ["file", (403, {})])
 def test_no_error_repeats_a_secret_of_the_address(server, tmp_path, monkeypatch, form, answer):
@@ -162,3 +170,60 @@ def test_the_etcd_on_path_may_need_the_glibc_of_this_machine(tmp_path, monkeypat
     assert not may_be_packaged(tmp_path)
     monkeypatch.setenv("PATH", str(tmp_path))
     assert may_be_packaged(tmp_path)
+
+
+@pytest.mark.parametrize("start", ["http://bob:hunter2@", "s3://", "http://"])
+def test_no_error_repeats_a_secret_of_a_redirect(server, tmp_path, start):
+    location = server.url.replace("http://", start) + "?signature=hunter2"
+    server.answers = [(302, {"Location": location})] * 9
+    why = failure_of(server.url, tmp_path)
+    assert "redirects" in why and "hunter2" not in why
+
+
+def test_a_redirect_to_http_is_refused_without_its_signature():
+    request, signed = Request("https://127.0.0.1/"), "http://127.0.0.1/?signature=hunter2"
+    with pytest.raises(OSError, match="from https to http>"):
+        downloads.Opener(request.full_url).redirect_request(request, None, 302, "", {}, signed)
+
+
+@pytest.mark.parametrize("login", ["//bob:x@hunter2#x", "//bob:[hunter2]", "/bob:hunter2"])
+def test_no_error_repeats_the_password_of_a_proxy(server, tmp_path, monkeypatch, login):
+    monkeypatch.setenv("http_proxy", f"http:{login}@127.0.0.1:{server.server_port}")
+    server.answers = [(407, {})]
+    why = failure_of(server.url, tmp_path)
+    assert "the proxy 127.0.0.1: " in why and "hunter2" not in why
+
+
+@pytest.mark.parametrize("address", ["https://[::1/etcd.tar.gz", "file://[::1/etcd.tar.gz"])
+def test_a_malformed_address_is_explained(monkeypatch, address):
+    monkeypatch.setenv(automatic.ARCHIVE, address)
+    with pytest.raises(SpecError, match="IPv6"):
+        automatic.from_mirror()
+
+
+def test_a_proxy_may_repeat_the_length(server, tmp_path):
+    server.answers = [(200, {"Content-Length": f"{len(CONTENT)}, {len(CONTENT)}"})]
+    downloads.fetch(server.url, tmp_path / "archive", Patience())
+    assert (tmp_path / "archive").read_bytes() == CONTENT
+
+
+def test_a_full_disk_is_not_called_a_damaged_archive(tmp_path, monkeypatch):
+    with ZipFile(tmp_path / "archive", "w") as archive:
+        archive.writestr("etcd", CONTENT)
+    full = Mock(side_effect=OSError(errno.ENOSPC, "No space left on device"))
+    monkeypatch.setattr(archives, "shutil", Mock(copyfileobj=full))
+    with pytest.raises(HostFailed, match="could not be written"):
+        archives.unpack(tmp_path / "archive", tmp_path, "archive")
+
+
+def test_repair_sends_only_a_binary_that_the_host_can_run(tmp_path, monkeypatch):
+    builds = []
+    for name, content in {"package": b"\0GLIBC_2.34\0", "static": b"static"}.items():
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "etcd").write_bytes(content)
+        builds.append(LocalBinary(tmp_path / name, Version(3, 5, 30), name))
+    monkeypatch.setattr(automatic, "cached", lambda _: builds)
+    monkeypatch.setattr("etcdpilot.releases.binaries.named", lambda _: builds[0])
+    assert replacement_for(BinaryEdit(Mock(), "etcd", "3.5.30"), HERE, (2, 31)) == b"static"
+    with pytest.raises(SpecError, match=r"needs glibc 2\.34"):
+        replacement_for(BinaryEdit(Mock(), "etcd", "3.5.30", "package"), HERE, (2, 31))
