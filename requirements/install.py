@@ -39,7 +39,8 @@ def uv_variables(settings: dict[str, str]) -> dict[str, str] | None:
 
 
 def install_with_uv(arguments: list[str]) -> bool:
-    listing = subprocess.check_output([*PIP, "config", "list"], text=True)
+    not_quiet = os.environ | {"PIP_QUIET": "0"}  # a quiet pip lists no settings
+    listing = subprocess.check_output([*PIP, "config", "list"], text=True, env=not_quiet)
     variables = uv_variables(pip_settings(listing))
     if variables is None:
         return False

@@ -107,3 +107,11 @@ def test_a_tool_whose_installation_has_failed_is_tried_again(clone, stamp):
     for installer in ("false", "echo"):
         assert run(clone, f"make -o .venv/.installed {stamp} ADD={installer}").returncode == 0
         assert (clone / stamp).exists() == (installer == "echo")
+
+
+def test_the_settings_of_a_quiet_pip_are_read(monkeypatch):
+    programs = Mock(**{"check_output.return_value": ":env:.no-index='1'"})
+    monkeypatch.setenv("PIP_QUIET", "1")
+    monkeypatch.setattr(install, "subprocess", programs)
+    assert not install.install_with_uv([])
+    assert programs.check_output.call_args.kwargs["env"]["PIP_QUIET"] == "0"
