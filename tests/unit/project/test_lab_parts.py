@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 
-from lab import completeness
+from lab import completeness, etcd_binaries
+from lab.commands import LabError
 
 
 @pytest.mark.parametrize(
@@ -26,3 +29,11 @@ def test_a_machine_without_kubernetes_passes_only_if_that_is_intended(
     monkeypatch.setenv("ETCDPILOT_LAB", mode)
     monkeypatch.setenv(completeness.LEFT_OUT, left_out)
     assert completeness.require(indispensable) == code
+
+
+def test_a_release_that_the_moving_suite_has_replaced_is_built(tmp_path, monkeypatch):
+    build = Mock()
+    monkeypatch.setattr(etcd_binaries, "unpack", Mock(side_effect=LabError("replaced")))
+    monkeypatch.setattr(etcd_binaries, "from_modules", build)
+    dict(etcd_binaries.ways())["3.5.30"](tmp_path)
+    build.assert_called_once_with(tmp_path, "3.5.30")
