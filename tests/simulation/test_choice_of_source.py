@@ -128,7 +128,7 @@ def test_a_store_that_cannot_be_read_is_named(begin, monkeypatch):
 
 def test_no_backup_is_offered_if_there_is_none(begin):
     user = begin()
-    shutil.rmtree(user.site.home / "backups")
+    shutil.rmtree(user.site.home / "backups" / user.site.read()["name"])
     for note in user.site.state.glob("*backup*.json"):
         note.unlink()
     wipe(user, 0, 1, 2)

@@ -137,12 +137,8 @@ async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: Ste
         note_restore(context.state, restore)
     identity = context.state.identity()
     if identity is not None and identity.formed and identity.token != restore.token:
-        now, revision = (
-            context.clock.now().isoformat(),
-            restore.stored_revision or restore.source.revision,
-        )
-        may_run, restored = restore.is_elsewhere and not old, restore.source.revision
-        note_former(context.state, identity, now, revision, may_run=may_run, restored=restored)
+        seen = replace(restore, is_elsewhere=False) if old else restore
+        note_former(context.state, identity, context.clock.now().isoformat(), seen)
     note_revision(context.state, restore)
     context.switch_to_restored_cluster(restore)
     context.connection.former_ids = former_ids(context.state)

@@ -63,7 +63,7 @@ class Lineage:
                 datetime.fromisoformat(x.until),
                 x.revision,
                 bool(x.may_run),
-                x.elsewhere,
+                x.partly_seen,
             )
             for x in state.former()
         )
@@ -215,16 +215,16 @@ class Attribution:
             )
         raise UnclearLineage(
             "The store has separate histories of this cluster. Nothing was changed.",
-            why="It was restored on other hosts, as for staging, while the first cluster may have gone on.",
+            why="It was restored without its old members: after their loss, or as a clone while they went on.",
             remedy=Remedy(*choices),
         ).with_facts(topic="history", lineages=list(map(self.option_for, heads)))
 
     def description_of(self, head: str) -> str:
         reach, ends = self.tree.reach.get(head), self.tree.ancestors.get(head, ())
         forks = [each for each in ends if each.may_run or self.tree.went_on(each)]
-        what = "The original"
+        what = "The cluster before that restore"
         if ends:
-            place = " on other hosts" if forks else ""
+            place = " without the old members" if forks else ""
             what = f"The cluster that was restored{place} at {time_text((forks or ends)[-1].at)}"
         whose = ", which this state manages" if head == self.own.head else ""
         data = f"revision {reach.revision} of {time_text(reach.at)}" if reach else "no backup yet"

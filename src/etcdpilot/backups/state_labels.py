@@ -65,7 +65,7 @@ def newest_label(stored: StoredBackups) -> StateLabel | None:
     attribution = stored.attribution
     timelines = {attribution.own.head, *successors(stored)}
     if len(attribution.heads) == 1:  # --lineage may have chosen another side of a fork
-        timelines |= attribution.relatives.intersection(attribution.heads)
+        timelines |= {*attribution.relatives, *attribution.own.timelines} & {*attribution.heads}
     labels = (*(each.state for each in stored.manifests), *map(StateLabel.in_name, stored.files))
     own = (each for each in labels if each and each.timeline in timelines)
     return max(own, key=lambda each: each.version, default=None)

@@ -146,7 +146,9 @@ def _by_owner(stored: StoredBackups) -> dict[str, list[tuple[str, ...]]]:
         heading = f"{owner}, lineage {_lineage(stored, manifest)}"
         timeline = timeline_of(manifest)
         if timeline in sides and attribution.tree.shared_with_others(timeline):
-            heading = f"Restored on other hosts, lineage {attribution.option_for(timeline)}"
+            heading = (
+                f"Restored without the old members, lineage {attribution.option_for(timeline)}"
+            )
         groups.setdefault(heading, []).append(_manifest_cells(manifest))
     return groups
 

@@ -144,9 +144,14 @@ class RestoreRun:
         if self.of_another and not self.into and not REQUESTED.get():
             REQUESTED.set(ANOTHER_CLUSTER)
         finder = Finder(call.file, call.state, self.url)
+        opening = snapshot_or_moment(finder, word, moment, ignore_hash=self.ignore_hash)
         if word == LATEST or (moment and not moment.time and not moment.revision):
-            await require_newest(chains_of(finder), cluster.state, is_recorded=not word, tell=tell)
-        async with snapshot_or_moment(finder, word, moment, ignore_hash=self.ignore_hash) as found:
+            newest = await require_newest(
+                chains_of(finder), cluster.state, is_recorded=not word, tell=tell
+            )
+            if newest.snapshot_repeats_recording:
+                opening = finder.snapshot(LATEST)
+        async with opening as found:
             if not (self.into or self.is_file):
                 store = finder.where.store
                 await lost_site.warn_of_other_cas(cluster, store, word, self.command, tell)

@@ -203,7 +203,7 @@ def backup_stores(evidence: ClusterEvidence) -> Iterator[Finding]:
         what, why = f"The backup store {url} is missing.", "No backup is saved or read there."
         yield Finding.warning("BAK-019", CLUSTER, what, why, MISSING_STORE_ADVICE)
     if found.may_be_fork:
-        what = "This cluster was restored on other hosts, and the old one may still run."
+        what = "This cluster was restored without its old members, which may still run."
         why = "Backups from before the restore do not expire, and a restore without the state asks which cluster you mean."
         yield Finding("BAK-020", Severity.INFO, CLUSTER, what, why, FORK_ADVICE)
     if found.damage:

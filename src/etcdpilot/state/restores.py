@@ -69,20 +69,22 @@ def delete_copies(state: StateFolder) -> None:
 
 
 def note_former(
-    state: LockedState,
-    identity: Identity,
-    until: str,
-    revision: int = 0,
-    *,
-    may_run: bool = False,
-    restored: int = 0,
+    state: LockedState, identity: Identity, until: str, restore: Restore | None = None
 ) -> None:
     """Recorded before the new identity replaces it. Can be repeated."""
     before = state.former()
     if any(each.cluster_id == identity.cluster_id for each in before):
         return
-    former = Former(identity.cluster_id, token_hash(identity.token), until, revision, may_run)
-    state.write(FORMER, (*before, replace(former, elsewhere=may_run, restored=restored)))
+    former = Former(identity.cluster_id, token_hash(identity.token), until, may_run=False)
+    if restore is not None:
+        former = replace(
+            former,
+            revision=restore.stored_revision or restore.source.revision,
+            may_run=restore.is_elsewhere,
+            partly_seen=restore.is_elsewhere or restore.missed_store,
+            restored=restore.source.revision,
+        )
+    state.write(FORMER, (*before, former))
 
 
 def note_revision(state: LockedState, restore: Restore) -> None:

@@ -55,7 +55,7 @@ def test_the_old_cluster_counts_until_it_is_known_to_have_ended(may_run, revisio
 
 
 def test_writes_that_a_restore_elsewhere_has_missed_stay_after_the_old_cluster_has_ended():
-    end = TimelineEnd("a", day(5), 10, may_run=False, elsewhere=True)
+    end = TimelineEnd("a", day(5), 10, may_run=False, partly_seen=True)
     attribution = Attribution.of(Lineage.up_to("b", (end,)), [backup("a", 11, 4)])
     assert attribution.shared_timelines == {"a"} and attribution.rivals == ["a"]
 

@@ -54,6 +54,15 @@ class NewestData:
         return self.recorded_to > self.saved_to
 
     @property
+    def snapshot_repeats_recording(self) -> bool:
+        """Tell whether `latest` has the last recorded keys, and the users of a later time."""
+        snapshot, end = self.snapshot, self.recorded
+        if not (snapshot and end and self.saved_to == self.recorded_to):
+            return False
+        is_usable = snapshot in self.stored.sound and snapshot.name == self.stored.latest
+        return is_usable and snapshot.taken_at > end.until
+
+    @property
     def words(self) -> tuple[str, ...]:
         """Return the arguments with which `restore` takes the newest data."""
         is_forked = len(self.stored.attribution.heads) > 1  # the other side may have no recording

@@ -15,20 +15,20 @@ LABEL = re.compile(r"\.([0-9a-f-]+)_(\d+)_(\d+)_([0-9a-f]*)_([0-9a-f]*)_?([0-9a-
 class TimelineEnd:
     """A restore has left this timeline, of which the stores had everything up to `revision`.
 
-    `elsewhere`: the restore has not seen the old hosts. `may_run`: nor has anybody said that they
-    are gone.
+    `may_run`: the restore has not seen the old hosts, and nobody has said that they are gone.
+    `partly_seen`: it has not seen those hosts, or one of the stores.
     """
 
     timeline: str
     at: datetime
     revision: int = 0
     may_run: bool = False
-    elsewhere: bool = False
+    partly_seen: bool = False
 
     def is_passed_by(self, revision: int, at: datetime) -> bool:
         """Tell whether this data shows that the timeline went on. A cluster that the restore has
         stopped could write until then, so there the clock has to say so too."""
-        return revision > self.revision and (self.elsewhere or at > self.at + SKEW)
+        return revision > self.revision and (self.partly_seen or at > self.at + SKEW)
 
 
 @dataclass(frozen=True, slots=True)

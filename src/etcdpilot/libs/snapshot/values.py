@@ -398,7 +398,7 @@ def moment(text: object) -> datetime:
 
 def _timeline_end(fields: Any) -> TimelineEnd:
     timeline, revision = _text(fields["timeline"]), _whole(fields["revision"])
-    flags = (fields[name] is not False for name in ("may_run", "elsewhere"))
+    flags = (fields[name] is not False for name in ("may_run", "partly_seen"))
     return TimelineEnd(timeline, moment(fields["at"]), revision, *flags)
 
 

@@ -134,6 +134,7 @@ class Restore:
     kept: tuple[tuple[str, str], ...] = ()  # by member, where its data from before is now
     v2_before: str = ""  # path of an export of the v2 keys that the old cluster had at its end
     stored_revision: int = 0  # the highest of the old cluster that the stores have
+    missed_store: bool = False  # one could not be read, and may have more
     is_elsewhere: bool = False  # its hosts are not known to be those of the old cluster
     last_terms: tuple[tuple[str, int], ...] = ()  # of the old members at their stop; 0 if unknown
 
@@ -174,7 +175,7 @@ class Former:
     until: str  # ISO 8601
     revision: int = 0  # up to which the stores had its data then
     may_run: bool | None = None  # it is not known to have ended; None from earlier releases
-    elsewhere: bool = False  # the restore has not seen its hosts
+    partly_seen: bool = False  # the restore has not seen its hosts, or one of its stores
     restored: int = 0  # the revision with which the next cluster began, before it was raised
 
 

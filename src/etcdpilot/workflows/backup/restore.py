@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
+from etcdpilot.backups.interface import StorePair
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.diagnosing.histories import sides_of
@@ -114,9 +115,11 @@ class SnapshotRestore:
             async with asyncio.timeout(STORE_SECONDS if is_file else LISTING_SECONDS):
                 store = store_of(wanted, root, self.options.store)
                 stored, _ = await chains_in(store, wanted.name, root).judged()
-        except (EtcdpilotError, TimeoutError):
+        except (EtcdpilotError, TimeoutError) as error:
+            self.restore = replace(self.restore, missed_store=isinstance(error, EtcdpilotError))
             warning = "The backup store cannot be read, so it is unknown whether it has newer CAs."
             return replace(plan, warnings=(*plan.warnings, warning))
+        self.restore = replace(self.restore, missed_store=bool(StorePair.of(store).failures))
         if reach := stored.attribution.tree.reach.get(stored.attribution.own.head):
             self.restore = replace(self.restore, stored_revision=reach.revision)
         revision = ("--revision", self.restore.source.revision)
@@ -144,11 +147,13 @@ class BestBackupRestore(SnapshotRestore):
     """Restores the stored copy with the highest revision, for a user who has named none."""
 
     files: AsyncExitStack = field(default_factory=AsyncExitStack)
+    unread: tuple[str, ...] = ()
 
     async def plan(self, context: ClusterContext) -> Plan:
         if self.snapshot is None:
             hosts = (await restore_plans.look_at_cluster(context)).observed.reachable
             stored = await stored_copies(context, hosts)
+            self.unread = tuple(f"Not used: {x}. {why}" for x, why in stored.unexamined.items())
             ranked = stored.ranked(context.identity.cluster_id) if context.identity.formed else []
             if best := next((each.name for each in ranked if each.name in stored.openers), ""):
                 opening = stored.openers[best]()
@@ -169,7 +174,7 @@ class BestBackupRestore(SnapshotRestore):
         plan = await super().plan(context)
         if self.source is not None and not begun(context.state):
             await self.require_no_better_member(context, self.source)
-        return plan
+        return replace(plan, warnings=(*plan.warnings, *self.unread))
 
     async def require_no_better_member(self, context: ClusterContext, used: RestoreSource) -> None:
         evidence = await evidence_for_plan(context, Stakes(set_aside=context.wanted.names))

@@ -6,7 +6,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
-from etcdpilot.backups.catalogue import StoredBackups
+from etcdpilot.backups.catalogue import BACKUP_NAME, StoredBackups
+from etcdpilot.backups.interface import StorePair
 from etcdpilot.backups.lineage import REQUESTED, Lineage, UnclearLineage, timeline_of
 from etcdpilot.backups.state_labels import has_former_cas, newest_label, successors
 from etcdpilot.backups.stream.chains import Chains
@@ -19,10 +20,11 @@ from etcdpilot.backups.verification import (
     unclear_order,
 )
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.moments import LATEST
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.units import time_text
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.records import FORMER, MACHINES
+from etcdpilot.state.records import FORMER, LAST_BACKUP, MACHINES
 from etcdpilot.state.restores import has_switched, last_restore
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -37,17 +39,16 @@ async def require_newest(
     is_recorded: bool = False,
     tell: Callable[[Advice], None] = lambda advice: None,
     restore: Command = RESTORE,
-) -> None:
+) -> NewestData:
     """Refuse `latest`, or `--at latest` if `is_recorded`, unless that is the newest data. `root`
     is the state directory of the cluster that is restored."""
     target = StateFolder(root)
-    last = last_restore(target)
-    if last is not None and not last.done and has_switched(target, last):
-        return  # the same command finishes it
     stored, own_chains = await chains.own()
     newest, attribution = NewestData.of(stored, own_chains), stored.attribution
     if not (stored.manifests and (newest.recorded or not is_recorded)):
-        return  # opening it says what is missing
+        return newest  # opening it says what is missing
+    if repeats_interrupted(target, stored, is_recorded=is_recorded):
+        return newest
     again = restore.plus("{}", ("--at", "latest") if is_recorded else "latest")
     for url in (store.url for store, alone in stored.by_store.items() if not alone.files):
         tell(f"! {url} is empty. If it is only not mounted, it may have newer data and CAs.")
@@ -81,9 +82,39 @@ async def require_newest(
             ("A snapshot", "recording") if is_recorded else ("The recording", "snapshots")
         )
         what, remedy = f"{newer} has newer data than the {older}.", choices(newest, restore)
+    elif what := unreadable_newer(chains, newest, is_recorded=is_recorded):
+        remedy = Remedy(
+            "To go on without it, name one of these.",
+            choices(replace(newest, is_at_end=False), restore),
+        )
     else:
-        return
+        return newest
     raise UnclearLatest(f"{what} Nothing was changed.", remedy=remedy).with_facts(topic="history")
+
+
+def repeats_interrupted(target: StateFolder, stored: StoredBackups, *, is_recorded: bool) -> bool:
+    last = last_restore(target)
+    if last is None or last.done or not has_switched(target, last):
+        return False
+    if moment := last.source.moment:
+        return is_recorded and moment.words == LATEST
+    return not is_recorded and last.source.name == stored.latest
+
+
+def unreadable_newer(chains: Chains, newest: NewestData, *, is_recorded: bool) -> str:
+    """Name newer data that is damaged, or that the state has seen in a store which fails now."""
+    stored, state = newest.stored, chains.store.keyring.state
+    _, revision = max(newest.saved_to, newest.recorded_to)
+    latest = BACKUP_NAME.fullmatch(stored.latest or "")
+    if is_recorded and latest and latest[0] in stored.damage and int(latest[2]) > revision:
+        return f"{latest[0]} is newer than the recording, but damaged."
+    noted = [(chains.noted.store, chains.noted.revision)] if chains.noted else []
+    if state and (backup := state.read(LAST_BACKUP)):
+        noted.append((backup.where, backup.revision))
+    for url, why in StorePair.of(chains.store).failures.items():
+        if newer := [each for where, each in noted if where.startswith(url) and each > revision]:
+            return f"{url} has newer data, up to revision {max(newer)}, but cannot be read. {why}"
+    return ""
 
 
 def choices(newest: NewestData, restore: Command) -> Remedy:

@@ -11,13 +11,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from etcdpilot.backups.interface import NotThere, SnapshotStore, StorePair, files_in
-from etcdpilot.backups.keyring import Keyring
+from etcdpilot.backups.keyring import Keyring, key_text
 from etcdpilot.backups.stream.chains import Chains
 from etcdpilot.backups.stream.newest import NewestData
 from etcdpilot.backups.stream.protection import SegmentKeys
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.spec.backups import BackupSpec, StoreSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.shared_state import KEYS_VARIABLE
@@ -72,11 +72,11 @@ def chains_without_state(stores: Sequence[SnapshotStore], cluster: str) -> Chain
 def with_key(restore: Command, settings: BackupSpec) -> Command:
     public = settings.recovery_key
     needs_file = settings.keys.encrypt_to or (public and not needs_passphrase(public))
-    return (
-        restore.plus("--decrypt-with FILE")
-        if needs_file and not os.environ.get(KEYS_VARIABLE)
-        else restore
-    )
+    with suppress(SpecError):  # the file of a key of age also has its public key
+        named = os.environ.get(KEYS_VARIABLE)
+        if public and named and public in key_text(Path(named)):
+            return restore
+    return restore.plus("--decrypt-with FILE") if needs_file else restore
 
 
 async def survey_stores(

@@ -164,7 +164,7 @@ def with_later_restores(found: dict[str, bytes], history: Lineage) -> dict[str, 
     for end in history.ends:
         cluster_id, token = end.timeline.partition("-")[0], token_hash(identity.token)
         later = Former(
-            cluster_id, token, end.at.isoformat(), end.revision, end.may_run, end.elsewhere
+            cluster_id, token, end.at.isoformat(), end.revision, end.may_run, end.partly_seen
         )
         former.setdefault(cluster_id, later)
     identity = replace(identity, cluster_id=history.head.partition("-")[0])
