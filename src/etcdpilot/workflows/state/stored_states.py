@@ -143,12 +143,17 @@ async def copy_for_lost_site(
     states = opened_states(copies, request.private)
     history = choose_history(stored, states.values(), request)
     others = {x for x, state in states.items() if Lineage.of(state).head not in history.timelines}
+    own = list(filter(history.owns, stored.manifests))
+    named = own[-1].state if own else None
+    if named and others == states.keys():  # a fork without data may have the last copy of the CAs
+        same_data = (
+            x for x in states if [*filter(Lineage.of(states[x]).owns, stored.manifests)] == own
+        )
+        others -= {each for each in same_data if label_of(states[each]).cas == named.cas}
     copies = [each for each in copies if each[0] not in others or not history.timelines]
     if not copies:
         raise NoStateCopy("The stores have copies of the state only from another history.")
-    own = list(filter(history.owns, stored.manifests))
     name, found = believed_copy(copies, present_signers(wanted, own), request)
-    named = own[-1].state if own else None
     if named and named.recovery_key and label_of(state_in(found)).version < named.version:
         request.tell(f"! {name} is older than the data. Passwords may have been changed since.")
     if own and timeline_of(own[-1]) not in Lineage.of(state_in(found)).timelines:
