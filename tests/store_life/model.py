@@ -51,6 +51,7 @@ class Timeline:
     writes: dict[int, dict[str, str]]
     number: int = 0
     source: tuple[int, int] = (0, 0)  # the position from which it was restored
+    earlier: "Timeline | None" = None
 
     @property
     def keys(self):
@@ -248,6 +249,14 @@ class Stores:
     def is_anonymous(self, backup, *stores):
         manifests = [each for each in self.files_of(backup, *stores) if each.kind == "manifest"]
         return self.is_announced(backup, *stores) and not any(x.is_intact for x in manifests)
+
+    def looks_whole(self, backup, store):
+        """Tell whether only reading its snapshot could show a damage."""
+        files = {x.kind: x for x in self.files_of(backup, store) if x.content}
+        if "mark" in files or not files.keys() >= {"snapshot", "manifest"}:
+            return False
+        snapshot = files["snapshot"]
+        return files["manifest"].is_intact and len(snapshot.content) == len(snapshot.written)
 
     def is_untouched(self, item):
         return all(each.is_intact for each in self.files_of(item, *STORES))

@@ -12,14 +12,22 @@ def newer_than(model, timeline, stores, item):
 def is_undone(model, timeline, stores):
     """Tell whether a restore has gone back behind the newest data in the stores."""
     newest = model.newest(timeline.cluster, *stores)
-    return bool(newest) and newest.timeline is not timeline and timeline.source != newest.position
+    while newest and timeline.number > newest.timeline.number:
+        if timeline.source != newest.position:
+            return True
+        timeline = timeline.earlier
+    return False
 
 
 def dates_contradict(model, timeline, stores):
-    """Tell whether an older backup of its timeline has a later date than the newest one."""
-    backups = model.backups(timeline.cluster, *stores)
-    related = (each for each in backups if each.timeline is backups[-1].timeline)
-    return any(x.revision < backups[-1].revision and x.date > backups[-1].date for x in related)
+    """Tell whether a wrong clock has dated an older backup after the newest of either kind."""
+    backups, segments = (x(timeline.cluster, *stores) for x in (model.backups, model.segments))
+    return any(
+        older.revision < newest.revision and older.date > newest.date
+        for newest in (*backups[-1:], *segments[-1:])
+        for older in backups
+        if older.timeline is newest.timeline and older.clock_error > newest.clock_error
+    )
 
 
 def has_other_history(model, timeline, stores):

@@ -107,6 +107,8 @@ class Restore:
         if self.site.has_missed_restore or (self.old.number and not self.had_state):
             has_copy = any(each.writer is self.old for each in self.copies)
             has_reason |= self.words[0] == "repair" or not has_copy  # the state stays outdated
+        # A restore with new CAs that was killed at its very end has founded another cluster.
+        has_reason |= self.was_killed and self.site.ca_key not in (b"", *self.cluster.ca_keys)
         life.require("only two histories raise the question which one", has_reason)
         if self.target.item is None:
             return None
@@ -163,7 +165,9 @@ class Restore:
         sound = [each for each in newer if life.can_restore(each, target.stores)]
         newest = max(sound, key=lambda each: each.position, default=target.item)
         life.require("latest passes over no newer data", newest.keys == target.keys, newest.name)
-        is_known = self.is_informed or any(each.writer is self.old for each in self.copies)
+        # In the stores, a site restore without a backup since looks like a rehearsal.
+        is_seen = all(x <= target.item.timeline.number for x in self.cluster.blind_restores)
+        is_known = self.is_informed or (is_seen and any(x.writer is self.old for x in self.copies))
         if is_known and reasons.is_undone(*self.view) and self.old.source < target.item.position:
             life.require("undone data returns only with consent", target.keys == self.old.writes[0])
 
@@ -206,7 +210,9 @@ class Restore:
             cluster.blind_restores.append(number)
             if not self.had_state:  # an export names the old hosts, and they were seen to be empty
                 cluster.protected = number
-        site.timeline = Timeline(cluster, {0: self.target.keys}, number, self.target.position)
+        site.timeline = Timeline(
+            cluster, {0: self.target.keys}, number, self.target.position, self.old
+        )
         site.has_old_export = False
         site.hand_out_certificates()
         cluster.ids.append(self.life.hosts.cluster_id(site))
