@@ -235,7 +235,7 @@ class Attribution:
     ) -> None:
         """Refuse `latest` if the lineage was restored after this copy of the state was made.
         `later`: a copy of the state shows that, even if no backup does."""
-        if self.requested or not any(map(self.own.owns, manifests)):
+        if self.requested or not manifests:
             return
         if later or self.later_timelines:
             name = next(iter(self.own.timelines))
