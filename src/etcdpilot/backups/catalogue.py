@@ -100,7 +100,8 @@ class StoredBackups:
         data."""
         own = self.own
         unknown = self.damage.keys() - {each.name for each in own} - self.given_up
-        newer = [each for each in unknown if may_be_newer(each, own)]
+        is_left = bool(unknown and own) and self.is_abandoned(timeline_of(own[-1]))
+        newer = [each for each in unknown if may_be_newer(each, own, was_restored=is_left)]
         return max(newer, default=own[-1].name if own else None)
 
     @property
@@ -154,7 +155,7 @@ def backup_of(file: str) -> str:
     return named[0] if named else ""
 
 
-def may_be_newer(name: str, own: Sequence[Manifest]) -> bool:
+def may_be_newer(name: str, own: Sequence[Manifest], *, was_restored: bool = False) -> bool:
     """Judge a backup without a manifest by its name, which does not tell its timeline."""
     parts = BACKUP_NAME.fullmatch(name)
     if not parts or not own:
@@ -162,7 +163,9 @@ def may_be_newer(name: str, own: Sequence[Manifest]) -> bool:
     date, ahead = parts[1], int(parts[2]) - own[-1].revision
     is_later = (date, ahead) > (stamp(own[-1].taken_at), 0)
     is_past = date <= stamp(datetime.now(UTC))
-    return 0 < ahead < BUMP // 2 or (is_later and (is_past or ahead > 0))
+    return (ahead > 0 and (was_restored or ahead < BUMP // 2)) or (
+        is_later and (is_past or ahead > 0)
+    )
 
 
 @dataclass(frozen=True, slots=True)
