@@ -44,7 +44,8 @@ def asks_for_dates(life, target, ended):
     if "BAK-017" not in printed(ended) or not target.item:
         return False
     has_reason = dates_contradict(life.stores, life.site.timeline, target.stores)
-    return has_reason and target.words == "latest" and target.item.name in printed(ended)
+    is_named = any(name in printed(ended) for name in life.stores.twins(target.item))
+    return has_reason and target.words == "latest" and is_named
 
 
 def judge_delivery(life, target, ended, command, read_keys):
