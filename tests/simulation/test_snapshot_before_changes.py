@@ -17,7 +17,7 @@ def test_the_snapshot_before_an_upgrade_reaches_each_store_that_works(begin, in_
     user = begin(in_pods=in_pods)
     site = user.site
     stores = [site.home / "backups", site.home / "second"]
-    shutil.rmtree(stores[0])
+    shutil.rmtree(stores[0] / "prod" if works == "both" else stores[0])
     for _ in range(("both", "second", "none").index(works)):
         stores.pop(0).touch()
     with site.editing() as document:

@@ -5,11 +5,18 @@ from dataclasses import replace
 import pytest
 
 from etcdpilot.libs.wal.summary import EntryMark
-from etcdpilot.model.consent import NO_CONSENT, Consent, ShownCopy
+from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.comparison import HashOfPresentKeys, LastRevision, differences
 from etcdpilot.model.plans.plans import Plan, PlannedStep
-from etcdpilot.model.reports.copies import CopyKind, DataCopy, judged, may_set_aside
+from etcdpilot.model.reports.copies import (
+    CopyKind,
+    DataCopy,
+    as_shown,
+    consent_covers,
+    judged,
+    may_set_aside,
+)
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation
 from etcdpilot.model.reports.starts import Damage, DataReport, StartFault, StartQuestion
 from etcdpilot.model.state.installed import LogSource
@@ -150,19 +157,19 @@ def test_consent_allows_a_replacement_of_data_that_differs_but_no_start():
 
 def test_an_answer_does_not_cover_later_writes():
     shown = member("c", "xyz")
-    consent = Consent(("a",), (ShownCopy.of(shown),))
-    assert consent.covers([shown])
-    assert not consent.covers([replace(shown, revision=4)])
-    assert not consent.covers([replace(shown, name="b")])
+    consent = Consent(("a",), (as_shown(shown),))
+    assert consent_covers(consent, [shown])
+    assert not consent_covers(consent, [replace(shown, revision=4)])
+    assert not consent_covers(consent, [replace(shown, name="b")])
 
 
 @pytest.mark.parametrize(
     "shown", [member("c", "xyz"), DataCopy("c", "c1", revision=3, raft_index=3)]
 )
 def test_an_answer_covers_later_entries_only_if_they_change_no_data(shown):
-    consent = Consent(("a",), (ShownCopy.of(shown),))
-    assert consent.covers([replace(shown, log=RaftLog(2, 9, 9, written=3))])
-    assert not consent.covers([replace(shown, log=RaftLog(2, 9, 9, written=4))])
+    consent = Consent(("a",), (as_shown(shown),))
+    assert consent_covers(consent, [replace(shown, log=RaftLog(2, 9, 9, written=3))])
+    assert not consent_covers(consent, [replace(shown, log=RaftLog(2, 9, 9, written=4))])
 
 
 def test_returned_members_are_given_up_only_if_their_restore_has_settled_their_writes():

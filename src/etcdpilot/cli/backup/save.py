@@ -61,8 +61,9 @@ def save(
                 context, place, member or "", chosen.state, scheduled=scheduled
             )
 
-    if new_store and not isinstance(place, Path):
-        asyncio.run(begin_new_stores(place))
+    if new_store and chosen.state is not None and target is None:
+        stores = find_where(call.file, call.state, url)
+        asyncio.run(begin_new_stores(stores.store, stores.cluster))
     where = None
     if scheduled and chosen.state is not None and target is None:
         from etcdpilot.workflows.backup.prune import prune_store, with_room

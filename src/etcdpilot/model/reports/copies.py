@@ -5,13 +5,14 @@ Every command that starts, fills or gives up a copy, or builds a cluster from on
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import field, replace
 from enum import Enum
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command
+from etcdpilot.model.consent import Consent, ShownCopy
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog, Relation, compare_logs
 from etcdpilot.model.reports.starts import DataReport, StartQuestion
@@ -187,3 +188,19 @@ def before_election(copy: DataCopy, copies: Sequence[DataCopy]) -> DataCopy:
 def may_vote_with(peer: DataCopy, copy: DataCopy) -> bool:
     is_voter = not (peer.member_id and copy.voter_ids) or peer.member_id in copy.voter_ids
     return is_voter and peer.may_share_lineage(copy)
+
+
+def as_shown(copy: DataCopy) -> ShownCopy:
+    return ShownCopy(copy.name, copy.revision or 0, max(copy.log.last, copy.raft_index))
+
+
+def consent_covers(consent: Consent, copies: Iterable[DataCopy]) -> bool:
+    """Tell whether these copies have no write beyond those that the person was told of."""
+
+    def covers(shown: ShownCopy, copy: DataCopy) -> bool:
+        has_more = (copy.revision or 0) > shown.revision or copy.log.written > shown.raft_index
+        return copy.name == shown.name and not has_more
+
+    if consent.shown is None:
+        return True
+    return all(any(covers(each, copy) for each in consent.shown) for copy in copies)

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.backups.catalogue import (
+    backups,
     is_foreign,
     read_manifest,
 )
@@ -282,10 +283,15 @@ async def take_backup(
     return saved
 
 
-async def begin_new_stores(store: SnapshotStore) -> None:
-    """Accept what is at the places of both stores now."""
+async def begin_new_stores(store: SnapshotStore, cluster: str) -> None:
+    """Accept what is at the places of both stores, and note what `verify --repair` has to copy."""
     for each in StorePair.of(store).stores:
         await each.guard.remember(each)
+    stored = await backups(store, cluster)
+    for each, alone in stored.by_store.items():
+        if each.keyring.state and not alone.manifests:
+            urls = (f"{each.url}/{manifest.name}" for manifest in stored.backups)
+            note_damage(each.keyring.state, dict.fromkeys(urls, "the new store lacks it"))
 
 
 def record_sound(root: Path, store: SnapshotStore, manifest: Manifest) -> None:

@@ -20,7 +20,7 @@ from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.plans.plans import Plan, PlanningInput
-from etcdpilot.model.reports.copies import CopyKind
+from etcdpilot.model.reports.copies import CopyKind, consent_covers
 from etcdpilot.model.reports.histories import History, contested
 from etcdpilot.model.reports.survivors import RECOVERIES, Survivor
 from etcdpilot.model.state.old_logs import UNTIL_STOP, OldLogs
@@ -275,7 +275,7 @@ class QuorumRecovery:
             elif named and gathering.rivals():
                 chosen = gathering.keep_only((named,))
             given_up = (x for x in gathering.given_up.values() if not x.copy.has_no_write)
-            if not self.consent.covers(each.copy for each in given_up):
+            if not consent_covers(self.consent, (each.copy for each in given_up)):
                 raise restore_plans.choice_refusal(gathering.found, self.options)
         except EtcdpilotError:
             self.show(gathering, None)

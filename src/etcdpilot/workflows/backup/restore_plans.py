@@ -13,10 +13,10 @@ from etcdpilot.drivers.registry import driver_of
 from etcdpilot.hosts.local import LocalHost
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.consent import ShownCopy
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError, unknown_member
 from etcdpilot.model.etcd.revisions import BUMP
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.reports.copies import as_shown
 from etcdpilot.model.reports.sources import best_source
 from etcdpilot.model.reports.survivors import Survivor, losses
 from etcdpilot.model.sentences import listed
@@ -405,7 +405,7 @@ def choice_refusal(choices: Collection[Survivor], options: RestoreOptions) -> Re
         "\n".join(summaries),
         Remedy("Choose the data to keep:", *(command_of(options, x.name) for x in choices)),
         "CLU-002",
-    ).error.with_facts(copies=[ShownCopy.of(each.copy)._asdict() for each in choices])
+    ).error.with_facts(copies=[as_shown(each.copy)._asdict() for each in choices])
 
 
 def about_copies(gathering: SurvivorCollector) -> Remedy:

@@ -23,7 +23,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import Plan, Refusal
-from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.copies import CopyKind, DataCopy, consent_covers
 from etcdpilot.model.reports.histories import History
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.correction_steps import RecordCorrections
@@ -72,7 +72,7 @@ async def through_gate(
         stop := checks.until_old_cluster_stops(plan, copies, serves=serves)
     ):
         return stop
-    if given_up is None or not consent.covers(given_up):
+    if given_up is None or not consent_covers(consent, given_up):
         return replace(plan, refusals=(choice_refusal(histories, stakes, evidence),))
 
     if stakes.starting and context.wanted.has_hosts and not any(each.leader for each in copies):

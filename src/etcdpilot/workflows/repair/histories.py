@@ -7,9 +7,9 @@ from collections.abc import Collection, Sequence
 from etcdpilot.diagnosing.data import comparing_sides
 from etcdpilot.diagnosing.histories import sides_of, way_to_keep
 from etcdpilot.model.advice import Command
-from etcdpilot.model.consent import Consent, ShownCopy
+from etcdpilot.model.consent import Consent
 from etcdpilot.model.next_step import ManualTask, Question, Repair, Topic
-from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.copies import CopyKind, DataCopy, as_shown
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.histories import History, summary_of, worth_offering
 from etcdpilot.workflows.repair.candidates import Situation
@@ -39,7 +39,7 @@ def question_about_histories(
         if command is None or command in tried:
             command = Command("recover quorum --member {}", kept[0].name)
             command = command.option("--lost", *situation.gone)
-        shown = tuple(map(ShownCopy.of, others))
+        shown = tuple(map(as_shown, others))
         consent = Consent(tuple(each.name for each in kept), shown)
         if is_empty and not situation.gone:
             return Repair(cause, way_to_keep(kept, histories), command, consent=consent)

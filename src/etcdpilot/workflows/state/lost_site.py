@@ -141,6 +141,9 @@ async def find_site_state(
     except NoStateCopy as error:
         request.tell(f"! {error.what}")
     except SpecError as error:
+        if not (cluster.wanted.backup and cluster.wanted.backup.recovery_key):
+            request.tell(f"! {error.what}")  # the plan refuses if that would cost the CAs
+            return site
         without = request.again.plus("--without-state")
         error.advice = Remedy(error.advice, "To restore with new CAs instead:", without)
         raise
