@@ -254,6 +254,7 @@ def test_clients_that_needed_no_certificate_need_none_afterwards(
 
 
 @pytest.mark.parametrize("wal", ["/fast/wal", "/var/lib/etcd/wal"] if LONG else ["/fast/wal"])
+@only_long
 def test_a_separate_wal_takes_part_in_every_repair(
     wal: str, three_hosts: Lab, tmp_path: Path
 ) -> None:

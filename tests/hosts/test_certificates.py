@@ -28,7 +28,7 @@ from tests.accepted_certificates import (
     repeated_at_most,
     retired,
 )
-from tests.extent import LONG, WRITES_PER_SECOND
+from tests.extent import LONG, WRITES_PER_SECOND, only_long
 from tests.hosts.site import Site, pid
 
 in_the_long_run = pytest.mark.skipif(not LONG, reason="runs only with ETCDPILOT_LONG=1")
@@ -191,6 +191,7 @@ def killed(site: Site, moment: str) -> bool:
     return done.returncode != 0
 
 
+@only_long
 def test_after_all_certificates_have_expired_one_command_repairs_the_cluster(
     prod: Site,
 ):

@@ -10,6 +10,7 @@ import pytest
 from lab import Lab, network
 from lab.forking import ETCDPILOT
 from tests.command_blocks import PAGES_WITHOUT_HOSTS, TUTORIAL_ON_HOSTS, blocks_of, type_page
+from tests.extent import only_long
 from tests.hosts.other_systems import make_unusual
 from tests.hosts.site import ETCD
 from tests.releases import Release
@@ -84,6 +85,7 @@ def test_the_tutorial_works_as_printed(
 
 
 @pytest.mark.timeout(900)
+@only_long
 def test_the_commands_of_the_guides_work_as_printed_on_one_cluster(
     documented_hosts: Lab, release: Release, tmp_path: Path
 ) -> None:

@@ -21,6 +21,7 @@ def records_of(folder, *options, code=0):
     return [json.loads(line) for line in file.read_text().splitlines()]
 
 
+@only_long
 def test_doctor_names_a_mistake_in_each_layout_and_finds_no_error_without_one(tmp_path):
     *broken, sound = records_of(tmp_path, "--seed", "101,129,158,168,176,140")
     assert sound["state"] == "sound"

@@ -6,10 +6,11 @@ from pathlib import Path
 from bench.reboots import reboot_in_turn
 from bench.writing import on_hosts
 from lab import Lab
-from tests.extent import WRITES_PER_SECOND
+from tests.extent import WRITES_PER_SECOND, only_long
 from tests.hosts.site import Site
 
 
+@only_long
 def test_three_hosts_reboot_in_turn_while_a_client_writes(
     three_hosts: Lab, tmp_path: Path, monkeypatch
 ) -> None:

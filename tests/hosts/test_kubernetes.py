@@ -9,7 +9,7 @@ import pytest
 
 from lab import Lab
 from lab.probes import until
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.hosts.foreign_layouts import KUBELET
 from tests.hosts.kubernetes import (
     NO_API_SERVER,
@@ -28,6 +28,7 @@ MANIFEST = "/etc/kubernetes/manifests/kube-apiserver.yaml"
 
 
 @pytest.mark.timeout(900 if LONG else 240)
+@only_long
 def test_api_servers_follow_changes_of_members_users_and_authorities_one_after_the_other(
     three_hosts: Lab, tmp_path: Path
 ) -> None:

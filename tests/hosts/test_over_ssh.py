@@ -80,6 +80,7 @@ def test_a_user_with_sudo_reaches_an_etcd_on_the_loopback_address(three_hosts, t
     wait_until_healthy(site, [host])
 
 
+@only_long
 def test_a_machine_that_dies_without_closing_its_connections_does_not_count(three_hosts, tmp_path):
     hosts, site = three_hosts.hosts, Site(three_hosts, tmp_path)
     build(hosts, ETCDADM, ETCD[NEW])

@@ -159,6 +159,7 @@ def left_over(host: Host) -> str:
     return host.run(f"ls -d {OURS} 2>/dev/null", check=False).stdout
 
 
+@only_long
 def test_a_destroyed_cluster_can_be_brought_back_with_its_data(site: Site, tmp_path: Path) -> None:
     site.apply()
     site.ctl("put", "dear", "diary")

@@ -4,6 +4,7 @@ advises bring back every key."""
 import shlex
 
 from lab.probes import until
+from tests.extent import only_long
 from tests.hosts.foreign_layouts import DEBIAN, build
 from tests.hosts.host_option import lines_of, problems_over_ssh, selecting, wait_until_healthy
 from tests.hosts.other_systems import make_unusual
@@ -17,6 +18,7 @@ HARMS = (
 )
 
 
+@only_long
 def test_the_data_of_all_members_is_fetched_salvaged_and_only_renamed(three_hosts, tmp_path):
     hosts, site = three_hosts.hosts, Site(three_hosts, tmp_path)
     build(hosts, DEBIAN, ETCD)

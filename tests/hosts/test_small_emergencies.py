@@ -113,6 +113,7 @@ def test_the_printed_commands_remove_a_voter_that_never_started(lab, tmp_path, l
 
 
 @pytest.mark.parametrize("has_restarted", [False, True] if LONG else [False])
+@only_long
 def test_the_only_member_follows_its_machine_to_a_new_address(lab, tmp_path, has_restarted):
     lab.clean(1)
     host = lab.hosts[0]

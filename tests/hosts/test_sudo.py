@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 from lab import Lab
+from tests.extent import only_long
 from tests.hosts.site import ETCD, ETCDPILOT, bring_programs
 
 ROOT = Path(__file__).parent.parent.parent
@@ -39,6 +40,7 @@ sudo chown -R root .etcdpilot
 """
 
 
+@only_long
 def test_a_user_with_sudo_schedules_backups_and_keeps_all_files(three_hosts: Lab) -> None:
     three_hosts.clean(2)
     host, laptop = three_hosts.hosts

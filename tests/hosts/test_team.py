@@ -61,6 +61,7 @@ def authors(machine: Workstation) -> set[str]:
 
 
 @pytest.mark.timeout(900)
+@only_long
 def test_ci_plans_a_pull_request_and_applies_the_plan_of_main(
     three_hosts: Lab, tmp_path: Path
 ) -> None:

@@ -39,6 +39,7 @@ ls /srv/backups/prod
 """
 
 
+@only_long
 def test_a_systemd_timer_on_another_host_maintains_the_cluster(three_hosts: Lab) -> None:
     three_hosts.clean(4)
     *hosts, controller = three_hosts.hosts

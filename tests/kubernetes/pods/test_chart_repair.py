@@ -57,6 +57,7 @@ def lose_volume(release: ChartRelease, ordinal: int) -> None:
     release.crash(ordinal)
 
 
+@only_long
 def test_a_lost_volume_is_filled_while_the_other_pods_keep_running(namespace: Namespace) -> None:
     release = ChartRelease(namespace, 10)
     release.install()

@@ -64,6 +64,7 @@ def require_moved(namespace: Namespace, replicas: int) -> None:
 
 
 @pytest.mark.timeout(600)
+@only_long
 def test_a_single_member_moves_in_although_the_first_run_is_killed(namespace: Namespace) -> None:
     command, laptop = install(namespace, 1), namespace.laptop
     command += ("--kubeconfig", kubeconfig_of_editor(namespace))

@@ -15,6 +15,7 @@ import pytest
 
 from lab.probes import until
 from tests.etcd_versions import every_line
+from tests.extent import only_long
 from tests.local.backup.lost_members import keys, put
 from tests.local.backup.saved_clusters import NEWEST, require_healthy, up
 from tests.local.changing import KILLED
@@ -139,6 +140,7 @@ def test_an_answer_covers_later_reads_but_no_later_user(
     require_healthy(cluster)
 
 
+@only_long
 def test_old_members_are_no_survivors_of_a_second_recovery(cluster: Restoring) -> None:
     """Their log may have a later term than that of this cluster. Only the user can choose it."""
     with while_the_majority_is_away(up(cluster, NEWEST)):

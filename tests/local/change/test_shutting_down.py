@@ -13,6 +13,7 @@ import pytest
 
 from etcdpilot.hosts.local import is_taken
 from tests.etcd_versions import usual_line
+from tests.extent import only_long
 from tests.local.changing import Cluster
 
 pytestmark = pytest.mark.local
@@ -65,6 +66,7 @@ def test_a_member_that_has_closed_its_client_port_is_started_again(cluster, comm
     repeat_and_let_it_end(cluster, pid, *command.split())
 
 
+@only_long
 def test_a_member_that_has_not_yet_handled_the_signal_is_started_again(cluster):
     pid = cluster.members()["etcd-0"]
     os.kill(pid, signal.SIGSTOP)

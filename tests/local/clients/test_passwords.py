@@ -74,6 +74,7 @@ async def test_the_password_of_root_is_changed_in_its_file(cluster):
     await assert_root_has_its_password(cluster)
 
 
+@only_long
 async def test_a_refused_login_is_not_a_lost_quorum(cluster):
     file, pid = password_file(cluster), cluster.members()
     right = file.read_text()

@@ -6,11 +6,13 @@ import signal
 
 import pytest
 
+from tests.extent import only_long
 from tests.local.doctor.endpoint_commands import healthy, run, until
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(240), pytest.mark.asyncio]
 
 
+@only_long
 async def test_while_a_member_hangs_status_and_doctor_give_the_same_remedy(folder):
     await run(folder, "up", "--no-tls")
     rows = (await healthy(folder))["members"]

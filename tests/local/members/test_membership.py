@@ -69,6 +69,7 @@ def test_a_cluster_grows_from_one_to_five_members_and_back_during_writes(
     assert len(cluster.renamed_data_directories()) == 4
 
 
+@only_long
 def test_one_apply_replaces_all_three_members_one_after_the_other(cluster: Cluster, etcd: Etcd):
     cluster.begin_with(3, *of(etcd))
     cluster.name_members(3, 4, 5)

@@ -12,7 +12,7 @@ import pytest
 
 from etcdpilot.model.etcd.releases import RECOMMENDED
 from tests.etcd_versions import all_versions
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.local.advice import in_shell, suggested
 from tests.local.changing import KILLED, Cluster, had_quorum
 
@@ -167,6 +167,7 @@ def follow_advice_about_v2_data(cluster: Cluster, said: str) -> None:
 
 
 @pytest.mark.parametrize("is_edited", [False, True])
+@only_long
 def test_an_upgrade_to_3_6_says_how_to_remove_keys_of_the_v2_api(cluster: Cluster, is_edited):
     require("3.5.35", "3.6.16")
     cluster.begin_with(1, "--etcd", str(THERE["3.5.35"] / "etcd"))

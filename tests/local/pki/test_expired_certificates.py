@@ -155,6 +155,7 @@ def test_on_a_kubeadm_node_the_commands_name_the_files_and_how_kubeadm_renews_th
     node.is_well()
 
 
+@only_long
 def test_without_a_client_port_the_peer_port_and_the_unit_show_what_has_expired(node):
     shutil.rmtree(node.etc / "kubernetes/manifests")
     node.expire("etcd-peer")

@@ -22,6 +22,7 @@ from tests.command_blocks import (
     sections_of,
     type_page,
 )
+from tests.extent import only_long
 from tests.local.commands import Folder
 from tests.local.outages import OUTAGES
 from tests.local.pki.certified_cluster import Certified
@@ -69,6 +70,7 @@ def test_the_tutorial_works_without_hosts_and_shows_real_output(folder: Folder) 
 
 
 @pytest.mark.timeout(600)
+@only_long
 def test_the_commands_of_the_outage_page_repair_each_outage(tmp_path: Path) -> None:
     page = ROOT / "docs/guide/outage.md"
     with_commands = {heading for heading, text in sections_of(page).items() if blocks_in(text)}
@@ -143,6 +145,7 @@ Restart=on-failure
 """
 
 
+@only_long
 def test_the_commands_about_cluster_health_and_files_work_as_printed(folder: Folder) -> None:
     """These pages need no hosts. tests/hosts runs the commands of the others."""
     folder.run("up")
