@@ -30,6 +30,7 @@ from etcdpilot.model.steps.steps import (
     StartMembers,
     StopMembers,
 )
+from etcdpilot.observing.starts.data_damage import WalReading
 from etcdpilot.planning.checks import copies as checks
 from etcdpilot.planning.checks.copies import Stakes
 
@@ -97,6 +98,12 @@ def test_members_that_are_only_behind_may_start():
 
 def test_two_older_disks_would_outvote_the_only_copy():
     assert fates(member("a", "p"), member("b", "pq"), member("c", "pqr"))[2] is DIFFERS
+
+
+def test_a_member_that_only_lags_does_not_outvote_one_with_an_unreadable_wal():
+    log = WalReading().raft_log(applied=3, applied_term=2)
+    damaged = replace(member("c", "pqr", is_damaged=True), log=log)
+    assert fates(member("a", "pq"), member("b", "pqr"), damaged)[2] is not DIFFERS
 
 
 def test_one_member_with_a_later_term_would_overwrite_it():

@@ -87,13 +87,14 @@ class WalReading:
     is_read: bool = True  # from its first file on
     has_v2_keys: bool = False  # only looked for in data without v3 keys
 
-    def raft_log(self, applied: int = 0) -> RaftLog:
-        """A database has only committed entries, also where the WAL lacks their commit mark."""
+    def raft_log(self, applied: int = 0, applied_term: int = 0) -> RaftLog:
+        """A database has only committed entries, also where the WAL lacks their commit mark.
+        Its term counts too, because a damaged WAL is read only up to an earlier one."""
         marks: dict[int, EntryMark] = {}
         for log in self.files:
             marks = {at: x for at, x in marks.items() if at < (log.unbroken_from or at + 1)}
             marks |= log.marks
-        term = max((log.position for log in self.files), default=(0, 0))[0]
+        term = max((applied_term, *(log.position[0] for log in self.files)))
         committed = max((applied, *(log.committed for log in self.files)))
         was_filled = any(log.was_filled for log in self.files)
         small, written = self.small_entries, max(self.last, applied)
@@ -165,7 +166,8 @@ def data_report(
         damage[:0] = database_damage(asked, database, wal, start)
     if is_changing:
         damage = [] if wal.damage or database.damage or is_behind else damage
-    log = wal.raft_log(0 if database.damage else database.applied)
+    progress = AppliedProgress() if database.damage else database.progress
+    log = wal.raft_log(progress.consistent_index, progress.term)
     writes = [each for file in wal.files for each in writes_in(file.requests)]
     committed = (keys for index, keys in writes if index <= log.committed)
     has_v2_keys = wal.has_v2_keys or bool(V2_KEY.search(start.v2_store or b""))
