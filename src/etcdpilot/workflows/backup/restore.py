@@ -119,7 +119,12 @@ class SnapshotRestore:
             self.restore = replace(self.restore, missed_store=isinstance(error, EtcdpilotError))
             warning = "The backup store cannot be read, so it is unknown whether it has newer CAs."
             return replace(plan, warnings=(*plan.warnings, warning))
-        self.restore = replace(self.restore, missed_store=bool(StorePair.of(store).failures))
+        named = (
+            {each.store.rstrip("/") for each in wanted.backup.stores} if wanted.backup else set()
+        )
+        is_left_out = self.options.store is not None and bool(named - {"", store.url})
+        missed_store = is_left_out or bool(StorePair.of(store).failures)
+        self.restore = replace(self.restore, missed_store=missed_store)
         if reach := stored.attribution.tree.reach.get(stored.attribution.own.head):
             self.restore = replace(self.restore, stored_revision=reach.revision)
         revision = ("--revision", self.restore.source.revision)

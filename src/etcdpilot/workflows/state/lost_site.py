@@ -141,7 +141,9 @@ async def find_site_state(
     except NoStateCopy as error:
         request.tell(f"! {error.what}")
     except SpecError as error:
-        if not (cluster.wanted.backup and cluster.wanted.backup.recovery_key):
+        wanted = cluster.wanted
+        is_only_for_team = wanted.state is not None and not wanted.issues_certificates
+        if is_only_for_team or not (wanted.backup and wanted.backup.recovery_key):
             request.tell(f"! {error.what}")  # the plan refuses if that would cost the CAs
             return site
         without = request.again.plus("--without-state")
