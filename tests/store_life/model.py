@@ -250,14 +250,6 @@ class Stores:
         manifests = [each for each in self.files_of(backup, *stores) if each.kind == "manifest"]
         return self.is_announced(backup, *stores) and not any(x.is_intact for x in manifests)
 
-    def looks_whole(self, backup, store):
-        """Tell whether only reading its snapshot could show a damage."""
-        files = {x.kind: x for x in self.files_of(backup, store) if x.content}
-        if "mark" in files or not files.keys() >= {"snapshot", "manifest"}:
-            return False
-        snapshot = files["snapshot"]
-        return files["manifest"].is_intact and len(snapshot.content) == len(snapshot.written)
-
     def is_untouched(self, item):
         return all(each.is_intact for each in self.files_of(item, *STORES))
 

@@ -165,9 +165,7 @@ class Restore:
         sound = [each for each in newer if life.can_restore(each, target.stores)]
         newest = max(sound, key=lambda each: each.position, default=target.item)
         life.require("latest passes over no newer data", newest.keys == target.keys, newest.name)
-        # In the stores, a site restore without a backup since looks like a rehearsal.
-        is_seen = all(x <= target.item.timeline.number for x in self.cluster.blind_restores)
-        is_known = self.is_informed or (is_seen and any(x.writer is self.old for x in self.copies))
+        is_known = self.is_informed or any(each.writer is self.old for each in self.copies)
         if is_known and reasons.is_undone(*self.view) and self.old.source < target.item.position:
             life.require("undone data returns only with consent", target.keys == self.old.writes[0])
 

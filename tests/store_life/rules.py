@@ -78,9 +78,7 @@ class Guard:
             self.require("the last copy of a CA key stays", left, names(ca_copies))
 
     def check_retention(self, store, now):
-        """Pruning does not read every backup that stays, so hidden damage can fill a place."""
-        listed = self.stores.backups(self.cluster, store)
-        left = self.sound_in(store) | {x for x in listed if self.stores.looks_whole(x, store)}
+        left = self.sound_in(store)
         items = [x for x in self.stores.items.values() if x in left or x in self.sound[store]]
         backups = [each for each in items if each.is_backup and self.site.trusts(each)]
         for backup in due_backups(backups, self.policy):
