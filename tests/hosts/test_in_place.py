@@ -5,7 +5,6 @@ from contextlib import contextmanager
 
 import pytest
 
-from etcdpilot.console.repair.report import RepairReport
 from etcdpilot.diagnosing.option_edits import change_options, target_of
 from etcdpilot.model.edits import Rejoin, member_edits
 from etcdpilot.model.errors import ClusterFailed, Refused
@@ -13,6 +12,7 @@ from etcdpilot.model.plans.events import Done
 from etcdpilot.model.selection import HostsAsked
 from etcdpilot.workflows.context.over_ssh import through_hosts
 from etcdpilot.workflows.members.in_place import correct_in_place, unfinished_edits
+from etcdpilot.workflows.repair.report import RepairReport
 from lab.probes import until
 from tests.extent import only_long
 from tests.hosts.foreign_layouts import DEBIAN

@@ -21,7 +21,7 @@ from etcdpilot.console import (
     text,
 )
 from etcdpilot.console.invocation import Invocation
-from etcdpilot.console.repair import loop
+from etcdpilot.console.repair import terminal as repair_terminal
 from etcdpilot.model import advice as advice_model
 from etcdpilot.model.advice import Remedy, remedy_fields
 
@@ -93,7 +93,7 @@ PRINTERS = (
     (errors, "show", "problems", error_document),
     (plans, "refusal_lines", "problems", documents.refusal_document),
     (diagnosis, "finding_text", "problems", documents.finding_document),
-    (loop, "finding_text", "problems", documents.finding_document),
+    (repair_terminal, "finding_text", "problems", documents.finding_document),
     (diagnosis, "next_step_text", "steps", documents.next_step_document),
     (status, "findings_text", "problems", worst_finding),
     (plans.ProgressPrinter, "show", "events", event_document),

@@ -24,7 +24,6 @@ from cryptography.hazmat.primitives.kdf import scrypt
 
 import etcdpilot
 from etcdpilot.applying import outside_signer
-from etcdpilot.console.repair import loop
 from etcdpilot.etcd import cluster_connection, connections, fast_stream, v2_api
 from etcdpilot.hosts import consumer_host, install, ssh, wal_extent
 from etcdpilot.kube import api_factory, port_forward
@@ -46,6 +45,7 @@ from etcdpilot.state import lease
 from etcdpilot.state.record_types import Stored
 from etcdpilot.workflows.backup import backups
 from etcdpilot.workflows.context import cluster_file, prompts
+from etcdpilot.workflows.repair import loop
 from etcdpilot.workflows.timers import systemd_timer
 from tests.simulation import company
 from tests.simulation.documents import record_documents

@@ -3,9 +3,9 @@
 import json
 
 import pytest
+from etcdpilot.workflows.repair.trials import Trials
 
 from etcdpilot.observing.members import cluster
-from etcdpilot.workflows.repair.trials import Trials
 from tests.extent import only_long
 from tests.simulation.actions import edit, fault, lose_state
 from tests.simulation.disasters import downgrade

@@ -70,6 +70,7 @@ from etcdpilot.model.steps.restore_steps import (
 from etcdpilot.model.steps.space_steps import (
     CompactHistory,
     DefragmentMember,
+    DisarmCorrupt,
     DisarmNoSpace,
     ProveWrite,
     SpaceStep,
@@ -289,6 +290,8 @@ class StepExecutor(StepContext):
                 return space.compact(step, self)
             case DefragmentMember():
                 return space.defragment(step, self)
+            case DisarmCorrupt():
+                return space.disarm_corrupt(self)
             case DisarmNoSpace():
                 return space.disarm(step, self)
             case ProveWrite():

@@ -143,6 +143,10 @@ async def disarm(step: DisarmNoSpace, context: StepContext) -> None:
     await context.connection.client().maintenance.disarm(alarm=AlarmType.NOSPACE)
 
 
+async def disarm_corrupt(context: StepContext) -> None:
+    await context.connection.client().maintenance.disarm(alarm=AlarmType.CORRUPT)
+
+
 def fuller_than(share: float, observed: EtcdObservation) -> tuple[str, MemberStatus] | None:
     """The fullest member, if its file takes this share of its quota."""
     full = [

@@ -19,12 +19,14 @@ PATH = click.Path(exists=True, resolve_path=True)
 @invocation.shared(invocation.FILE, invocation.OUTPUT, invocation.YES, invocation.DIFF)
 @click.option("--dry-run", is_flag=True, help="Show the cause and the first plan. Change nothing.")
 @LOST
+@click.option("--new-host", multiple=True, help="Host for a member that is --lost. Repeatable.")
 @click.option("--member", help="Of separate clusters, keep this member's data.")
 @click.option("--rebuild", is_flag=True, help="Allow a new cluster from the data that is left.")
 @click.option("--accept-data-loss", is_flag=True, help="Allow a repair that loses writes.")
 @click.option("--accept-guess", is_flag=True, help="Allow corrections that are only likely.")
 @click.option("--delete-history", is_flag=True, help="Allow compacting all old revisions.")
 @click.option("--new-ca", is_flag=True, help="Allow a new CA. Clients then need new certificates.")
+@click.option("--new-password", is_flag=True, help="Allow a new password for root.")
 @click.option("--backup", type=PATH, help="If data is lost, take the keys from this backup.")
 @click.option(
     "--data-dir", type=FOLDER, help="Repair only this data of a stopped member, in place."
@@ -38,6 +40,7 @@ def repair(
     call: invocation.Invocation,
     dry_run: bool,
     lost: tuple[str, ...],
+    new_host: tuple[str, ...],
     member: str | None,
     backup: str | None,
     data_dir: str | None,
@@ -54,13 +57,17 @@ def repair(
     fault is left, and with 3 if an answer is missing."""
     from etcdpilot.console.documents import dump
     from etcdpilot.console.repair.data_directory import repair_directory
-    from etcdpilot.console.repair.loop import RepairLoop
+    from etcdpilot.console.repair.report import report_document, report_text
+    from etcdpilot.console.repair.terminal import RepairTerminal
     from etcdpilot.files.scratch import scratch_folder
     from etcdpilot.workflows.members.adopt import AdoptionOptions
+    from etcdpilot.workflows.repair.interface import RepairRun
+    from etcdpilot.workflows.repair.loop import RepairLoop
 
     if wal_dir and not data_dir:
         raise click.UsageError("--wal-dir needs --data-dir.")
     answers: list[tuple[str, ...]] = [("--lost", name) for name in lost]
+    answers += [("--new-host", host) for host in new_host]
     answers += [("--member", member)] if member else []
     answers += [("--" + name.replace("_", "-"),) for name, is_set in allowed.items() if is_set]
     call = replace(call, external=call.external.with_password())
@@ -69,17 +76,18 @@ def repair(
     adoption = AdoptionOptions((), "", ssh.identity, ssh.accept_new, ca_key or "")
     adoption = replace(adoption, user=user or "", password=password, etcd_dir=etcd_dir or "")
     with scratch_folder() if dry_run else nullcontext() as scratch:
-        loop = RepairLoop(call, answers, adoption, scratch, backup, dry_run, tools_image)
-        report = loop.report
+        terminal = RepairTerminal(call, dry_run)
+        run = RepairRun(terminal, [*answers], adoption, backup, dry_run, scratch, tools_image)
+        report = run.report
         try:
             if data_dir:
-                repair_directory(loop, data_dir, wal_dir, member)
+                repair_directory(call, run, data_dir, wal_dir, member)
             else:
-                loop.run()
+                RepairLoop(run).repair()
         except EtcdpilotError as error:
             if not report.causes:
                 raise
             report.error = error
-    click.echo(dump(report.document()) if call.wants_json else report.text())
+    click.echo(dump(report_document(report)) if call.wants_json else report_text(report))
     if report.error is not None:
         raise SystemExit(report.error.exit_code) if call.wants_json else report.error

@@ -14,14 +14,12 @@ from etcdpilot.console.dialog import Terminal
 from etcdpilot.console.restores import after_text, confirm_restore
 from etcdpilot.console.salvage import UNCHECKED
 from etcdpilot.console.text import clean, columns
-from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.reports.survivors import Survivor, has_majority, loses_least, losses
 
 if TYPE_CHECKING:
     from etcdpilot.console.invocation import Invocation
     from etcdpilot.workflows.backup.restore_plans import RestoreOptions
     from etcdpilot.workflows.backup.survivors import SurvivorCollector
-    from etcdpilot.workflows.change.interface import Limit
 
 SHOWN_BACKUPS = 6
 MEMBER = click.option(
@@ -40,13 +38,9 @@ def recover_cluster(
     member: str | None,
     meant: str | None,
     base: str | None = None,
-    dialog: Terminal | None = None,
-    limit: Limit | None = None,
-    consent: Consent = NO_CONSENT,
 ) -> None:
     """`base`: a file, or the name of a backup."""
     from etcdpilot.workflows.backup.restore import QuorumRecovery, completed_restore, recover_quorum
-    from etcdpilot.workflows.change.interface import no_limit
 
     def report(doing: str) -> None:
         if call.prints_text:
@@ -59,11 +53,11 @@ def recover_cluster(
     async def recover() -> None:
         finder = Finder(call.file, call.state, None)
         async with finder.snapshot(base) if base else nullcontext() as backup:
-            recovery = QuorumRecovery(options, member, report, show, backup, consent)
-            await recover_quorum(chosen, recovery, terminal, limit or no_limit)
+            recovery = QuorumRecovery(options, member, report, show, backup)
+            await recover_quorum(chosen, recovery, terminal)
 
     chosen = call.select_cluster()
-    terminal = dialog or Terminal(confirm_restore(meant, yes=call.yes), call.format)
+    terminal = Terminal(confirm_restore(meant, yes=call.yes), call.format)
     asyncio.run(recover())
     if call.prints_text:
         say(after_text(chosen.wanted, completed_restore(chosen.state)))

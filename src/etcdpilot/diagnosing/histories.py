@@ -187,8 +187,9 @@ def sides_of(evidence: ClusterEvidence) -> list[History]:
     histories = histories_of(evidence.copies)
     if len(histories) > 1:
         return histories
-    for difference in (each for each in differences_in(evidence) if not each.outliers):
-        sides = [tuple(x for x in evidence.copies if x.name in side) for side in difference.sides]
+    for difference in differences_in(evidence):
+        names = sorted(difference.sides, key=lambda side: side[0] in difference.outliers)
+        sides = [tuple(x for x in evidence.copies if x.name in side) for side in names]
         if all(sides):
             return sides
     return []

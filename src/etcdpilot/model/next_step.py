@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from collections.abc import Collection
+from dataclasses import field, replace
 from enum import Enum
+from typing import Self
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Advice, Command, Remedy, mention
+from etcdpilot.model.advice import Advice, Command, Placeholder, Remedy, Word, mention
 from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.findings import Finding
+from etcdpilot.model.repair_picture import Cure, Move
 
 RESTORES = ("recover quorum", "recover data", "restore")
 DISCARDING = ("member replace", "member remove")
@@ -36,6 +39,14 @@ PURPOSES = {
 }
 
 
+Option = tuple[Word, ...]  # of `repair`: its name, and its value unless it is a flag
+ACCEPT_LOSS: Option = ("--accept-data-loss",)
+ACCEPT_GUESS: Option = ("--accept-guess",)
+REBUILD: Option = ("--rebuild",)
+NEW_HOST: Option = ("--new-host", Placeholder("HOST"))
+MENDING_MOVE = Move(Cure.MEND)
+
+
 class Topic(Enum):
     """Names what only a person knows, or may decide. The values are in JSON."""
 
@@ -59,6 +70,32 @@ class Repair:
     loses: str = ""
     consent: Consent = NO_CONSENT  # what this answer allows the command to give up
     is_offered: bool = True  # otherwise only its option gives this answer
+    options: tuple[Option, ...] = ()  # together, they give this answer
+    shown_loss: tuple[str, ...] | None = None  # the lines to which a person has said yes
+    move: Move = MENDING_MOVE
+
+    @classmethod
+    def by(cls, cause: Finding, command: Command, purpose: str = "", loses: str = "") -> Self:
+        label = f"{purpose or PURPOSES[command.verb]}. {loses}".rstrip(". ")
+        return cls(cause, Remedy(f"{label}:", command), command, loses)
+
+    @property
+    def label(self) -> Remedy:
+        """Leave out the line with its command, because `repair` runs that."""
+        own = [x for x in self.remedy.commands if x == self.command or x.verb == "repair"]
+        return Remedy(*(x for x in self.remedy.lines() if not any(each in x for each in own)))
+
+    @property
+    def needs_settled_members(self) -> bool:
+        """Tell whether a member that is only starting could be mistaken for its fault."""
+        return self.command == REPAIR and self.move.cure not in (Cure.REMOVE, Cure.DISARM)
+
+    def is_same(self, other: object) -> bool:
+        return isinstance(other, Repair) and self.doing == other.doing
+
+    @property
+    def doing(self) -> object:
+        return self.move, self.command, self.remedy.edits, self.consent.keeps
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +117,15 @@ class Question:
     answers: tuple[Repair | ManualTask, ...]
     wording: Advice = ""  # of all answers together, if a finding has it already
     caution: str = ""  # what could not be checked; also shown if an option gives the answer
+
+    def answered_by(self, given: Collection[Option]) -> Repair | None:
+        """Return the first answer that has all its options. Any member of a history names it."""
+        for answer in (each for each in self.answers if isinstance(each, Repair)):
+            names = [("--member", name) for name in answer.consent.keeps]
+            aliases = names if any(each in given for each in names) else []
+            if answer.options and set(answer.options) <= {*given, *aliases}:
+                return replace(answer, consent=replace(answer.consent, shown=None))
+        return None
 
     @property
     def offered(self) -> list[Repair | ManualTask]:

@@ -1,6 +1,7 @@
 """Each question of `repair` is answered only by its own options."""
 
 import pytest
+from etcdpilot.workflows.repair.candidates import question_about_history
 
 from etcdpilot.console.repair.questions import answer_to
 from etcdpilot.model.advice import Command, Remedy
@@ -8,7 +9,6 @@ from etcdpilot.model.edits import EditTarget, FileEdit, Rejoin
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.next_step import Question, Repair, Topic
-from etcdpilot.workflows.repair.candidates import question_about_history
 from etcdpilot.workflows.repair.external import question_about_guess
 
 TARGET = EditTarget("a", "", "etcd.service")

@@ -7,7 +7,6 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from etcdpilot.console.repair.rebuild import RebuildDialog
-from etcdpilot.console.repair.report import RepairReport
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.libs.snapshot.table_values import StoredMember
@@ -17,6 +16,7 @@ from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.workflows.repair.rebuild import NewCluster, Rebuild
 from etcdpilot.workflows.repair.remains import Remains
+from etcdpilot.workflows.repair.report import RepairReport
 from tests.unit.doctor_evidence import CLUSTER_ID, cluster_evidence, dead
 
 

@@ -10,8 +10,8 @@ from pathlib import Path
 
 from etcdpilot.console.advice import repeat_only_options, say
 from etcdpilot.console.endpoints import ExternalCluster
-from etcdpilot.console.repair.loop import RepairLoop
-from etcdpilot.console.repair.rebuild import AGAIN
+from etcdpilot.console.invocation import Invocation
+from etcdpilot.console.repair.rebuild import AGAIN, RebuildDialog
 from etcdpilot.console.text import wrapped
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.hosts.member_data import MemberData
@@ -24,12 +24,15 @@ from etcdpilot.model.state.installed import LogSource, manager_of
 from etcdpilot.observing.installed.own_machine import find_own_containers, find_own_etcds
 from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.repair.external import OWN_FILE, is_ours
+from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild import Rebuild
 from etcdpilot.workflows.repair.stopped_data import StoppedByUser
 
 
-def repair_directory(loop: RepairLoop, path: str, wal: str | None, name: str | None) -> None:
-    if loop.call.external != ExternalCluster():
+def repair_directory(
+    call: Invocation, run: RepairRun, path: str, wal: str | None, name: str | None
+) -> None:
+    if call.external != ExternalCluster():
         raise SpecError(
             "--data-dir is on this machine, so options that reach a cluster do not apply."
         )
@@ -58,10 +61,12 @@ def repair_directory(loop: RepairLoop, path: str, wal: str | None, name: str | N
     user = StoppedByUser(data, next(iter(found), None))
     say("… checking that nothing starts etcd with this data")
     asyncio.run(user.stop(place.name))
-    dialog = loop.rebuild(Rebuild({place.name: data}, user))
+    rebuild = Rebuild({place.name: data}, user)
+    dialog = RebuildDialog(call, run.options, run.backup, run.dry_run, run.report, rebuild, True)
+    asyncio.run(dialog.run())
     manager = manager_of(found, place.name)
     start = Remedy("Now start the member.", manager.after_repair if found else None)
-    if not loop.report.changes:
+    if not run.report.changes:
         start += "\nIf its cluster has lost the quorum for good, pass --rebuild instead."
     others = manager.rejoining(dialog.left_out) if dialog.left_out else None
     say(wrapped("", manager.with_caveat(Remedy(start, others))))

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from functools import partial
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.repair.questions import ACCEPT_LOSS, Option
 from etcdpilot.console.repair.rebuild import AGAIN, RebuildDialog
 from etcdpilot.console.text import clean
 from etcdpilot.diagnosing.data import different_data
@@ -19,6 +18,7 @@ from etcdpilot.kube.errors import KubeFailed
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.next_step import ACCEPT_LOSS, Option
 from etcdpilot.model.reports.copies import may_set_aside
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.histories import History, summary_of
@@ -124,7 +124,7 @@ class ChartDialog:
         needs: dict[Option, str] = {}
         unproven = (x for x in copies if x not in apart and not may_set_aside(x, [serving]))
         if doubtful := tuple(each.name for each in unproven):
-            needs[ACCEPT_LOSS,] = f"{listed(doubtful)} may have writes that the others lack."
+            needs[ACCEPT_LOSS] = f"{listed(doubtful)} may have writes that the others lack."
         self.dialog.ask(
             f"{listed(tuple(unusable))} will join anew, with the data of {listed(tuple(working))}. "
             "The old data is set aside on its volume. The other pods keep running.",

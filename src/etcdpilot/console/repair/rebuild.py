@@ -15,8 +15,6 @@ from etcdpilot.console.backup_stores import Finder
 from etcdpilot.console.dialog import confirm
 from etcdpilot.console.invocation import Invocation
 from etcdpilot.console.recoveries import survivors_text
-from etcdpilot.console.repair.questions import ACCEPT_LOSS, Option
-from etcdpilot.console.repair.report import RepairReport
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.files.scratch import scratch_folder
 from etcdpilot.libs.snapshot.bbolt import BoltFile
@@ -24,6 +22,7 @@ from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import LeftUnhealthy, Refused
 from etcdpilot.model.etcd.revisions import BUMP, revision_by_clock
+from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Option
 from etcdpilot.model.reports.sources import best_source
 from etcdpilot.model.reports.survivors import losses
 from etcdpilot.model.sentences import listed
@@ -35,9 +34,9 @@ from etcdpilot.workflows.repair.containers import SEPARATE
 from etcdpilot.workflows.repair.lost_hosts import require_left_out_lost
 from etcdpilot.workflows.repair.rebuild import NewCluster, Rebuild
 from etcdpilot.workflows.repair.remains import Remains
+from etcdpilot.workflows.repair.report import RepairReport
 
 AGAIN = Command("repair", again=True)
-REBUILD = ("--rebuild",)
 DELETE_HISTORY = ("--delete-history",)
 
 
@@ -134,7 +133,7 @@ class RebuildDialog:
         if is_sound:
             needs[DELETE_HISTORY] = "The data is sound, but its history cannot be kept."
         if dropped := [*lost, *remains.v2_losses(best)]:
-            needs[ACCEPT_LOSS,] = " ".join(dropped)
+            needs[ACCEPT_LOSS] = " ".join(dropped)
         return needs
 
     async def is_needless(self) -> bool:
@@ -218,7 +217,7 @@ class RebuildDialog:
             raise LeftUnhealthy("A repair is needed. This dry run has changed nothing.")
         if missing and not sys.stdin.isatty():
             again = AGAIN.plus("{}", [*missing, "--yes"] if self.call.yes else missing)
-            code = "REF-043" if ACCEPT_LOSS in missing else "REF-001"
+            code = "REF-043" if ACCEPT_LOSS[0] in missing else "REF-001"
             raise Refused(
                 "This needs your consent.", remedy=Remedy("To give it:", again), code=code
             )

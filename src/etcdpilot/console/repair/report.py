@@ -1,105 +1,56 @@
-"""Collects and shows what a repair has found and changed."""
+"""Shows what a repair has found and changed."""
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict
 from typing import Any
 
 from etcdpilot.console import errors
 from etcdpilot.console.advice import selection
 from etcdpilot.console.documents import finding_document, plan_document
 from etcdpilot.console.text import clean, marked, wrapped
-from etcdpilot.diagnosing.cluster_state import statuses_of
-from etcdpilot.model.corrections import MemberCorrection
-from etcdpilot.model.edits import AccessEdit, ServiceEdit
-from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.findings import Finding
-from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.state.written_cluster import WrittenCluster
-from etcdpilot.model.steps.correction_steps import CorrectMembers, RecordCorrections
-from etcdpilot.model.steps.steps import InstallBinaries, KeepCopy, MoveDataAside, Step, WriteFiles
+from etcdpilot.model.advice import Command, Remedy, remedy_fields
+from etcdpilot.planning.checks.applied_files import edit_lines
+from etcdpilot.workflows.repair.report import RepairReport
 
 
-@dataclass
-class RepairReport:
-    causes: dict[tuple[str, str], Finding] = field(default_factory=dict)
-    plans: list[Plan] = field(default_factory=list)
-    changes: list[str] = field(default_factory=list)
-    kept: list[tuple[str, str]] = field(default_factory=list)  # a host or a member, and a path
-    unverified: dict[str, WrittenCluster] = field(default_factory=dict)  # by rebuilt member
-    backup: str | None = None
-    cluster_file: str | None = None  # of an adoption
-    error: EtcdpilotError | None = None  # why it has ended before the cluster was healthy
-
-    def note_step(self, step: Step) -> None:
-        self.changes.append(step.title)
-        match step:
-            case MoveDataAside():
-                self.kept.append((step.member, step.wording.aside_place.format(path=step.path)))
-            case KeepCopy():
-                self.kept.append((step.member, step.place))
-            case InstallBinaries() if self.cluster_file:
-                self.kept += [(name, "/usr/local/bin/*.before-etcdpilot") for name in step.members]
-            case WriteFiles() if self.cluster_file:
-                paths = ((name, file.path) for name, files in step.files for file in files)
-                units = (each for each in paths if each[1].endswith(".service"))
-                self.kept += [(x, f"{path}{{,.d/*}}.before-etcdpilot") for x, path in units]
-            case RecordCorrections():
-                for each in step.corrections:
-                    self.kept += [(each.target.host, path) for path in each.old_files]
-            case CorrectMembers():
-                for each in step.corrections:
-                    self.changes += changes_of(each)
-                    if each.rejoins and each.had_data:
-                        self.kept.append((each.target.host, f"{each.data}/member.{each.stamp}"))
-
-    def verify(self, evidence: ClusterEvidence, *, is_last: bool) -> None:
-        """Raise ClusterFailed if a rebuilt member serves other data, or none at the last look."""
-        statuses = statuses_of(evidence)
-        for name in [each for each in self.unverified if is_last or each in statuses]:
-            self.unverified[name].require_shown(name, statuses.get(name))
-            del self.unverified[name]
-
-    def text(self) -> str:
-        sections = {
-            "What was wrong": [f"{x.where}: {x.what} [{x.rule}]" for x in self.causes.values()],
-            "What was changed": self.changes,
-            "Old files": [f"{place or 'this machine'}: {path}" for place, path in self.kept],
-            "Backup": [self.backup] if self.backup else [],
-            "Cluster file, for -f": [self.cluster_file] if self.cluster_file else [],
-        }
-        lines = [""] if self.causes else []
-        for title, rows in sections.items():
-            if rows and self.changes:
-                lines += [f"{title}:", *(wrapped("  ", clean(row)) for row in dict.fromkeys(rows))]
-        if self.error is None and self.unverified:
-            what = "The data is replaced, but not verified: no member was started. It must show {}."
-            lines.append(wrapped("! ", what.format(*self.unverified.values())))
-        elif self.error is None:
-            lines.append(marked(True, "Repaired." if self.changes else "Nothing needs a repair."))
-        return "\n".join(lines)
-
-    def document(self) -> dict[str, Any]:
-        return {
-            "healthy": self.error is None,
-            "causes": [finding_document(each) for each in self.causes.values()],
-            "plans": [plan_document(each) for each in self.plans],
-            "changes": self.changes,
-            "kept": [{"place": place or None, "path": path} for place, path in self.kept],
-            "unverified": [{"member": name, **asdict(x)} for name, x in self.unverified.items()],
-            "backup": self.backup,
-            "cluster_file": self.cluster_file,
-            "error": self.error and errors.document(self.error, selection()),
-        }
+def report_text(report: RepairReport) -> str:
+    sections = {
+        "What was wrong": [f"{x.where}: {x.what} [{x.rule}]" for x in report.causes.values()],
+        "What was changed": report.changes,
+        "Old files": [f"{place or 'this machine'}: {path}" for place, path in report.kept],
+        "Backup": [report.backup] if report.backup else [],
+        "Cluster file, for -f": [report.cluster_file] if report.cluster_file else [],
+    }
+    lines = [""] if report.causes else []
+    for title, rows in sections.items():
+        if rows and report.changes:
+            lines += [f"{title}:", *(wrapped("  ", clean(row)) for row in dict.fromkeys(rows))]
+    if report.error is None and report.unverified:
+        what = "The data is replaced, but not verified: no member was started. It must show {}."
+        lines.append(wrapped("! ", what.format(*report.unverified.values())))
+    elif report.error is None:
+        lines.append(marked(True, "Repaired." if report.changes else "Nothing needs a repair."))
+    if report.edits:
+        edits = (f"  {each}" for each in edit_lines(report.edits))
+        what = "These edits of the cluster file are not applied:"
+        lines.append(wrapped("! ", Remedy(what, *edits, "To see their plan:", Command("plan"))))
+    if report.error is None:
+        lines += (wrapped("! ", each) for each in report.unfinished)
+    return "\n".join(lines)
 
 
-def changes_of(correction: MemberCorrection) -> list[str]:
-    changes = [f"write {each.path}" for each in correction.files]
-    changes += (f"replace {x} (any old one: {correction.copy_of(x)})" for x in correction.replaced)
-    for edit in correction.edits:
-        if isinstance(edit, AccessEdit):
-            changes += map(str, edit.commands)
-        elif isinstance(edit, ServiceEdit) and edit.unmasks:
-            changes.append(f"unmask {edit.unit}")
-    return [each + correction.target.on_host for each in changes]
+def report_document(report: RepairReport) -> dict[str, Any]:
+    return {
+        "healthy": report.error is None,
+        "causes": [finding_document(each) for each in report.causes.values()],
+        "plans": [plan_document(each) for each in report.plans],
+        "changes": report.changes,
+        "kept": [{"place": place or None, "path": path} for place, path in report.kept],
+        "unverified": [{"member": name, **asdict(x)} for name, x in report.unverified.items()],
+        "unapplied": [asdict(each) for each in report.edits],
+        "unfinished": [remedy_fields(each, selection()) for each in report.unfinished],
+        "backup": report.backup,
+        "cluster_file": report.cluster_file,
+        "error": report.error and errors.document(report.error, selection()),
+    }

@@ -51,6 +51,15 @@ class DisarmNoSpace(KeepsMembership):
 
 
 @dataclass(frozen=True, slots=True)
+class DisarmCorrupt(KeepsMembership):
+    traits = Trait.ONLY_REQUESTS
+    hosts = ()
+
+    def __str__(self) -> str:
+        return "disarm the alarm CORRUPT, because the members have the same data"
+
+
+@dataclass(frozen=True, slots=True)
 class ProveWrite(KeepsMembership):
     """Verifies that all members answer reads, that a write works, and that no alarm is raised."""
 
@@ -61,4 +70,4 @@ class ProveWrite(KeepsMembership):
         return "check that the cluster accepts writes"
 
 
-SpaceStep = CompactHistory | DefragmentMember | DisarmNoSpace | ProveWrite
+SpaceStep = CompactHistory | DefragmentMember | DisarmNoSpace | DisarmCorrupt | ProveWrite

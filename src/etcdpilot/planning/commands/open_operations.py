@@ -48,7 +48,7 @@ TABLE: dict[str, tuple[Admission, ...]] = {
     "up":                 (GO_ON,  ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW),
     "upkeep run":         (REFUSE, GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  REFUSE),
     "restart":            (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW),
-    "repair":             (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW),
+    "repair":             (REFUSE, GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW),
     "member move-leader": (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW),
     "member stop":        (REFUSE, REFUSE, REFUSE, REFUSE, ALLOW,  REFUSE, REFUSE, GO_ON,  REFUSE),
     "member start":       (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW),

@@ -29,7 +29,7 @@ from etcdpilot.platforms.registry import platform_of
 FILES_DIFFER = "the files on the host differ from the cluster file"
 
 
-def change_steps(before: PlanningInput) -> Iterator[Step]:
+def change_steps(before: PlanningInput, *, only_starting: bool = False) -> Iterator[Step]:
     """Yield the steps from the present to the desired cluster. Each part makes the next safer:
 
     1. Certificates are renewed, which needs no restart. With an expired certificate, a member that
@@ -73,6 +73,8 @@ def change_steps(before: PlanningInput) -> Iterator[Step]:
         yield from updates
         before = once_updated(before, updates)
         yield from start_stopped_members(before, changes, old_runs)
+    if only_starting:
+        return
     for name, old in old_files.items():
         changes[name] = without(files[name], old)
     for name, run in old_runs.items():

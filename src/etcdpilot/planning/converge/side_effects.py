@@ -1,119 +1,52 @@
-"""Finds what a plan does besides a repair: it may apply edits of the cluster file, or change users.
-
-An edit counts if it was never applied, if the steps would carry it out, and if it is not the cure.
-What an interrupted command had begun is recorded as applied, so a repair may finish it.
-"""
+"""Finds what a plan does besides a repair: it may apply edits, upgrade, or change users."""
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable
 from dataclasses import replace
 
-from etcdpilot.model.advice import Remedy
-from etcdpilot.model.etcd.answers import AlarmType
-from etcdpilot.model.member_refs import plain_name
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.next_step import REPAIR, Topic
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
-from etcdpilot.model.spec.files import Text
-from etcdpilot.model.state.generations import AppliedFile, SettingChange
+from etcdpilot.model.repair_picture import Cure, Move
+from etcdpilot.model.state.generations import SettingChange
 from etcdpilot.model.steps.consumer_steps import UpdateConsumer
+from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import InstallBinaries, Step, WriteFiles, changes_running_member
-from etcdpilot.model.steps.timer_steps import StopTimers
-from etcdpilot.planning.checks.applied_files import edit_lines, essential
-from etcdpilot.planning.checks.data import crashing_members
-from etcdpilot.planning.checks.files import lasting_lines, setting_lines
+from etcdpilot.planning.checks.applied_files import edit_lines
+from etcdpilot.planning.checks.files import setting_lines
 from etcdpilot.planning.checks.general_checks import plan_of
-from etcdpilot.planning.checks.last_runs import releases
-from etcdpilot.planning.converge.services import differing_options
+from etcdpilot.planning.checks.last_runs import running_releases
+from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.converge.users import user_warnings
 
-VERSION = "etcd.version"
-ENTRY = re.compile(r"members(\[[^]]*\])?")
-ADDRESS = re.compile(r"members\[([^]]*)\]\.(host|.*(address|urls|port)(\[.*)?)")
-WITHOUT_STEPS = re.compile(r"(upkeep|state|backup(?!\.on-members))\b")
-OF_CERTIFICATES = re.compile(r"tls\.|.*extra-names")
 ACCESS = "`repair` changes no users or roles."
 
 
-def edits_without_record(inputs: PlanningInput) -> Iterator[SettingChange]:
-    """Yield the settings that no member has, for a cluster file that was never applied."""
-    present = set(releases(inputs).values())
-    if present and inputs.wanted.version and inputs.wanted.version not in present:
-        yield SettingChange(VERSION, str(min(present)), str(inputs.wanted.version))
-    running = (x for x, host in inputs.observed.with_hosts(inputs.wanted.members) if host.runs)
-    differing = [set(differing_options(inputs, each.name)) for each in running]
-    for option in sorted(set.intersection(*differing) if differing else ()):
-        yield SettingChange(f"the option {option}", None, "")
-
-
-def needless_edits(
-    edits: Sequence[SettingChange], applied: AppliedFile | None, inputs: PlanningInput
-) -> list[SettingChange]:
-    """Leave out the edits that cure a fault, and those that never lead to a step."""
-    last_change = {each.key for x in applied.changes[-1:] for each in x} if applied else set()
-    has_failed = inputs.recorded.rollout is not None or bool(crashing_members(inputs))
-    is_full = any(each.type is AlarmType.NOSPACE for each in inputs.observed.etcd.alarms)
-    members = inputs.observed.membership
-    working = set(map(plain_name, members.voters - members.unusable.keys()))
-
-    def is_cure(key: str) -> bool:
-        if address := ADDRESS.fullmatch(key):
-            return address[1] not in working
-        return (has_failed and key in last_change) or (is_full and "quota" in key)
-
-    return [x for x in essential(edits) if not (WITHOUT_STEPS.match(x.key) or is_cure(x.key))]
-
-
-def applies_any(plan: Plan, edits: Sequence[SettingChange], inputs: PlanningInput) -> bool:
-    """Tell whether the steps would carry out one of these edits."""
+def configures(plan: Plan) -> bool:
     steps = [each.step for each in plan.steps]
-    files = [
-        x for step in steps if isinstance(step, WriteFiles) for _, on in step.files for x in on
-    ]
-    configures = any(map(setting_lines, files)) or any(map(changes_running_member, steps))
-    configures = configures and has_other_settings(inputs)
-    installs = {step.version for step in steps if isinstance(step, InstallBinaries)}
-    entries = tuple(each.key for each in edits if ENTRY.fullmatch(each.key))
-
-    def is_applied(key: str) -> bool:
-        if key == VERSION:
-            has_other = bool(set(releases(inputs).values()) - {inputs.wanted.version})
-            return has_other and (configures or str(inputs.wanted.version) in installs)
-        if key.startswith(entries):
-            return changes_members(plan)
-        if key.startswith("consumers"):
-            return any(isinstance(step, UpdateConsumer) for step in steps)
-        if key.startswith("backup"):
-            stops_timers = any(isinstance(step, StopTimers) for step in steps)
-            return stops_timers or any(map(setting_lines, files))
-        if key.startswith("auth"):  # users are judged by their steps, but this may be an option
-            return configures and key == "auth.enabled"
-        certifies = any(not isinstance(file.content, Text) for file in files)
-        return configures or (certifies and bool(OF_CERTIFICATES.match(key)))
-
-    return any(is_applied(each.key) for each in edits)
+    written = (on for step in steps if isinstance(step, WriteFiles) for _, on in step.files)
+    has_settings = any(setting_lines(file) for files in written for file in files)
+    return has_settings or any(map(changes_running_member, steps))
 
 
-def changes_members(plan: Plan) -> bool:
-    """Tell whether a new name joins, or a member leaves that works."""
-    before = set(map(plain_name, plan.start.names))
-    after = set(map(plain_name, plan.steps[-1].leaves.names)) if plan.steps else before
-    return bool(after - before or before - after - set(map(plain_name, plan.start.unusable)))
-
-
-def has_other_settings(inputs: PlanningInput) -> bool:
-    """Tell whether the hosts differ from the cluster file. A restore applies edits unrecorded."""
-    configured = [
-        (file, there.text)
-        for member, host in inputs.observed.with_hosts(inputs.wanted.members)
-        for file in inputs.files[member.name]
-        if setting_lines(file) and (there := host.file(file.path))
-    ]
-    has_other_release = set(releases(inputs).values()) - {inputs.wanted.version}
-    has_other_files = any(setting_lines(file) != lasting_lines(text) for file, text in configured)
-    return has_other_files or bool(has_other_release) or not configured
+def unfinished_change(plan: Plan, inputs: PlanningInput, move: Move) -> Refusal | None:
+    """Refuse to go on with an upgrade, or with the removal of a member that works."""
+    running = {name: str(release) for name, release in running_releases(inputs.observed).items()}
+    staying = set(voting(inputs.observed)) - set(move.members)
+    for step in (each.step for each in plan.steps if move.cure is not Cure.REBUILD):
+        upgrades = isinstance(step, InstallBinaries) and any(
+            running.get(name, step.version) != step.version
+            for name in step.members
+            if name not in move.members
+        )
+        if upgrades or (isinstance(step, RemoveMember) and step.member in staying):
+            what = "This repair would also finish another change."
+            remedy = Remedy("To do both:", Command("apply"))
+            facts = {"topic": Topic.CONSENT.value}
+            return Refusal(what, f"It would {step.title}.", remedy, "REF-001", facts=facts)
+    return None
 
 
 def edit_refusal(edits: Iterable[SettingChange], by_hand: Remedy) -> Refusal:

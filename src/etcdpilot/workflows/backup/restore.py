@@ -51,9 +51,7 @@ from etcdpilot.workflows.change.interface import (
     Change,
     Dialog,
     Goal,
-    Limit,
     Planner,
-    no_limit,
 )
 from etcdpilot.workflows.change.returned_members import include_returned_hosts
 from etcdpilot.workflows.context.backup_stores import store_of
@@ -459,7 +457,7 @@ def recovery_change(cluster: SelectedCluster, recovery: QuorumRecovery) -> Itera
 
 
 async def recover_quorum(
-    cluster: SelectedCluster, recovery: QuorumRecovery, dialog: Dialog, limit: Limit = no_limit
+    cluster: SelectedCluster, recovery: QuorumRecovery, dialog: Dialog
 ) -> None:
     with recovery_change(cluster, recovery) as change:
-        await execute(cluster.file, cluster.state, replace(change, limit=limit), dialog)
+        await execute(cluster.file, cluster.state, change, dialog)

@@ -30,10 +30,23 @@ class EditedFile:
     wanted: ClusterSpec
     warnings: tuple[Problem, ...]
     wanted_before: ClusterSpec
+    on_disk: str  # differs from `before` if a repair leaves edits out
 
     @property
     def differs(self) -> bool:
         return self.text != self.before
+
+    def to_write(self, text: str) -> str:
+        """Return the file on the disk, with what `text` has changed."""
+        if self.on_disk == self.before or text == self.before:
+            return self.on_disk if text == self.before else text
+        from etcdpilot.clusterfile.edit import with_same_edits
+
+        return with_same_edits(self.on_disk, self.before, text, self.place)
+
+    @property
+    def place(self) -> FilePlace:
+        return FilePlace(str(self.path), str(folder_of(self.path)))
 
 
 async def read_and_edit(path: Path, state: StateFolder, change: Change) -> EditedFile:
@@ -41,7 +54,8 @@ async def read_and_edit(path: Path, state: StateFolder, change: Change) -> Edite
 
     Raises Refused if such a change belongs to kubeadm, or to the operator's resource.
     """
-    before = read_text(path)
+    on_disk = read_text(path)
+    before = change.basis or on_disk
     text = before
     wanted, warnings = cluster_file.interpret(text, path)
     wanted_before = wanted
@@ -64,7 +78,7 @@ async def read_and_edit(path: Path, state: StateFolder, change: Change) -> Edite
         await require_consent_of_resource(wanted, change.command, edits=text != before)
     if change.origin is Origin.FIRST_RELEASE:
         wanted = first_release.as_it_read(wanted)
-    return EditedFile(path, before, text, wanted, warnings, wanted_before)
+    return EditedFile(path, before, text, wanted, warnings, wanted_before, on_disk)
 
 
 def replace_text(path: Path, before: str, after: str) -> None:
@@ -80,17 +94,16 @@ def replace_text(path: Path, before: str, after: str) -> None:
     write_again(place, saved_like(read_bytes(place, CLUSTER_FILE), after))
 
 
-def forget_replaced(path: Path, text: str, wanted: ClusterSpec) -> str:
+def forget_replaced(file: EditedFile, wanted: ClusterSpec) -> str:
     """Remove `retire` from the cluster file once the old members have left. Return the new text."""
     if not any(member.retire for member in wanted.members):
-        return text  # without importing the parser of cluster files, which takes 0.2 s
+        return file.text  # without importing the parser of cluster files, which takes 0.2 s
     from etcdpilot.clusterfile.edit import set_member
 
-    place = FilePlace(str(path), str(folder_of(path)))
-    cleaned = text
+    cleaned = file.text
     for member in wanted.members:
         if member.retire:
-            cleaned = set_member(cleaned, member.name, "retire", None, place)
+            cleaned = set_member(cleaned, member.name, "retire", None, file.place)
     with suppress(StalePlanError):  # edited by somebody meanwhile; the next command removes it
-        replace_text(path, text, cleaned)
+        replace_text(file.path, file.to_write(file.text), file.to_write(cleaned))
     return cleaned

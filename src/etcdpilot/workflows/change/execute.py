@@ -49,8 +49,8 @@ async def execute(
     """
     clock = SystemClock()
     async with AsyncExitStack() as held:
-        state = held.enter_context(locked(StateFolder(root), change.command, clock.now()))
-        record = held.enter_context(recorded(state, change.command, clock.now))
+        state = held.enter_context(locked(StateFolder(root), change.title, clock.now()))
+        record = held.enter_context(recorded(state, change.title, clock.now))
         file = await read_and_edit(path, state, change)
         context = await open_and_lock(held, file, state, change)
         steps = 0
@@ -67,7 +67,12 @@ async def execute(
                 if not steps and not shows_empty:
                     dialog.show_plan(outcome.last)
                 return outcome
-            change = replace(next_change, limit=change.limit)
+            change = replace(
+                next_change,
+                limit=change.limit,
+                repair_id=change.repair_id,
+                basis=change.basis and file.text,
+            )
             file = await read_and_edit(path, state, change)
             context = await reopen(held, file, context)
 
@@ -117,8 +122,8 @@ async def execute_external(
     assert change.then is None
     async with cluster_context.open_external(config, name, root) as opened:
         with (
-            locked(opened.state, change.command, opened.clock.now()) as state,
-            recorded(state, change.command, opened.clock.now) as record,
+            locked(opened.state, change.title, opened.clock.now()) as state,
+            recorded(state, change.title, opened.clock.now) as record,
         ):
             async with hosts_locked(opened, state) as context:
                 return await run_external_stage(Stage(context, change, dialog, record))

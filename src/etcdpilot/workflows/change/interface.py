@@ -102,6 +102,13 @@ class Change:
     limit: Limit = no_limit  # cuts down or refuses each plan, also those of later stages
     consent: Consent = NO_CONSENT
     effort: Effort = Effort.BRIEF  # for comparing the members before one of them is copied
+    basis: str | None = None  # the text to plan from, in place of that of the cluster file
+    repair_id: str = ""  # of the `repair` that it is a part of
+
+    @property
+    def title(self) -> str:
+        """Name it for the lock and the records."""
+        return "repair" if self.repair_id else self.command
 
 
 class Dialog(Protocol):

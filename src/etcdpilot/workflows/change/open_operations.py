@@ -74,7 +74,7 @@ def forget_destruction(state: LockedState) -> None:
 def open_described(context: LockedContext, command: str) -> None:
     """Record a first start and replacements, before the first step that the cluster file asks
     for."""
-    arguments = tuple(command.split())
+    arguments = ("apply",) if command == "repair" else tuple(command.split())
     if not context.identity.formed:
         context.state.open_operation(OpenOperation(OperationKind.FIRST_START, arguments))
     replaced = tuple(

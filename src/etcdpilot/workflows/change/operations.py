@@ -224,12 +224,7 @@ def plan_from_inputs(context: ClusterContext, inputs: PlanningInput) -> Plan:
     from etcdpilot.model.steps.steps import SaveSnapshot
     from etcdpilot.planning.commands.apply import plan as apply_plan
 
-    if context.wanted.tls.issuer.provided_files is not None:
-        from etcdpilot.observing.certificates.trust import with_trust
-
-        recorded = with_trust(inputs.recorded, context.wanted, context.state.root, inputs.observed)
-        inputs = replace(inputs, recorded=recorded)
-    whole = apply_plan(inputs, context.waived)
+    whole = apply_plan(with_trusted_cas(context, inputs), context.waived)
     takes_snapshot = any(isinstance(each.step, SaveSnapshot) for each in whole.steps)
     is_new_release = not inputs.recorded.formed or takes_snapshot
     warnings = [str(each) for each in context.warnings if is_new_release or each.path != RELEASE]
@@ -239,3 +234,12 @@ def plan_from_inputs(context: ClusterContext, inputs: PlanningInput) -> Plan:
         refusals=(*whole.refusals, *source_refusals(context.wanted, whole)),
         warnings=(*warnings, *missing, *whole.warnings),
     )
+
+
+def with_trusted_cas(context: ClusterContext, inputs: PlanningInput) -> PlanningInput:
+    if context.wanted.tls.issuer.provided_files is not None:
+        from etcdpilot.observing.certificates.trust import with_trust
+
+        recorded = with_trust(inputs.recorded, context.wanted, context.state.root, inputs.observed)
+        inputs = replace(inputs, recorded=recorded)
+    return inputs

@@ -53,7 +53,7 @@ async def run_stage(stage: Stage, file: EditedFile) -> ChangeOutcome:
         remaining = await finish_housekeeping(stage, first)
         if remaining is None and not unfinished(wanted, last):
             record_completion(context)
-            text = forget_replaced(file.path, file.text, wanted)
+            text = forget_replaced(file, wanted)
     elif stage.change.command in RESTORES and (restore := last_restore(context.state)):
         note_new_addresses(context.wanted, context.state, dict(restore.kept))
     await generations.finish(FileText(str(file.path), text))
@@ -90,6 +90,7 @@ async def run_external_stage(stage: Stage) -> ChangeOutcome:
 def configure_context(stage: Stage) -> None:
     """Tell the planners which checks are waived, and the journal who makes the change."""
     stage.context.waived = stage.change.waived
+    stage.context.repair_id = stage.change.repair_id
     stage.context.automatic = stage.change.origin is Origin.UPKEEP
 
 
@@ -99,6 +100,7 @@ async def check_generations(stage: Stage, file: EditedFile) -> StageGenerations:
     after = FileText(str(file.path), file.text)
     current = await require_current(stage.context, before)
     applies_file = stage.change.goal is Goal.MATCH_FILE or file.differs
+    applies_file |= stage.change.command in RESTORES
     applied_files = (before, after) if applies_file else ()
     return StageGenerations(stage.context, current, applied_files)
 
@@ -115,7 +117,7 @@ async def write_agreed(context: LockedContext, file: EditedFile, plan: Plan) -> 
         if retired(member.name) in removed.difference(plan.start.unusable):
             await driver_of(context.wanted, member.name, context.hosts).try_successor()
     keep_findings(context)  # first: some of them cannot be found again with the edited file
-    replace_text(file.path, file.before, file.text)
+    replace_text(file.path, file.on_disk, file.to_write(file.text))
     abandon_destruction(context, plan)
     # Before the start, so that a member which fails to start is repaired like any other.
     starts = (each.step.hosts for each in plan.steps if Trait.STARTS in each.step.traits)
@@ -128,7 +130,7 @@ async def finish_housekeeping(stage: Stage, first: Plan) -> Plan | None:
     Returns the plan for what the cluster file still asks for, or None.
     """
     context = stage.context
-    if not context.done:
+    if not (context.done or stage.change.repair_id):
         return context.waiting
     if not first.start.quorum.voters:
         return None  # after a first start the member IDs are known already

@@ -62,6 +62,7 @@ class ClusterContext:
     taken_over: Holder | None = None  # whose expired lock, until the journal says so
     external_identity: Identity | None = None  # as its members report it
     automatic: bool = False  # the change was started by `upkeep run`
+    repair_id: str = ""  # the journal has all changes of one `repair` as one run
     shared_look: Observation | None = None  # in place of a new one, for plans that are only tried
     left_hosts_asked: bool = False  # whether they are back, which is asked once
     installed: tuple[
@@ -279,7 +280,7 @@ def journal_of(context: LockedContext) -> Journal:
     from etcdpilot.state.lock import user
 
     by = context.state.places.author(UPKEEP if context.automatic else user())
-    return Journal(context.state, run=secrets.token_hex(4), by=by)
+    return Journal(context.state, run=context.repair_id or secrets.token_hex(4), by=by)
 
 
 def new_identity(wanted: ClusterSpec, token: str) -> Identity:

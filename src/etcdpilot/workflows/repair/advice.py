@@ -15,8 +15,10 @@ from etcdpilot.model.next_step import (
     RESTORES,
     ManualTask,
     NextStep,
+    Question,
     Repair,
     agrees,
+    cautions_in,
     first_repair,
 )
 from etcdpilot.workflows.change.status import status_of_cluster
@@ -39,9 +41,7 @@ async def with_next_step(
 ) -> Diagnosis:
     if not diagnosis.is_bad:
         return diagnosis  # without the imports of all planners
-    from etcdpilot.workflows.repair.next_step import next_step
-
-    step = await next_step(cluster, context, diagnosis)
+    step = await advised_step(cluster, context, diagnosis)
     assert step is not None
     findings = (in_line_with(step, x, diagnosis.findings[0]) for x in diagnosis.findings)
     return replace(diagnosis, findings=tuple(findings), next_step=step)
@@ -50,9 +50,48 @@ async def with_next_step(
 async def with_external_step(config: ClientConfig, diagnosis: Diagnosis) -> Diagnosis:
     if not diagnosis.is_bad:
         return diagnosis
-    from etcdpilot.workflows.repair.external import next_external_step
+    from etcdpilot.workflows.repair.external import foreign_step
+    from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster
 
-    return replace(diagnosis, next_step=await next_external_step(config, diagnosis))
+    _, step = await foreign_step(ForeignCluster(config), diagnosis, Attempts())
+    return replace(diagnosis, next_step=step)
+
+
+async def advised_step(
+    cluster: SelectedCluster, context: ClusterContext, diagnosis: Diagnosis
+) -> NextStep | None:
+    """Return what `repair` would do next. If it would do nothing, the first finding advises."""
+    from etcdpilot.workflows.repair.own_step import own_platform, own_step
+    from etcdpilot.workflows.repair.symptoms import task_for
+
+    if not diagnosis.is_bad:
+        return None
+    cause = diagnosis.findings[0]
+    if diagnosis.inputs is not None:
+        async with own_platform(cluster, context, diagnosis) as platform:
+            if step := await own_step(platform):
+                return in_words_of_cause(await platform.as_advice(step))
+    desired = diagnosis.evidence.desired
+    if desired and first_repair(cause.remedy) in (Command("apply"), REPAIR):
+        if desired.plan.refusals:
+            return task_for(cause, desired.plan.refusals[0].error)
+        return in_words_of_cause(Repair.by(cause, Command("apply")))
+    return ManualTask(cause, Remedy(cause.remedy))
+
+
+def in_words_of_cause(step: NextStep) -> NextStep:
+    """Prefer the remedy of the finding if it says the same, because it has more details."""
+    remedy = Remedy(step.cause.remedy)
+    if isinstance(step, ManualTask) or not first_repair(step.remedy):
+        return step
+    if cautions := cautions_in(remedy):
+        ways = step.offered if isinstance(step, Question) else (step,)
+        remedy = Remedy(*(each.remedy for each in ways), cautions)
+    elif not agrees(remedy, step) or remedy.edits:
+        return step
+    if isinstance(step, Question):
+        return replace(step, wording=step.wording or remedy)
+    return replace(step, remedy=remedy)
 
 
 def in_line_with(step: NextStep, finding: Finding, first: Finding) -> Finding:
@@ -116,7 +155,6 @@ async def step_after(error: EtcdpilotError, cluster: SelectedCluster) -> NextSte
             if status.healthy or (status.is_missing and not isinstance(error, Refused)):
                 return None
         from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
-        from etcdpilot.workflows.repair.next_step import next_step
 
         context.hosts.given_up = error.failed_logins
         diagnosis = await diagnose_cluster(context, effort=Effort.NONE)
@@ -124,4 +162,4 @@ async def step_after(error: EtcdpilotError, cluster: SelectedCluster) -> NextSte
         needs_cluster &= not wanted.abilities.is_created_by_up
         if diagnosis.inputs is None or not (diagnosis.inputs.has_formed or needs_cluster):
             return None
-        return await next_step(replace(cluster, wanted=wanted), context, diagnosis)
+        return await advised_step(replace(cluster, wanted=wanted), context, diagnosis)

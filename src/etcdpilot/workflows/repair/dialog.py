@@ -3,37 +3,37 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 
-from etcdpilot.console.advice import say
-from etcdpilot.console.dialog import Terminal, ignoring_closed_output
-from etcdpilot.console.repair.report import RepairReport
-from etcdpilot.console.text import wrapped
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError
 from etcdpilot.model.plans.events import Done, Event, Failed
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.workflows.backup.backups import save
+from etcdpilot.workflows.change.interface import Dialog
 from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.repair.report import RepairReport
 
 KEPT_SNAPSHOTS = 3
 KEPT_SECONDS = 7 * 24 * 3600  # of several attempts, the first has the most valuable one
 
 
-@dataclass(kw_only=True)
-class RepairDialog(Terminal):
+@dataclass
+class RepairDialog:
+    user: Dialog
+    warn: Callable[[str], None]
     report: RepairReport
     saves: bool
     unhealthy: ClusterFailed | None = None
 
     def show_plan(self, plan: Plan) -> None:
         self.report.plans.append(plan)
-        with ignoring_closed_output():
-            say(self.text_of(plan))
+        self.user.show_plan(plan)
 
     async def ask(self, context: ClusterContext, plan: Plan) -> None:
         """The snapshot stays out of the store: wrong data must not become `latest`."""
-        await super().ask(context, plan)
+        await self.user.ask(context, plan)
         has_own = any(isinstance(each.step, SaveSnapshot) for each in plan.steps)
         if self.saves and self.report.backup is None and not has_own:
             file = context.state.root / f"before-repair-{context.clock.now():%Y%m%dT%H%M%SZ}.db"
@@ -43,10 +43,10 @@ class RepairDialog(Terminal):
                     if time.time() - old.stat().st_mtime > KEPT_SECONDS:
                         old.unlink()
             except EtcdpilotError as error:
-                say(wrapped("! ", f"Going on without a backup. {error.what}"))
+                self.warn(f"Going on without a backup. {error.what}")
 
     def show_event(self, event: Event) -> None:
-        super().show_event(event)
+        self.user.show_event(event)
         if isinstance(event, Done):
             self.report.note_step(event.step)
         elif isinstance(event, Failed) and not event.needs_new_plan:

@@ -1,0 +1,112 @@
+"""Prints what a repair finds and does, and passes its questions to the user."""
+
+import sys
+from collections.abc import Collection, Iterator
+from contextlib import AbstractAsyncContextManager, contextmanager
+from dataclasses import dataclass, replace
+from functools import partial
+
+import click
+
+from etcdpilot.backups.plain_snapshot import BackupInput
+from etcdpilot.console import endpoints
+from etcdpilot.console.advice import say, select, selection
+from etcdpilot.console.backup_stores import Finder
+from etcdpilot.console.changes import format_for
+from etcdpilot.console.diagnosis import finding_text
+from etcdpilot.console.dialog import Terminal, confirm_steps, ignoring_closed_output
+from etcdpilot.console.invocation import Invocation
+from etcdpilot.console.recoveries import survivors_text
+from etcdpilot.console.repair.questions import ask_on_terminal, unanswered
+from etcdpilot.console.repair.rebuild import RebuildDialog
+from etcdpilot.console.restores import after_text
+from etcdpilot.console.text import indented, wrapped
+from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.next_step import REPAIR, Option, Question, Repair
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.survivors import Survivor
+from etcdpilot.workflows.backup.restore import completed_restore
+from etcdpilot.workflows.backup.survivors import SurvivorCollector
+from etcdpilot.workflows.change.interface import Dialog
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.repair.containers import rebuild_of, regained_quorum
+from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
+
+
+@dataclass
+class PlanPrinter(Terminal):
+    """Shows plans as text also with `-o json`, whose document comes at the end."""
+
+    def show_plan(self, plan: Plan) -> None:
+        with ignoring_closed_output():
+            say(self.text_of(plan))
+
+
+@dataclass
+class RepairTerminal:
+    call: Invocation
+    dry_run: bool
+
+    @contextmanager
+    def select(self, file: str | None) -> Iterator[SelectedCluster | ForeignCluster]:
+        if file is not None:
+            login = endpoints.ExternalCluster(user=self.call.external.user)
+            self.call = replace(self.call, file=file, state=None, external=login)
+        # The files that were read over SSH last as long as their context.
+        ctx = click.get_current_context()
+        ctx.meta.pop(endpoints.ON_HOSTS, None)
+        ctx.meta.pop(endpoints.IN_PODS, None)
+        with click.Context(ctx.command, ctx.parent, ctx.info_name):
+            cluster = self.call.choose_cluster()
+            if file is None:
+                self.typed = selection()
+            elif self.dry_run:
+                select(self.typed)
+            if isinstance(cluster, endpoints.ExternalCluster):
+                yield ForeignCluster(cluster.config(), cluster.name, cluster.state, cluster.in_pods)
+            else:
+                yield cluster
+
+    def log_in(self, connection: ClusterConnection) -> None:
+        self.call.external.log_in(connection)
+
+    def open_backup(self, path: str) -> AbstractAsyncContextManager[BackupInput]:
+        return Finder(self.call.file, self.call.state, None).snapshot(path)
+
+    def tell(self, advice: Advice, mark: str = "! ") -> None:
+        say(wrapped(mark, advice) if mark else Remedy(*indented("", Remedy(advice))))
+
+    def show_finding(self, finding: Finding) -> None:
+        say("\n" + finding_text(finding) + "\n")
+
+    def show_copies(self, copies: SurvivorCollector, best: Survivor | None) -> None:
+        say(survivors_text(copies, best))
+
+    def show_restored(self, cluster: SelectedCluster) -> None:
+        say(after_text(cluster.wanted, completed_restore(cluster.state)))
+
+    def ask(self, question: Question, given: Collection[Option]) -> Repair:
+        if sys.stdin.isatty() and not self.dry_run:
+            return ask_on_terminal(question)
+        _, *words = replace(REPAIR, again=True).selected(self.typed)
+        again = Command(words=tuple(words), selects=False)
+        raise unanswered(question, given, again.plus("--yes") if self.call.yes else again)
+
+    def dialog(self) -> Dialog:
+        return PlanPrinter(confirm_steps(yes=self.call.yes), format_for(self.call))
+
+    async def repair_volumes(
+        self, run: RepairRun, cluster: ForeignCluster, diagnosis: Diagnosis
+    ) -> None:
+        from etcdpilot.console.repair.pods import ChartDialog
+        from etcdpilot.workflows.repair.pods import ChartRepair
+
+        chart = ChartRepair(cluster.pods, run.tools_image) if cluster.pods else None
+        rebuild = chart.rebuild if chart else rebuild_of(diagnosis.evidence.installed)
+        assert rebuild is not None
+        dialog = RebuildDialog(self.call, run.options, run.backup, run.dry_run, run.report, rebuild)
+        dialog.has_recovered = partial(regained_quorum, cluster.config, diagnosis)
+        await (ChartDialog(chart, dialog, cluster.config, diagnosis) if chart else dialog).run()

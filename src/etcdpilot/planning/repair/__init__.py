@@ -1,0 +1,1 @@
+"""Decides how a broken cluster is repaired."""

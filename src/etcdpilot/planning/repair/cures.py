@@ -1,0 +1,137 @@
+"""Plans the moves of the table for members that etcdpilot runs. Each touches only its members, so
+no other fault and no unfinished change can refuse it."""
+
+from collections.abc import Collection, Iterator
+from dataclasses import replace
+
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.spec.files import Text
+from etcdpilot.model.steps.member_steps import RemoveMember
+from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.steps import StartMembers, Step, WriteFiles
+from etcdpilot.planning.checks.certificates import authority_steps, unaccepted_peer_refusals
+from etcdpilot.planning.checks.data import data_refusals, host_name
+from etcdpilot.planning.checks.files import all_changes
+from etcdpilot.planning.checks.general_checks import plan_of
+from etcdpilot.planning.checks.given import given_refusals, installed_refusals
+from etcdpilot.planning.checks.last_runs import missing_release_refusals
+from etcdpilot.planning.checks.lifetimes import untrusted_refusals
+from etcdpilot.planning.checks.ownership import unreachable_refusals
+from etcdpilot.planning.checks.versions import version_refusals
+from etcdpilot.planning.commands.apply import converging_plan, preliminary_plan, with_differences
+from etcdpilot.planning.commands.up import opt_outs_of_a_move
+from etcdpilot.planning.converge.encryption import needs_tls_migration, tls_migration_refusals
+from etcdpilot.planning.converge.existing_cluster import change_steps
+from etcdpilot.planning.converge.members import (
+    clear,
+    hand_over,
+    join,
+    learners_to_add_again,
+    voting,
+    without_member,
+)
+from etcdpilot.planning.converge.membership import (
+    client_warnings,
+    occupied_host_refusals,
+    removal_warnings,
+)
+from etcdpilot.planning.converge.returned import (
+    returned_refusals,
+    returned_warnings,
+    set_aside_steps,
+)
+from etcdpilot.planning.converge.services import enable_steps
+
+
+def start_plan(inputs: PlanningInput, names: tuple[str, ...]) -> Plan:
+    """Start these members with the files that they should have, and the release that they had."""
+    if inputs.observed.membership.quorum.is_complete:
+        return plan_of(inputs)
+    if preliminary := preliminary_plan(inputs):
+        return preliminary
+    down = inputs.observed.membership.unusable
+    hosts = tuple(host_name(name, inputs.observed) for name in names if name in down)
+    before = (
+        x for x in change_steps(inputs, only_starting=True) if not isinstance(x, StartMembers)
+    )
+    steps = (*before, *enable_steps(inputs), StartMembers(hosts))
+    refusals = (
+        *data_refusals(inputs, formed=True, only_starting=True),
+        *missing_release_refusals(inputs),
+        *(certificate_refusals(inputs) if any(map(writes_certificates, steps)) else ()),
+    )
+    plan = plan_of(inputs, steps if hosts else (), refusals, without=opt_outs_of_a_move(inputs))
+    return with_differences(plan, inputs, steps)
+
+
+def writes_certificates(step: Step) -> bool:
+    files = (x for _, on in step.files for x in on) if isinstance(step, WriteFiles) else ()
+    return any(not isinstance(each.content, Text) for each in files)
+
+
+def certificate_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    yield from given_refusals(inputs)
+    yield from installed_refusals(inputs)
+    yield from untrusted_refusals(inputs)
+    yield from unaccepted_peer_refusals(inputs)
+
+
+def set_aside_plan(inputs: PlanningInput) -> Plan:
+    steps = set_aside_steps(inputs)
+    return plan_of(inputs, steps, returned_refusals(inputs), returned_warnings(inputs))
+
+
+def rejoin_plan(inputs: PlanningInput, old_id: str, name: str = "") -> Plan:
+    """Remove the member `old_id` if it is still listed. Then let `name` join, if there is one.
+
+    The old ID leaves before the data does, so that the member never votes with an empty log.
+    """
+    after, steps, refusals = inputs, list[Step](), list[Refusal]()
+    for old, entry in inputs.entries.items():
+        if as_hex(entry.id) == old_id or (old == name and old in learners_to_add_again(inputs)):
+            steps += hand_over(old, inputs)
+            steps += (RemoveMember(old, as_hex(entry.id), "it cannot go on"), *clear(old, inputs))
+            after = replace(after, observed=without_member(old, after))
+    members = after.observed.membership
+    if name:
+        refusals += unreachable_refusals(frozenset({name}), inputs.observed)
+    is_clear = members.quorum.is_complete and members.learners <= {name}
+    if name and name not in members.voters and is_clear and not inputs.observed.etcd.alarms:
+        member = inputs.wanted.member(name)
+        peers = {each: entry.peer_urls for each, entry in after.entries.items()}
+        steps += authority_steps(after)
+        steps += join(member, peers | {name: member.advertise_peer_urls}, after)
+        refusals += (*certificate_refusals(after), *tls_migration_refusals(after))
+        refusals += (*occupied_host_refusals(after), *version_refusals(after))
+        refusals += data_refusals(after, formed=True, only_starting=True)
+    warnings = (*removal_warnings(inputs, tuple(steps)), *client_warnings(inputs, tuple(steps)))
+    return with_differences(plan_of(inputs, steps, refusals, warnings), inputs, tuple(steps))
+
+
+def is_mild(plan: Plan) -> bool:
+    """Tell whether a plan leaves the running members, the member list and the users alone."""
+    disturbing = Trait.PAUSES_MEMBER | Trait.STARTS | Trait.MAY_COST_QUORUM | Trait.FOLLOWS_AUTH
+    return not plan.refusals and all(
+        each.leaves == each.relies_on and not each.step.traits & disturbing for each in plan.steps
+    )
+
+
+def marker_plan(inputs: PlanningInput, names: Collection[str]) -> Plan:
+    """Write the IDs of members that have joined, so that they cannot start without their data."""
+    joined = inputs.wanted.names.intersection(names, voting(inputs.observed))
+    markers = all_changes(inputs, {name: inputs.files[name][-1:] for name in sorted(joined)})
+    step = WriteFiles(tuple(markers.items()), because="its ID is known now")
+    return plan_of(inputs, [step] if markers else [])
+
+
+def tls_migration_plan(inputs: PlanningInput, name: str) -> Plan:
+    """Finish a change between http and https without this member, which could not join before."""
+    if entry := inputs.entries.get(name):
+        return rejoin_plan(inputs, as_hex(entry.id))
+    listed = inputs.observed.membership.names
+    wanted = replace(
+        inputs.wanted, members=tuple(x for x in inputs.wanted.members if x.name in listed)
+    )
+    inputs = replace(inputs, wanted=wanted)
+    return converging_plan(inputs, frozenset()) if needs_tls_migration(inputs) else plan_of(inputs)

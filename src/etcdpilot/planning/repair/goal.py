@@ -1,0 +1,105 @@
+"""Decides with which settings a cluster is repaired: those with which it last ran.
+
+What a command had begun to apply counts, once a member has it. Any other edit of the cluster file
+counts only if it cures the fault.
+"""
+
+import re
+from collections.abc import Collection, Iterator, Mapping
+
+from etcdpilot.model.etcd.answers import AlarmType
+from etcdpilot.model.plans.plans import PlanningInput
+from etcdpilot.model.state.generations import AppliedFile, SettingChange, Settings
+from etcdpilot.planning.checks.applied_files import applied_settings, differences
+from etcdpilot.planning.checks.data import crashing_members
+from etcdpilot.planning.checks.files import lasting_lines, setting_lines
+from etcdpilot.planning.checks.last_runs import releases
+from etcdpilot.planning.converge.services import differing_options
+
+VERSION = "etcd.version"
+RELEASE = re.compile(r"etcd\.(version|source)\b")
+ADDRESS = re.compile(r"members\[([^]]*)\]\.(host|retire|.*(address|urls|port)(\[.*)?)")
+ENTRY = re.compile(r"members\[([^]]*)\]")
+IN_MEMBER_FILES = re.compile(r"etcd\.|tls\.mode|hosts\.paths")
+# How etcdpilot gets at hosts, stores and keys. No member notices these.
+MEANS = re.compile(
+    r"(hosts|members\[.*\])\.ssh\b|hosts\.kubernetes\.(kubeconfig|context)|etcd\.source\b"
+    r"|(upkeep|state|adopted|backup(?!\.(on-members|(stream\.)?keep)))\b"
+)
+# The same, if only their values have changed.
+PLACES = re.compile(r"tls\.(signer|given)\b|.*password-file")
+
+
+def goal_settings(
+    file: Settings, applied: AppliedFile, inputs: PlanningInput, displaced: Collection[str] = ()
+) -> Settings:
+    """`inputs` are those of the `file`. The `displaced` members fail at their old addresses."""
+    ran = last_run_settings(applied, inputs)
+    last_change = {each.key for x in applied.changes[-1:] for each in x}
+    has_failed = inputs.recorded.rollout is not None or bool(crashing_members(inputs))
+    is_in_force = not has_other_settings(inputs)  # earlier releases did not record a restore
+    listed = inputs.observed.membership.names
+
+    def counts(edit: SettingChange) -> bool:
+        key = edit.key
+        if is_in_force and IN_MEMBER_FILES.match(key):
+            return True
+        if RELEASE.match(key) and ran.get(VERSION) != file.get(VERSION):
+            return inputs.wanted.version in releases(inputs).values()
+        if (entry := ENTRY.match(key)) and (entry[0] in file) != (entry[0] in ran):
+            return (entry[0] in file) == (entry[1] in listed)
+        if address := ADDRESS.fullmatch(key):
+            return address[1] in displaced
+        if MEANS.match(key) or (PLACES.match(key) and None not in (edit.before, edit.after)):
+            return True
+        is_correction = key in last_change and edit.after != applied.settings.get(key)
+        return (has_failed and is_correction) or raises_quota(edit, inputs)
+
+    return with_values(ran, {x.key: x.after for x in differences(ran, file) if counts(x)})
+
+
+def last_run_settings(applied: AppliedFile, inputs: PlanningInput) -> Settings:
+    """Take back a release or an option that has reached no member, or was rolled back."""
+    unreached = {each.key: each.after for each in unreached_settings(inputs)}
+    last = (each for changes in applied.changes[-1:] for each in changes)
+    values = {x.key: x.before for x in last if x.key in unreached and x.after == unreached[x.key]}
+    running = set(map(str, releases(inputs).values()))
+    former = next((x for x in applied_settings(applied) if x.get(VERSION) in running), None)
+    edits = differences(applied.settings, former) if former else ()
+    values |= {each.key: each.after for each in edits if RELEASE.match(each.key)}
+    return with_values(applied.settings, values)
+
+
+def with_values(settings: Settings, values: Mapping[str, str | None]) -> Settings:
+    return {key: value for key, value in {**settings, **values}.items() if value is not None}
+
+
+def unreached_settings(inputs: PlanningInput) -> Iterator[SettingChange]:
+    """Yield the release and the options of the cluster file that no member has."""
+    wanted, present = inputs.wanted, set(releases(inputs).values())
+    if present and wanted.version and wanted.version not in present:
+        yield SettingChange(VERSION, str(min(present)), str(wanted.version))
+    running = [x for x, host in inputs.observed.with_hosts(wanted.members) if host.runs]
+    differing = [set(differing_options(inputs, each.name)) for each in running]
+    for option in sorted(set.intersection(*differing) if differing else ()):
+        yield SettingChange(
+            f"etcd.options.{option}", None, dict(running[0].options).get(option, "")
+        )
+
+
+def raises_quota(edit: SettingChange, inputs: PlanningInput) -> bool:
+    is_full = any(each.type is AlarmType.NOSPACE for each in inputs.observed.etcd.alarms)
+    return is_full and "quota" in edit.key
+
+
+def has_other_settings(inputs: PlanningInput) -> bool:
+    """Tell whether the hosts differ from the cluster file."""
+    configured = [
+        (file, there.text)
+        for member, host in inputs.observed.with_hosts(inputs.wanted.members)
+        for file in inputs.files[member.name]
+        if setting_lines(file) and (there := host.file(file.path))
+    ]
+    has_other_release = set(releases(inputs).values()) - {inputs.wanted.version}
+    has_other_files = any(setting_lines(file) != lasting_lines(text) for file, text in configured)
+    return has_other_files or bool(has_other_release) or not configured

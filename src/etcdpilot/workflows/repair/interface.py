@@ -1,0 +1,138 @@
+"""Defines what the loop of `repair` needs from a platform, and from the one who runs it."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Collection, Iterable
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Protocol
+
+from etcdpilot.backups.plain_snapshot import BackupInput
+from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
+from etcdpilot.model.advice import Advice
+from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.next_step import ACCEPT_LOSS, REPAIR, NextStep, Option, Question, Repair
+from etcdpilot.model.repair_picture import Cure, Move, Picture
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.survivors import Survivor
+from etcdpilot.workflows.backup.survivors import SurvivorCollector
+from etcdpilot.workflows.change.interface import Change, Dialog
+from etcdpilot.workflows.context.over_pods import FoundPods
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.repair.dialog import RepairDialog
+from etcdpilot.workflows.repair.report import RepairReport
+
+if TYPE_CHECKING:
+    from etcdpilot.workflows.members.adopt import AdoptionOptions
+
+
+class RepairPlatform(Protocol):
+    """Stands for one look at a cluster. It says how a move is made there, never which."""
+
+    diagnosis: Diagnosis
+    picture: Picture
+    machine: str  # "host" or "node"
+
+    def ways(self, move: Move, picture: Picture) -> Iterable[NextStep]:
+        """Yield the ways to make a move, the gentlest first. `picture` includes the answers."""
+
+    async def would_help(self, repair: Repair) -> bool:
+        """Plan it, and change nothing. Raises its refusal."""
+
+    async def carry_out(self, repair: Repair, run: RepairRun) -> None:
+        """Plan it again under the lock, and take its steps. A dry run only shows the plan."""
+
+
+@dataclass(frozen=True)
+class ForeignCluster:
+    """Stands for a cluster whose members somebody else runs."""
+
+    config: ClientConfig
+    name: str = ""
+    state: Path | None = None
+    pods: FoundPods | None = None
+
+
+class RepairUser(Protocol):
+    """Prints and answers. It decides nothing."""
+
+    def select(self, file: str | None) -> AbstractContextManager[SelectedCluster | ForeignCluster]:
+        """Find the cluster again. `file` is that of an adoption."""
+
+    def log_in(self, connection: ClusterConnection) -> None: ...
+
+    def open_backup(self, path: str) -> AbstractAsyncContextManager[BackupInput]: ...
+
+    def tell(self, advice: Advice, mark: str = "! ") -> None: ...
+
+    def show_finding(self, finding: Finding) -> None: ...
+
+    def show_copies(self, copies: SurvivorCollector, best: Survivor | None) -> None: ...
+
+    def show_restored(self, cluster: SelectedCluster) -> None: ...
+
+    def ask(self, question: Question, given: Collection[Option]) -> Repair:
+        """Return a person's answer. Raises Refused, with the options that would give one."""
+
+    def dialog(self) -> Dialog: ...
+
+    async def repair_volumes(
+        self, run: RepairRun, cluster: ForeignCluster, diagnosis: Diagnosis
+    ) -> None: ...
+
+
+@dataclass
+class Attempts:
+    """Remembers within one run what has not helped."""
+
+    made: list[tuple[Picture, frozenset[str], Repair]] = field(default_factory=list)
+    beside_quorum: list[Move] = field(default_factory=list)
+
+    def note(self, platform: RepairPlatform, repair: Repair, *, has_run: bool = True) -> None:
+        self.made.append((platform.picture, faults_of(platform), repair))
+        if has_run and platform.picture.has_quorum and repair.command != REPAIR:
+            self.beside_quorum.append(repair.move)
+
+    def has_tried(self, platform: RepairPlatform, repair: Repair) -> bool:
+        """A repair is tried once in each state."""
+        now = (platform.picture, faults_of(platform))
+        return any(tuple(then) == now and repair.is_same(each) for *then, each in self.made)
+
+    def treated(self, cure: Cure) -> set[str]:
+        """Name the members that have had this cure beside a quorum."""
+        return {name for move in self.beside_quorum if move.cure is cure for name in move.members}
+
+
+def faults_of(platform: RepairPlatform) -> frozenset[str]:
+    findings = platform.diagnosis.findings
+    return frozenset(f"{each.rule} {each.where}" for each in findings if each.severity.is_bad)
+
+
+@dataclass
+class RepairRun:
+    """Holds what one `repair` was given, and what it has done."""
+
+    user: RepairUser
+    options: list[Option]
+    adoption: AdoptionOptions
+    backup: str | None = None
+    dry_run: bool = False
+    scratch: Path | None = None  # for the adoption of a dry run
+    tools_image: str = ""
+    id: str = field(default_factory=lambda: secrets.token_hex(4))  # in the journal
+    attempts: Attempts = field(default_factory=Attempts)
+    report: RepairReport = field(default_factory=RepairReport)
+
+    def answer(self, question: Question) -> Repair:
+        return question.answered_by(self.options) or self.user.ask(question, self.options)
+
+    def dialog(self, *, saves: bool) -> RepairDialog:
+        return RepairDialog(self.user.dialog(), self.user.tell, self.report, saves)
+
+    def as_repair(self, change: Change, repair: Repair) -> Change:
+        """Give a change the consent of this run, and its place in the journal."""
+        consent = replace(repair.consent, accepts_loss=ACCEPT_LOSS in self.options)
+        return replace(change, consent=consent, effort=Effort.COMPLETE, repair_id=self.id)

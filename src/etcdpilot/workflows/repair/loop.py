@@ -1,0 +1,265 @@
+"""Runs the rounds of `repair`: a look, the next step, its question, and its change.
+
+Nothing is remembered between runs. After an interruption, the first look finds what is left.
+"""
+
+import asyncio
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.consent import Consent, ShownCopy
+from etcdpilot.model.edits import member_edits
+from etcdpilot.model.errors import (
+    Busy,
+    ClusterFailed,
+    EtcdpilotError,
+    HostFailed,
+    LeftUnhealthy,
+    LockLost,
+    Refused,
+    SpecError,
+    StalePlanError,
+)
+from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.next_step import (
+    ACCEPT_LOSS,
+    NEW_HOST,
+    REPAIR,
+    ManualTask,
+    NextStep,
+    Question,
+    Repair,
+    Topic,
+)
+from etcdpilot.model.repair_picture import Cure, Reach
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.survivors import RECOVERIES
+from etcdpilot.planning.repair.table import is_healthy
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.doctor.diagnose import diagnose_cluster, diagnose_external_cluster
+from etcdpilot.workflows.doctor.unopened import diagnose_unopened
+from etcdpilot.workflows.repair.adoption import discard_if_unused, earlier_adoption
+from etcdpilot.workflows.repair.external import foreign_step, question_about_guess, wording_of
+from etcdpilot.workflows.repair.interface import ForeignCluster, RepairPlatform, RepairRun
+from etcdpilot.workflows.repair.next_step import ABOUT_HISTORIES
+from etcdpilot.workflows.repair.own_step import own_platform, own_step
+from etcdpilot.workflows.repair.symptoms import task_for
+
+MOST_ROUNDS = 40
+SETTLING_SECONDS = 8.0  # for members that have just started
+LOADING_SECONDS = 45.0  # for those with a new database
+LOCK_SECONDS = 40.0  # the lock of a killed command lasts for 30
+PAUSE_SECONDS = 3.0
+DECLINED = ("REF-001", "REF-002")
+LATE_TOPICS = {"REF-043": Topic.DATA_LOSS} | dict.fromkeys(ABOUT_HISTORIES, Topic.HISTORY)
+
+
+@dataclass
+class RepairLoop:
+    run: RepairRun
+    began_at: float = field(default_factory=lambda: time.monotonic())
+    settled_at: float = 0.0
+    answered: Repair | None = None  # by a person, at the last look
+    failure: EtcdpilotError | None = None  # of the last attempt
+    effort: Effort | None = None  # for its looks, once the gate has seen more than they did
+
+    def repair(self) -> None:
+        """Return when nothing needs a repair. Otherwise raise what is left to do."""
+        report = self.run.report
+        try:
+            for _ in range(MOST_ROUNDS):
+                with self.run.user.select(report.cluster_file) as cluster:
+                    if self.is_done_after_round(cluster):
+                        return
+        except Refused as refusal:
+            is_advised = any(each.selects for each in refusal.advice.commands)
+            is_needless = refusal.code in DECLINED and not is_advised
+            if report.cluster_file and is_needless and discard_if_unused(Path(report.cluster_file)):
+                report.cluster_file = None
+            raise
+        raise LeftUnhealthy("The faults keep changing.", remedy=Remedy(Command("doctor --watch")))
+
+    def is_done_after_round(self, cluster: SelectedCluster | ForeignCluster) -> bool:
+        run, is_settled = self.run, time.monotonic() > self.settled_at
+        platform, step = asyncio.run(self.look(cluster))
+        diagnosis = platform.diagnosis
+        run.report.verify(diagnosis.evidence, is_last=step is None)
+        if diagnosis.evidence.installed and (file := earlier_adoption(diagnosis.evidence)):
+            run.user.tell(f"An earlier repair has adopted this cluster. Using {file}")
+            run.report.cluster_file = str(file)
+        elif step is None:
+            for finding in diagnosis.findings:  # such as data beside an empty cluster
+                if any(each.is_guess for each in member_edits(finding.remedy)):
+                    run.user.show_finding(finding)
+            return True
+        elif diagnosis.quorum.may_be_electing and not (self.settled_at or isinstance(step, Repair)):
+            self.settled_at = time.monotonic() + PAUSE_SECONDS
+        elif is_settled or (isinstance(step, Repair) and not step.needs_settled_members):
+            self.take(step, platform)
+        else:
+            time.sleep(PAUSE_SECONDS)
+        return False
+
+    async def look(
+        self, cluster: SelectedCluster | ForeignCluster
+    ) -> tuple[RepairPlatform, NextStep | None]:
+        run, effort = self.run, self.effort
+        if isinstance(cluster, ForeignCluster):
+            diagnosis = await diagnose_external_cluster(
+                cluster.config, cluster.name, effort=effort, probes_ports=True
+            )
+            return await foreign_step(cluster, diagnosis, run.attempts)
+        try:
+            async with cluster.open() as context:
+                run.user.log_in(context.connection)
+                diagnosis = await diagnose_cluster(
+                    context, effort=effort, reads_volumes=bool(effort)
+                )
+                async with own_platform(cluster, context, diagnosis, run, effort) as platform:
+                    run.report.edits = (*platform.goal.left, *platform.goal.inseparable)
+                    run.report.unfinished = list(platform.own_ways.unfinished())
+                    return platform, await own_step(platform, run)
+        except EtcdpilotError as error:  # give the advice of `doctor`: the site may be lost
+            diagnosis = await diagnose_unopened(cluster.wanted, cluster.state, error)
+            error.advice = Remedy(diagnosis.findings[0].remedy)
+            raise
+
+    def take(self, step: NextStep, platform: RepairPlatform) -> None:
+        """A person takes time, so their answer counts only if the next look asks the same."""
+        answered, self.answered = self.answered, None
+        if isinstance(step, ManualTask):
+            raise self.leaving_to_person(step, platform.diagnosis)
+        self.show_causes(step, platform.diagnosis)
+        if isinstance(step, Repair):
+            self.attempt(step, platform)
+        elif answered and any(answered.is_same(each) for each in step.answers):
+            self.attempt(answered, platform)
+        else:
+            if step.caution:
+                self.run.user.tell(step.caution)
+            if repair := step.answered_by(self.run.options):
+                self.attempt(repair, platform)
+                return
+            self.answered = self.run.user.ask(step, self.run.options)
+            if any(each[0] == NEW_HOST[0] for each in self.answered.options):
+                self.run.options += self.answered.options
+
+    def leaving_to_person(self, task: ManualTask, diagnosis: Diagnosis) -> EtcdpilotError:
+        cause = task.cause
+        self.run.report.causes.setdefault((cause.rule, cause.where), cause)
+        self.run.user.show_finding(replace(cause, remedy="") if diagnosis.inputs else cause)
+        if isinstance(self.failure, SpecError | Refused):  # no trial shows that
+            task = task_for(cause, self.failure)
+        what = "etcdpilot cannot repair this by itself."
+        if "topic" in task.facts:
+            return Refused(what, remedy=task.remedy, code="REF-001").with_facts(**task.facts)
+        return LeftUnhealthy(what, remedy=task.remedy).with_facts(**task.facts)
+
+    def show_causes(self, step: Repair | Question, diagnosis: Diagnosis) -> None:
+        """Show each cause once. One step may make the edits of several findings."""
+        edits, shown = set(step.remedy.edits), self.run.report.causes
+        cured = (x for x in diagnosis.findings if edits.intersection(member_edits(x.remedy)))
+        for cause in (step.cause, *cured):
+            if (cause.rule, cause.where) not in shown:
+                shown[cause.rule, cause.where] = cause
+                self.run.user.show_finding(replace(cause, remedy=""))
+
+    def attempt(self, repair: Repair, platform: RepairPlatform) -> None:
+        run, file = self.run, self.run.report.cluster_file
+        if run.attempts.has_tried(platform, repair):
+            raise LeftUnhealthy("The last round has made no progress.", remedy=repair.cause.remedy)
+        if wording := wording_of(repair.remedy.edits):
+            run.user.tell(wording, "")
+        self.failure = None
+        try:
+            asyncio.run(platform.carry_out(repair, run))
+        except Busy as busy:
+            if time.monotonic() > self.began_at + LOCK_SECONDS:
+                raise
+            run.user.tell(f"{busy.what} Waiting for its lock.", "… ")
+            time.sleep(PAUSE_SECONDS)
+        except EtcdpilotError as error:
+            if isinstance(error, Refused) and error.code in LATE_TOPICS:
+                self.ask_late(error, repair, platform)
+            else:
+                self.go_on_after(error, repair, platform)
+        else:
+            if run.report.cluster_file != file:  # an adoption changes nothing
+                return
+            if run.dry_run:
+                raise LeftUnhealthy("A repair is needed. This dry run has changed nothing.")
+            run.attempts.note(platform, repair)
+            pause = LOADING_SECONDS if run.report.unverified else SETTLING_SECONDS
+            self.settled_at = time.monotonic() + pause
+
+    def go_on_after(self, error: EtcdpilotError, repair: Repair, platform: RepairPlatform) -> None:
+        """A failure leads to the next move, but a failed rebuild not to an older backup."""
+        is_declined = isinstance(error, Refused) and error.code in DECLINED
+        if is_declined or isinstance(error, LockLost) or self.run.dry_run:
+            raise error
+        has_fallback = self.run.backup is not None and isinstance(error, Refused)
+        has_fallback |= bool(error.facts.get("no_data"))
+        is_final = repair.move.cure in (Cure.REBUILD, Cure.FINISH_REBUILD) and not has_fallback
+        has_failed = isinstance(error, HostFailed | ClusterFailed)
+        if is_final and not (has_failed and self.has_changed(platform)):
+            raise error
+        self.run.attempts.note(
+            platform, repair, has_run=not isinstance(error, Refused | StalePlanError)
+        )
+        self.failure = error
+        self.run.user.tell(error.summary if REPAIR in error.advice.commands else error.whole)
+        if edits := error.advice.edits:
+            question = question_about_guess(replace(repair.cause, remedy=Remedy(*edits)))
+            self.attempt(self.run.answer(question), platform)
+
+    def has_changed(self, before: RepairPlatform) -> bool:
+        """Tell whether a host has gone silent during a rebuild, or its new cluster serves."""
+        with self.run.user.select(self.run.report.cluster_file) as cluster:
+            now = asyncio.run(self.look(cluster))[0].picture
+        reached = before.picture.names(lambda each: each.host is Reach.UP)
+        has_lost = now.names(lambda each: each.host is Reach.SILENT and each.name in reached)
+        return bool(has_lost) or (
+            now.has_quorum
+            and not now.is_rebuilding
+            and not before.picture.has_quorum
+            and not is_healthy(now)
+        )
+
+    def ask_late(self, refusal: Refused, repair: Repair, platform: RepairPlatform) -> None:
+        """Ask what only the copies of the data have shown: a loss, or separate histories."""
+        topic, text = LATE_TOPICS[refusal.code], f"{refusal.what}\n{refusal.why}"
+        if repair.move.cure in (Cure.REBUILD, Cure.FINISH_REBUILD):
+            answers = tuple(late_answers(refusal, repair, topic))
+            chosen = (
+                self.run.answer(Question(repair.cause, topic, text, answers)) if answers else repair
+            )
+            if chosen == repair:
+                raise refusal
+            self.attempt(chosen, platform)
+        elif topic is Topic.DATA_LOSS and ACCEPT_LOSS not in self.run.options:
+            answer = Repair(
+                repair.cause, Remedy(*refusal.advice.lines()[:-1]), options=(ACCEPT_LOSS,)
+            )
+            self.run.answer(Question(repair.cause, topic, text, (answer,)))
+            self.run.options.append(ACCEPT_LOSS)
+        elif self.effort is not None and repair.consent.shown is None:
+            raise refusal
+        else:
+            self.run.user.tell(refusal.what)
+            self.effort = Effort.COMPLETE
+
+
+def late_answers(refusal: Refused, repair: Repair, topic: Topic) -> Iterator[Repair]:
+    for command in (each for each in refusal.advice.commands if each.verb in RECOVERIES):
+        answer = replace(repair, remedy=Remedy(command), command=command, is_offered=True)
+        if topic is Topic.HISTORY:
+            shown = tuple(ShownCopy(**each) for each in refusal.facts.get("copies", ()))
+            options = (("--member", *command.values_of("--member")),)
+            yield replace(answer, consent=Consent(shown=shown), options=options)
+        elif ACCEPT_LOSS[0] in command.words:
+            yield replace(
+                answer, shown_loss=tuple(refusal.why.splitlines()), options=(ACCEPT_LOSS,)
+            )

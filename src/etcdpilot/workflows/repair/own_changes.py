@@ -1,0 +1,129 @@
+"""Makes the `Change` of a move for the members of a cluster file."""
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
+
+from etcdpilot.applying.versions import source_refusals
+from etcdpilot.diagnosing.data import differences_in
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import StalePlanError
+from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.next_step import REPAIR, USE_REPAIR, Repair
+from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.repair_picture import Cure, Picture, Seat
+from etcdpilot.model.steps.member_steps import PromoteLearner
+from etcdpilot.model.steps.space_steps import DisarmCorrupt
+from etcdpilot.model.steps.steps import StartMembers, Step
+from etcdpilot.observing.members.evidence import look_at_members
+from etcdpilot.observing.recorded_state import remember_identity
+from etcdpilot.planning.checks.general_checks import NO_HOST_CHANGES, plan_of
+from etcdpilot.planning.converge.encryption import needs_tls_migration
+from etcdpilot.planning.converge.members import voting
+from etcdpilot.planning.repair import cures
+from etcdpilot.workflows.change.interface import Change, Goal
+from etcdpilot.workflows.change.operations import plan_from_inputs, with_trusted_cas
+from etcdpilot.workflows.change.planning_input import look, look_at_whole_cluster
+from etcdpilot.workflows.change.returned_members import include_returned_hosts
+from etcdpilot.workflows.commands.table import open_change
+from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.members.membership import dismiss
+
+OF_MEMBERS = (Cure.REMOVE, Cure.REJOIN, Cure.REPLACE_HOST, Cure.PROMOTE)
+
+
+def is_narrow(repair: Repair) -> bool:
+    """Tell whether it has a plan of its own, and its command is only the way to do it by hand."""
+    is_start = repair.move.cure is Cure.START and repair.command == Command("apply")
+    return is_start or repair.move.cure in (*OF_MEMBERS, Cure.SET_ASIDE)
+
+
+@asynccontextmanager
+async def open_cure(
+    repair: Repair, cluster: SelectedCluster, seen: PlanningInput, picture: Picture
+) -> AsyncIterator[Change]:
+    """Use the change of the repair's command, unless that would do more than the move."""
+    command, (cure, names) = repair.command or REPAIR, repair.move
+    if cure is Cure.DISARM:
+        yield disarming()
+    elif cure is Cure.REMOVE and cluster.wanted.abilities.follows_manager:
+        yield dismiss(names[0])
+    elif not is_narrow(repair) or cluster.wanted.abilities.follows_manager:
+        async with open_change(command, cluster) as change:
+            yield change
+    else:
+        change = Change("repair", CurePlanner(repair, seen, picture))
+        if cure is Cure.REPLACE_HOST and names[0] in seen.wanted.names and not command.placeholders:
+            async with open_change(command, cluster) as by_hand:
+                change = replace(change, edit=by_hand.edit)
+        yield change
+
+
+@dataclass(frozen=True)
+class CurePlanner:
+    """`seen` and `picture` are from the look at which the move was chosen."""
+
+    repair: Repair
+    seen: PlanningInput
+    picture: Picture
+
+    async def __call__(self, context: ClusterContext) -> Plan:
+        """After the move, a second plan tells the hosts and the consumers of new members."""
+        await include_returned_hosts(context)
+        inputs = with_trusted_cas(context, await look_at_whole_cluster(context))
+        plan = self.plan(inputs, context.done)
+        if plan.steps or plan.refusals or context.shared_look:
+            refusals = (*plan.refusals, *source_refusals(context.wanted, plan))
+            return replace(plan, refusals=refusals, continues=True)
+        cure, names = self.repair.move
+        if cure is Cure.START:
+            return plan
+        rest = plan_from_inputs(context, inputs)
+        if cures.is_mild(rest):
+            return rest
+        return cures.marker_plan(inputs, names if cure in OF_MEMBERS else ())
+
+    def plan(self, inputs: PlanningInput, done: Sequence[Step]) -> Plan:
+        command, (cure, names) = self.repair.command or REPAIR, self.repair.move
+        if cure is Cure.SET_ASIDE:
+            return cures.set_aside_plan(inputs)
+        if cure is Cure.START:
+            started = {name for x in done if isinstance(x, StartMembers) for name in x.members}
+            return cures.start_plan(inputs, tuple(x for x in names if x not in started))
+        joins = cure is not Cure.REMOVE and command.verb != "member remove"
+        joins &= not (command.placeholders or any(isinstance(x, PromoteLearner) for x in done))
+        if cure is Cure.REPLACE_HOST and needs_tls_migration(inputs):
+            joins = False
+        if command == REPAIR and cure is not Cure.REMOVE:
+            return cures.tls_migration_plan(inputs, names[0])
+        return cures.rejoin_plan(inputs, self.leaving_id(inputs), names[0] if joins else "")
+
+    def leaving_id(self, inputs: PlanningInput) -> str:
+        """A member that works again stays. So does a learner whose data is sound, which goes on."""
+        cure, (name,) = self.repair.move
+        member, entry = self.picture.member(name), self.seen.entries.get(name)
+        goes_on = member.seat is Seat.LEARNER and member.may_have_data and not self.repair.loses
+        if entry is None or (goes_on and cure in (Cure.REJOIN, Cure.PROMOTE)):
+            return ""
+        now = {inputs.entries[x].id for x in voting(inputs.observed) if x in inputs.entries}
+        if entry.id in now and name not in voting(self.seen.observed):
+            raise StalePlanError(f"{name} works again, so it is not removed.", remedy=USE_REPAIR)
+        return as_hex(entry.id)
+
+
+def disarming() -> Change:
+    async def plan(context: ClusterContext) -> Plan:
+        inputs = await look(context, remember_identity(context.identity))
+        evidence = await look_at_members(context.connection, effort=Effort.COMPLETE)
+        voters = [each for each in evidence.members if each.entry and each.is_voter]
+        is_compared = len(voters) < 2 or all(isinstance(each.hash, Known) for each in voters)
+        refusals = []
+        if not is_compared or any(differences_in(evidence)):
+            what = "The alarm CORRUPT stays: the members were not seen to have the same data."
+            refusals.append(Refusal(what, "", Remedy(Command("doctor --compare-data")), "I22"))
+        return plan_of(inputs, [DisarmCorrupt()], refusals, without=NO_HOST_CHANGES)
+
+    return Change("repair", plan, goal=Goal.KEEP_HEALTHY)

@@ -1,0 +1,244 @@
+"""Is the platform of a repair for local processes, units and pods that a cluster file describes."""
+
+from collections.abc import Iterable, Sequence
+from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass, replace
+from functools import partial
+
+from etcdpilot.applying.ca_signer import require_signers
+from etcdpilot.diagnosing.start_faults import failed_members
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.edits import SpecEdit, spec_edits
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.next_step import (
+    ACCEPT_LOSS,
+    REPAIR,
+    RESTORES,
+    ManualTask,
+    NextStep,
+    Question,
+    Repair,
+)
+from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.repair_picture import Cure, Move, Picture, Reach, Seat
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.starts import StartFault
+from etcdpilot.model.reports.survivors import RECOVERIES
+from etcdpilot.model.state.restore_record import Restore, RestoreSource, identity_of
+from etcdpilot.model.steps.steps import EnableServices, StartMembers
+from etcdpilot.planning.commands.recover_quorum import quorum_refusals
+from etcdpilot.planning.commands.restore import restore_plan
+from etcdpilot.planning.commands.space import Worth, is_worth_it
+from etcdpilot.planning.repair.cures import is_mild
+from etcdpilot.state.runs import runs
+from etcdpilot.workflows.backup import restore
+from etcdpilot.workflows.backup.restore_plans import RestoreOptions, staying
+from etcdpilot.workflows.change.edited_file import read_and_edit
+from etcdpilot.workflows.change.execute import execute, preview
+from etcdpilot.workflows.change.interface import Change, CurrentFile
+from etcdpilot.workflows.change.open_operations import require_allowed
+from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
+from etcdpilot.workflows.commands.table import open_change
+from etcdpilot.workflows.context.cluster_context import ClusterContext, open_cluster, open_through
+from etcdpilot.workflows.context.cluster_file import interpret
+from etcdpilot.workflows.repair.backups import LATEST
+from etcdpilot.workflows.repair.goal import OnlyCure, RepairGoal
+from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.next_step import answers_in
+from etcdpilot.workflows.repair.own_changes import is_narrow, open_cure
+from etcdpilot.workflows.repair.own_ways import OF_OTHER_COMMANDS, OwnWays, damaged_members
+
+PASSING = (StartFault.KILLED, StartFault.UNKNOWN)  # another start may succeed
+ANY_TOKEN = "trial"
+ANY_DATA = RestoreSource("", "the data", size=0, sha256="", revision=0, keys_hash=None)
+
+
+@dataclass
+class OwnMembers:
+    """`context` is open only until the step is chosen. All trials share its observation."""
+
+    goal: RepairGoal
+    context: ClusterContext
+    diagnosis: Diagnosis
+    inputs: PlanningInput
+    picture: Picture
+    own_ways: OwnWays
+    machine: str
+
+    def ways(self, move: Move, picture: Picture) -> Iterable[NextStep]:
+        return self.own_ways.of(move, picture)
+
+    async def would_help(self, repair: Repair) -> bool:
+        command = repair.command or REPAIR
+        if command.verb in RESTORES and repair.move.cure is Cure.REBUILD:
+            if not command.values_of("--member"):  # else only the copies of the data can tell
+                require_no_refusals(await self.plan_without_data(command))
+            return True
+        if command == Command("recover nospace") and self.has_failed_to_free_space():
+            return False
+        async with open_cure(repair, self.goal.cluster, self.inputs, self.picture) as change:
+            plan = await self.trial(self.limited(change, repair))
+        if command.placeholders:
+            require_signers(plan, self.context.wanted, self.context.state, has_new_host=True)
+        if repair.move.cure is Cure.MEND and repair.cause.rule in OF_OTHER_COMMANDS:
+            return bool(plan.steps) and is_mild(plan)
+        require_no_refusals(plan)
+        if repair.move.cure in (Cure.REPLACE_HOST, Cure.SET_ASIDE):
+            return True
+        return bool(plan.steps) and not (repair.move.cure is Cure.START and self.is_in_vain(plan))
+
+    async def as_advice(self, step: NextStep) -> NextStep:
+        """Name `repair` in place of a command that would do more than its move, or be refused."""
+        if isinstance(step, Question):
+            answers = [await self.as_advice(each) for each in step.answers]
+            return replace(step, answers=tuple(answers_in(*answers)))
+        if isinstance(step, ManualTask) or await self.works_by_hand(step):
+            return step
+        command = Command(words=("repair", *(word for each in step.options for word in each)))
+        return replace(step, remedy=Remedy(step.label, command), command=command)
+
+    async def works_by_hand(self, repair: Repair) -> bool:
+        command, wanted, picture = repair.command or REPAIR, self.inputs.wanted, self.picture
+        if self.goal.left or command == REPAIR or repair.consent.keeps:
+            return False
+        if command.verb in RESTORES:
+            return True
+        if (
+            picture.names(lambda x: x.host is not Reach.UP and x.seat is Seat.OUT)
+            and not command.placeholders
+        ):
+            return False  # they would count for its lock
+        if not is_narrow(repair):
+            return True
+        is_changing = wanted.former or wanted.before or self.inputs.recorded.rollout
+        if (
+            is_changing
+            or self.own_ways.operations
+            or damaged_members(picture, self.inputs) - set(repair.move.members)
+        ):
+            return False
+        if command.placeholders:
+            others = picture.names(lambda x: not x.works and x.seat is not Seat.OUT)
+            return set(others) <= set(repair.move.members) and not self.inputs.observed.etcd.alarms
+        with suppress(EtcdpilotError):
+            async with open_change(command, self.goal.cluster) as change:
+                return not (await self.trial(change)).refusals
+        return False
+
+    async def trial(self, change: Change) -> Plan:
+        """Return its first plan. Nothing is written, and no lock is taken."""
+        state = self.context.state.draft()
+        context = replace(self.context, state=state, shared_look=self.inputs.observed)
+        context.left_hosts_asked = True
+        async with AsyncExitStack() as stack:
+            stack.callback(setattr, context.hosts, "wanted", context.hosts.wanted)
+            file = await read_and_edit(self.goal.cluster.file, state, change)
+            hosts = {each.name: each.host for each in file.wanted_before.members}
+            if any(each.host != hosts.get(each.name) for each in file.wanted.members):
+                context = await stack.enter_async_context(open_cluster(file.wanted, state))
+            elif change.edit is not None:
+                edited = open_through(context.hosts, file.wanted, state, ())
+                context = await stack.enter_async_context(edited)
+            context.waived = change.waived
+            plan = await plan_if_allowed(context, change, is_trial=True)
+            require_signers(plan, context.wanted, state)
+        return plan
+
+    async def plan_without_data(self, command: Command) -> Plan:
+        """Plan a recovery or a restore, but neither copy the members' data nor fetch a backup."""
+        await require_allowed(self.context, command.verb)
+        inputs = replace(self.inputs, observed=self.inputs.observed.without_silent_nodes())
+        lost = command.values_of("--lost")
+        if command.verb in RECOVERIES and not inputs.recorded.is_between_clusters:
+            for refusal in quorum_refusals(inputs, command.verb, lost):
+                raise refusal.error
+        ids = identity_of(staying(inputs.wanted, lost), ANY_TOKEN)
+        plan = restore_plan(inputs, Restore(command.verb, ANY_DATA, ANY_TOKEN, *ids, 0, lost))
+        require_signers(plan, self.context.wanted, self.context.state)
+        return plan
+
+    def has_failed_to_free_space(self) -> bool:
+        last = next(runs(self.context.state.root, 1), None)
+        has_room = any(is_worth_it(x, Worth()) for x in self.inputs.observed.etcd.answers.values())
+        return bool(last and last.error and last.command == "recover nospace" and not has_room)
+
+    def is_in_vain(self, plan: Plan) -> bool:
+        """Tell whether a plan only starts members that are known to fail, or to find no quorum."""
+        steps = [each.step for each in plan.steps]
+        if not all(isinstance(each, StartMembers | EnableServices) for each in steps):
+            return False
+        failed = failed_members(self.diagnosis.evidence)
+        failing = {x.name for x in failed if x.faults and x.faults[0].fault not in PASSING}
+        for start in (each for each in steps if isinstance(each, StartMembers)):
+            waiting = set() if plan.start.quorum.holds else set(start.running) - set(start.silent)
+            if set(start.members) - failing - waiting:
+                return not start.after(plan.start).quorum.holds
+        return True
+
+    def limited(self, change: Change, repair: Repair) -> Change:
+        """Aim a change at the goal. Hosts without a member do not count for the lock."""
+        absent = self.picture.names(lambda x: x.seat is Seat.OUT and x.host is not Reach.UP)
+        moving = repair.move.members if repair.move.cure is Cure.REPLACE_HOST else ()
+        lost = change.lost if change.command in RESTORES else frozenset(absent).difference(moving)
+        edits = spec_edits(repair.remedy)
+        limit = OnlyCure(
+            self.goal.inseparable, Remedy(*edits, repair.command), repair.move, self.inputs
+        )
+        return replace(after_edits(change, edits), basis=self.goal.basis, limit=limit, lost=lost)
+
+    async def carry_out(self, repair: Repair, run: RepairRun) -> None:
+        command, cluster = repair.command or REPAIR, self.goal.cluster
+        dialog = run.dialog(saves=command.verb not in RESTORES)
+        if run.dry_run and command.verb in RESTORES:  # even its plan would copy the data
+            return run.user.tell(repair.remedy, "")
+        async with AsyncExitStack() as files:
+            change = await self.change_for(repair, run, files)
+            change = run.as_repair(self.limited(change, repair), repair)
+            if run.dry_run:
+                return dialog.show_plan(await preview(cluster.file, cluster.state, change))
+            await execute(cluster.file, cluster.state, change, dialog)
+        if dialog.unhealthy and dialog.unhealthy.advice.edits:
+            raise dialog.unhealthy
+        if command.verb in RESTORES:
+            run.user.show_restored(cluster)
+        return None
+
+    async def change_for(self, repair: Repair, run: RepairRun, files: AsyncExitStack) -> Change:
+        command, cluster = repair.command or REPAIR, self.goal.cluster
+        if command.verb not in RECOVERIES and command.words[:2] != LATEST:
+            cure = open_cure(repair, cluster, self.inputs, self.picture)
+            return await files.enter_async_context(cure)
+        lost, backup = command.values_of("--lost"), None
+        if run.backup:
+            backup = await files.enter_async_context(run.user.open_backup(run.backup))
+        if command.verb in RECOVERIES:
+            # An answer on a terminal covers only the loss that its question has shown.
+            shown = None if ACCEPT_LOSS in run.options else repair.shown_loss
+            accepts = ACCEPT_LOSS in run.options or shown is not None
+            options = RestoreOptions(command.verb, lost, False, accepts, shown)
+            member = next(iter(command.values_of("--member")), None)
+            shows = partial(run.user.tell, mark="… "), run.user.show_copies
+            recovery = restore.QuorumRecovery(options, member, *shows, backup, repair.consent)
+            return files.enter_context(restore.recovery_change(cluster, recovery))
+        if backup is None:
+            return restore.BestBackupRestore(None, RestoreOptions(lost=lost), files=files).change
+        terms = restore.terms_for(cluster.state, backup.manifest)
+        file = restore.SnapshotFile(backup.path, backup.name, terms, backup.is_temporary)
+        return restore.restoring(cluster.state, file, RestoreOptions(lost=lost))
+
+
+def after_edits(change: Change, edits: Sequence[SpecEdit]) -> Change:
+    """Return a change that makes these edits of the cluster file before its own."""
+
+    async def edit(file: CurrentFile) -> str:
+        from etcdpilot.clusterfile.edit import with_edit
+
+        text = file.text
+        for each in edits:
+            text = with_edit(text, each, file.place)
+        if change.edit is None:
+            return text
+        wanted, _ = interpret(text, file.path)
+        return await change.edit(replace(file, text=text, wanted=wanted))
+
+    return replace(change, edit=edit) if edits else change

@@ -1,0 +1,189 @@
+"""Finds the next step for a cluster with a cluster file.
+
+The table needs a cluster that exists, a current state and a login. Each of these has one exit.
+"""
+
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.next_step import NEW_HOST, ManualTask, NextStep, Question, Repair, Topic
+from etcdpilot.model.plans.plans import PlanningInput
+from etcdpilot.model.repair_picture import Cure, Move, Reach
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.state.operations import OpenOperation, OperationKind
+from etcdpilot.model.state.returned import BEFORE
+from etcdpilot.planning.checks.ownership import is_of_another_state, of_another_state
+from etcdpilot.planning.commands.open_operations import refusal_by
+from etcdpilot.planning.converge.members import voting
+from etcdpilot.planning.converge.returned import returned_names
+from etcdpilot.planning.repair.table import is_healthy
+from etcdpilot.platforms.registry import platform_of
+from etcdpilot.state.restores import unfinished
+from etcdpilot.state.shared_problems import not_shared_yet
+from etcdpilot.workflows.change.open_operations import binding_operations
+from etcdpilot.workflows.change.planning_input import look
+from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
+from etcdpilot.workflows.repair.backups import recovery_on_old_host, with_best_backup
+from etcdpilot.workflows.repair.goal import RepairGoal, displaced_members, goal_of
+from etcdpilot.workflows.repair.interface import Attempts, RepairRun
+from etcdpilot.workflows.repair.lost_hosts import probed
+from etcdpilot.workflows.repair.next_step import next_step
+from etcdpilot.workflows.repair.own_members import OwnMembers
+from etcdpilot.workflows.repair.own_picture import own_picture
+from etcdpilot.workflows.repair.own_ways import OwnWays
+from etcdpilot.workflows.repair.symptoms import (
+    INTERRUPTED,
+    cause_of,
+    task_for,
+    unmounted_under_member,
+)
+
+
+@asynccontextmanager
+async def own_platform(
+    cluster: SelectedCluster,
+    context: ClusterContext,
+    diagnosis: Diagnosis,
+    run: RepairRun | None = None,
+    effort: Effort | None = None,
+) -> AsyncIterator[OwnMembers]:
+    """Look again if the goal differs from the cluster file, which `diagnosis` is of."""
+    of_file, state = diagnosis.inputs, context.state
+    assert of_file is not None
+    goal = RepairGoal(cluster)
+    async with AsyncExitStack() as stack:
+        for _ in range(0 if obstacle_before_goal(context, diagnosis) else 2):
+            earlier, goal = (
+                goal,
+                goal_of(cluster, state, of_file, displaced_members(goal, diagnosis)),
+            )
+            if goal.basis == earlier.basis:
+                break
+            context = await stack.enter_async_context(goal.cluster.open())
+            if run is not None:
+                run.user.log_in(context.connection)
+            diagnosis = await diagnose_cluster(context, effort=effort, reads_volumes=bool(effort))
+        inputs = await input_for_plans(context, diagnosis)
+        operations = tuple(binding_operations(context.state, inputs.observed.membership))
+        if not diagnosis.is_bad and (rest := unfinished(context.state)) and rest.started:
+            operations += (OpenOperation.of_restore(rest),)  # interrupted in its last checks
+        picture = own_picture(diagnosis, inputs, operations, run.attempts if run else Attempts())
+        hosts = [str(each[1]) for each in (run.options if run else ()) if each[0] == NEW_HOST[0]]
+        ways = OwnWays(diagnosis, inputs, operations, hosts)
+        machine = inputs.wanted.abilities.machine
+        yield OwnMembers(goal, context, diagnosis, inputs, picture, ways, machine)
+
+
+async def input_for_plans(context: ClusterContext, diagnosis: Diagnosis) -> PlanningInput:
+    """Look once more if members are leaving: plans need their hosts, and give them other names."""
+    inputs = diagnosis.inputs
+    assert inputs is not None
+    answering = inputs.observed.etcd.answers.keys()
+    if context.wanted.former or not answering <= context.connection.endpoints.keys():
+        return await look(context, inputs.recorded)
+    return inputs
+
+
+async def own_step(platform: OwnMembers, run: RepairRun | None = None) -> NextStep | None:
+    """Return None if nothing needs a repair."""
+    context, inputs, diagnosis = platform.context, platform.inputs, platform.diagnosis
+    if not diagnosis.is_bad and is_healthy(platform.picture):
+        return None
+    if step := obstacle_before_goal(context, diagnosis) or entry_step(platform):
+        return step
+    step = await next_step(platform, run.attempts if run else Attempts())
+    if step is None or isinstance(step, Repair):
+        return step
+    gone = platform.picture.names(lambda each: each.host is Reach.SILENT)
+    if (
+        isinstance(step, Question)
+        and not platform.picture.has_quorum
+        and inputs.wanted.names <= set(gone)
+    ):
+        return await without_any_host(step, context, inputs)
+    step = await probed(step, gone, context)
+    if run is None or not run.backup:
+        step = await with_best_backup(step, context, inputs)
+    if not (stops := stops_of_returned(inputs)):
+        return step
+    if isinstance(step, Question):  # they must not run on while a person decides
+        return replace(step, answers=(ManualTask(step.cause, stops), *step.answers))
+    return replace(step, remedy=Remedy(stops, step.remedy))
+
+
+def obstacle_before_goal(context: ClusterContext, diagnosis: Diagnosis) -> ManualTask | None:
+    desired, unmounted = diagnosis.evidence.desired, unmounted_under_member(diagnosis)
+    cause = unmounted or next(iter(diagnosis.findings), INTERRUPTED)
+    if desired is None or desired.outdated or unmounted:
+        return ManualTask(cause, Remedy(cause.remedy))
+    if desired.being_destroyed:
+        refusal = desired.plan.refusals[0]
+        return ManualTask(cause, Remedy(refusal.what, refusal.remedy))
+    if desired.state_problem:
+        what, _, advice = desired.state_problem
+        return ManualTask(cause, Remedy(what, advice))
+    if (shared := context.wanted.state) and not shared.signed_by:
+        return task_for(cause, not_shared_yet(shared.place.store))
+    if not (desired.exists or desired.restoring):  # to build a cluster is no repair
+        return ManualTask(cause, Remedy(cause.remedy))
+    return None
+
+
+def entry_step(platform: OwnMembers) -> NextStep | None:
+    inputs, cause = platform.inputs, cause_of(platform.diagnosis, Move(Cure.CALL_PERSON))
+    for name, host in inputs.observed.hosts:  # give up no member because Kubernetes fails
+        if (
+            isinstance(host, Unknown)
+            and host.is_api_failure
+            and name not in voting(inputs.observed)
+        ):
+            what = f"The pod of {name} could not be read: {host.why.rstrip('.')}."
+            remedy = Remedy(what, host.remedy, "When Kubernetes answers:", Command("doctor"))
+            return ManualTask(cause, remedy)
+    if platform.picture.is_rebuilding or platform.picture.histories:
+        return None
+    names = sorted(inputs.wanted.names)
+    if strangers := tuple(name for name in names if is_of_another_state(name, inputs)):
+        return task_for(cause, of_another_state(inputs, strangers).error)
+    for operation in platform.own_ways.operations:
+        if operation.kind in (OperationKind.FIRST_START, OperationKind.MOVE_IN):
+            return task_for(cause, refusal_by(operation, inputs.wanted.name).error)
+    for denial in inputs.observed.etcd.refusing.values():
+        known = ManualTask(cause, Remedy(denial.remedy))
+        if Command("recover password") not in known.remedy.commands:
+            return known
+        text = "Is the password of root lost? A new one locks out whoever uses the old one."
+        new = replace(Repair.by(cause, Command("recover password")), options=(("--new-password",),))
+        return Question(cause, Topic.STATE, text, (known, new), denial.remedy)
+    return None
+
+
+async def without_any_host(
+    question: Question, context: ClusterContext, inputs: PlanningInput
+) -> Question:
+    if remedy := await recovery_on_old_host(context, inputs):
+        return replace(
+            question, answers=(question.answers[0], ManualTask(question.cause, "Yes: " + remedy))
+        )
+    if len(inputs.observed.hosts) > 1 or inputs.recorded.is_between_clusters:
+        return question
+    return replace(
+        question, wording=inputs.wanted.manager.for_silent_only_member(*inputs.wanted.names)
+    )
+
+
+def stops_of_returned(inputs: PlanningInput) -> Remedy:
+    """Say how to stop the members from before a restore, which may accept writes."""
+    lines: list[str | Command] = []
+    for name in returned_names(inputs):
+        machine = inputs.wanted.machine(name)
+        if (host := inputs.observed.reachable[name]).runs:
+            lines.append(f"{name} runs with the data {BEFORE}. Stop it on {machine.host}:")
+            lines.append(platform_of(inputs.wanted).stop_command(machine, host))
+    return Remedy(*lines)

@@ -1,0 +1,262 @@
+"""Says how each move is made for the members of a cluster file, and what it must ask."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from itertools import chain
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.member_refs import retired
+from etcdpilot.model.next_step import (
+    ACCEPT_GUESS,
+    ACCEPT_LOSS,
+    NEW_HOST,
+    ON_NEW_MEMBERS,
+    REBUILD,
+    REPAIR,
+    ManualTask,
+    NextStep,
+    Question,
+    Repair,
+    Topic,
+    first_repair,
+)
+from etcdpilot.model.plans.plans import PlanningInput
+from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Move, Picture, Reach, Seat
+from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.state.membership import Quorum
+from etcdpilot.model.state.operations import OpenOperation, OperationKind
+from etcdpilot.model.steps.steps import StopMembers
+from etcdpilot.planning.checks.data import lost_data
+from etcdpilot.planning.checks.scattered import moved_members
+from etcdpilot.planning.commands.rescue import no_authority_to_sign, rescue_steps
+from etcdpilot.planning.commands.space import disarm_steps
+from etcdpilot.planning.converge.encryption import needs_tls_migration
+from etcdpilot.planning.converge.members import voting
+from etcdpilot.workflows.repair.symptoms import (
+    DISK_FAULT,
+    FULL,
+    cause_of,
+    faults_in,
+    ways_to_free_space,
+)
+
+LOSSES = {
+    "recover quorum": "Writes that no remaining member has are lost.",
+    "recover data": "Writes that cannot be read any more are lost.",
+    "restore": "Writes since the backup are lost.",
+}
+NEW_CA = "Every client needs a new certificate."
+APPLY = Command("apply")
+MENDING = ("apply", "defrag", "member update", "pki renew", "restart")
+RESTARTED = "HOST-003"
+# What `apply` has left undone, or cannot do. A repair only names these.
+OF_OTHER_COMMANDS = ("TOOL-001", "TOOL-003")
+
+
+@dataclass(frozen=True)
+class OwnWays:
+    diagnosis: Diagnosis
+    inputs: PlanningInput
+    operations: Sequence[OpenOperation]
+    new_hosts: Sequence[str]
+
+    def of(self, move: Move, picture: Picture) -> Iterator[NextStep]:
+        cause, name = cause_of(self.diagnosis, move), next(iter(move.members), "")
+        match move.cure:
+            case Cure.START:
+                yield Repair.by(cause, APPLY)
+                yield Repair.by(cause, Command("up"))
+                yield from self.renewals(cause) if self.has_fault("TLS-") else ()
+            case Cure.SET_ASIDE:
+                yield Repair.by(cause, APPLY, "Stop the old members, and rename their data")
+            case Cure.REJOIN | Cure.PROMOTE | Cure.REMOVE:
+                yield from self.rejoining(cause, move.cure, picture.member(name))
+            case Cure.REPLACE_HOST:
+                yield from self.without_host(cause, name, picture)
+            case Cure.RENEW:
+                yield from self.renewals(cause)
+            case Cure.FREE_SPACE:
+                if any(disarm_steps(self.inputs)):
+                    yield Repair.by(cause, APPLY, "Raise the quota, and clear the alarm")
+                yield from ways_to_free_space(cause)
+            case Cure.DISARM:
+                yield Repair.by(cause, REPAIR, "Compare the members, and clear the alarm")
+            case Cure.FINISH_REBUILD:
+                yield self.finishing_restore(cause, move.members)
+            case Cure.REBUILD:
+                yield from self.rebuilds(cause, move.members, picture)
+            case Cure.MEND:
+                yield from chain.from_iterable(map(self.mending, faults_in(self.diagnosis)))
+            case _:
+                yield from self.tasks(cause, move.members)
+
+    def has_fault(self, prefix: str) -> bool:
+        return any(each.rule.startswith(prefix) for each in faults_in(self.diagnosis))
+
+    def rejoining(self, cause: Finding, cure: Cure, member: MemberPicture) -> Iterator[Repair]:
+        name = member.name
+        if cure is Cure.REMOVE:
+            later = ", and let it rejoin later" if member.stays else ""
+            yield Repair.by(cause, REPAIR, f"Remove {name}{later}. The others keep the data")
+            return
+        if member.seat is Seat.VOTER:
+            yield Repair.by(cause, Command("member replace {}", name))
+        else:
+            yield Repair.by(cause, APPLY, f"Let {name} join")
+        if needs_tls_migration(self.inputs):
+            yield Repair.by(cause, REPAIR, "Finish the change of TLS, during which no member joins")
+
+    def without_host(self, cause: Finding, name: str, picture: Picture) -> Iterator[NextStep]:
+        wanted, old = self.inputs.wanted, retired(name)
+        remove = Repair.by(cause, Command("member remove {}", name))
+        if name not in wanted.names or wanted.abilities.follows_manager:
+            yield remove
+        elif not wanted.abilities.needs_host:
+            yield Repair.by(cause, Command("member replace {}", name))
+        elif old in wanted.former_names and old in voting(self.inputs.observed):
+            host = wanted.machine(old).host
+            purpose = f"Take the move back. The member still works on {host}"
+            yield Repair.by(cause, Command("member replace {} {}", name, host), purpose)
+        elif free := [x for x in self.new_hosts if all(x != each.host for each in wanted.members)]:
+            yield Repair.by(cause, Command("member replace {} {}", name, free[0]))
+        else:
+            move = replace(
+                Repair.by(cause, Command("member replace {} HOST", name)), options=(NEW_HOST,)
+            )
+            # After a rebuild, `--lost` must not shrink the cluster to its survivors.
+            others = picture.names(lambda x: x.name != name or x.seat is Seat.VOTER)
+            reached = [x for x in others if picture.member(x).host is Reach.UP]
+            can_leave = len(wanted.members) > 1 and Quorum(len(others), len(reached)).holds
+            yield Question(cause, Topic.LOST_HOST, "", (move, remove) if can_leave else (move,))
+
+    def renewals(self, cause: Finding) -> Iterator[NextStep]:
+        rescue = Command("pki rescue --new-ca")
+        answer = replace(Repair.by(cause, rescue, loses=NEW_CA), options=(("--new-ca",),))
+        if any(each.kind is OperationKind.RESCUE for each in self.operations):
+            if self.inputs.observed.membership.quorum.holds or not self.would_stop_majority():
+                yield Repair.by(cause, rescue, "Finish what was interrupted")
+            text = "The members may work again with the old CA. May the rescue stop them?"
+            yield Question(cause, Topic.CONSENT, text, (answer,))
+            return
+        if not self.inputs.wanted.issues_certificates:
+            yield Repair.by(cause, APPLY, "Install the new certificates")
+        if self.inputs.observed.membership.quorum.holds:
+            yield Repair.by(cause, Command("pki renew"))
+        yield Repair.by(cause, Command("pki rescue"))
+        if any(no_authority_to_sign(self.inputs)):
+            copy = ManualTask(cause, Remedy("If so, import it:", Command("state import FILE")))
+            text = "Is there a copy of the state, with the key of a valid CA?"
+            yield Question(cause, Topic.STATE, text, (copy, answer))
+
+    def would_stop_majority(self) -> bool:
+        steps = rescue_steps(self.inputs, new_authority=True)
+        needed = self.inputs.observed.membership.quorum.needed
+        return any(isinstance(x, StopMembers) and len(x.members) >= needed for x in steps)
+
+    def rebuilds(
+        self, cause: Finding, lost: tuple[str, ...], picture: Picture
+    ) -> Iterator[NextStep]:
+        for fault in faults_in(self.diagnosis) if self.has_unmounted_disk() else ():
+            if fault.rule == DISK_FAULT:  # that disk may have the newest data
+                yield ManualTask(fault, Remedy(fault.remedy))
+        if self.inputs.wanted.names <= set(lost):
+            yield ManualTask(cause, Remedy(ON_NEW_MEMBERS))
+        recover = Command("recover quorum").option("--member", picture.kept)
+        if not picture.kept and damaged_members(picture, self.inputs):
+            recover = Command("recover data")
+        ways = {REBUILD: recover} | (
+            {} if picture.kept else {ACCEPT_LOSS: Command("restore latest")}
+        )
+        text = "Too few members have sound data for a quorum. Do you accept a loss of writes?"
+        for option, command in ways.items():
+            repair = Repair.by(cause, command.option("--lost", *lost), loses=LOSSES[command.verb])
+            yield Question(cause, Topic.DATA_LOSS, text, (replace(repair, options=(option,)),))
+
+    def has_unmounted_disk(self) -> bool:
+        return any(each.unmounted for each in self.diagnosis.evidence.starts)
+
+    def finishing_restore(self, cause: Finding, lost: tuple[str, ...]) -> Repair | Question:
+        """A restore has no consent for what the old cluster has accepted after its interruption.
+        A recovery compares the logs by itself, but only after it has stopped their members."""
+        restore = next(each.restore for each in self.operations if each.restore)
+        command = Command.recorded(restore.verb).option(
+            "--lost", *dict.fromkeys((*restore.lost, *lost))
+        )
+        evidence, logs = self.diagnosis.evidence, restore.source.old_logs
+        old = [each for each in evidence.copies if each.kind is CopyKind.RETURNED]
+        up = {name for name, host in self.inputs.observed.reachable.items() if host.is_up}
+        up &= dict(logs.given_up).keys() if logs else up
+        ran = [each for each in old if restore.may_have_run_again(each.name, each.log.term)]
+        later = [each for each in old if each.name in up or (each in ran and not logs)]
+        if not (logs or self.inputs.wanted.abilities.has_shell):  # no volume was read
+            later = [DataCopy(each.name, each.cluster_id) for each in evidence.returned]
+        if restore.started or not later:
+            return Repair.by(cause, command, "Finish what was interrupted")
+        newest = max(later, key=lambda each: each.revision or 0)
+        keeping = Remedy(
+            f"To keep them, stop the members, save the data of {newest.name} on its host or volume, and restore that:",
+            Command("recover data {} --out later.db", newest.place.data if newest.place else "DIR"),
+            Command("restore later.db"),
+        )
+        option = ACCEPT_LOSS if restore.verb == "restore" else REBUILD
+        finish = Repair.by(cause, command, "To give them up")
+        finish = replace(finish, loses=LOSSES["restore"], options=(option,))
+        text = (
+            "The old cluster may have accepted writes after the restore began. Do you give them up?"
+        )
+        return Question(cause, Topic.DATA_LOSS, text, (ManualTask(cause, keeping), finish))
+
+    def mending(self, fault: Finding) -> Iterator[NextStep]:
+        command = first_repair(fault.remedy) or Command()
+        if fault.rule in FULL:
+            yield from [Repair.by(fault, command)] if command.verb == "defrag" else ()
+            yield from ways_to_free_space(fault)
+        elif fault.rule == RESTARTED:
+            restart = Command("restart --member {}", fault.where)
+            reset = Repair.by(fault, restart, "If so, a restart resets the count")
+            answers = (
+                ManualTask(fault, Remedy(fault.remedy)),
+                replace(reset, options=(ACCEPT_GUESS,)),
+            )
+            text = f"{fault.where} runs now. Is the cause of its crashes gone?"
+            yield Question(fault, Topic.CONSENT, text, answers)
+        elif command.verb == "pki rotate-ca":
+            answer = replace(Repair.by(fault, command, loses=NEW_CA), options=(("--new-ca",),))
+            yield Question(fault, Topic.CONSENT, "May the CA be replaced?", (answer,))
+        elif command.verb == "pki rescue":
+            yield from self.renewals(fault)
+        elif command.verb in MENDING and not command.placeholders:
+            yield Repair.by(fault, command)
+
+    def unfinished(self) -> Iterator[Remedy]:
+        """Name what other commands have left undone."""
+        desired = self.diagnosis.evidence.desired
+        for operation in self.operations:
+            if operation.restore is None:
+                yield Remedy(f"The {operation.kind.value} is not finished:", operation.command)
+        if desired and not self.operations and not desired.plan.changes_nothing:
+            what = "A change is not finished, or the hosts have drifted from it. To see the rest:"
+            yield Remedy(what, Command("plan"))
+
+    def tasks(self, cause: Finding, idle: tuple[str, ...]) -> Iterator[ManualTask]:
+        """Yield nothing if only a maintenance is left, or the work of other commands."""
+        faults = [x for x in faults_in(self.diagnosis) if x.rule not in OF_OTHER_COMMANDS]
+        held = sorted(dict(self.diagnosis.evidence.stops).keys() & set(idle))
+        members = self.inputs.observed.membership
+        is_blocked = set(idle) - set(held) or members.learners or self.inputs.observed.etcd.alarms
+        if held and (is_blocked or not members.quorum.holds):
+            start = Command("member start {}", held)
+            yield ManualTask(cause, Remedy("End the maintenance first:", start))
+        elif faults or is_blocked:
+            cause = cause if is_blocked else faults[0]
+            is_circular = not cause.remedy or first_repair(cause.remedy) == REPAIR
+            search = Remedy("Look for the cause: " + Command("logs MEMBER"))
+            yield ManualTask(cause, search if is_circular else Remedy(cause.remedy))
+
+
+def damaged_members(picture: Picture, inputs: PlanningInput) -> set[str]:
+    """Name the members that have data, and cannot start with it."""
+    unusable = set(picture.names(lambda each: each.data is Data.UNUSABLE))
+    return unusable - lost_data(inputs).keys() - set(moved_members(inputs))

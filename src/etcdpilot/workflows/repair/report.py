@@ -1,0 +1,72 @@
+"""Collects what a repair has found and changed."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from etcdpilot.diagnosing.cluster_state import statuses_of
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.corrections import MemberCorrection
+from etcdpilot.model.edits import AccessEdit, ServiceEdit
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.state.generations import SettingChange
+from etcdpilot.model.state.written_cluster import WrittenCluster
+from etcdpilot.model.steps.correction_steps import CorrectMembers, RecordCorrections
+from etcdpilot.model.steps.steps import InstallBinaries, KeepCopy, MoveDataAside, Step, WriteFiles
+
+
+@dataclass
+class RepairReport:
+    causes: dict[tuple[str, str], Finding] = field(default_factory=dict)
+    plans: list[Plan] = field(default_factory=list)
+    changes: list[str] = field(default_factory=list)
+    kept: list[tuple[str, str]] = field(default_factory=list)  # a host or a member, and a path
+    unverified: dict[str, WrittenCluster] = field(default_factory=dict)  # by rebuilt member
+    edits: tuple[SettingChange, ...] = ()  # of the cluster file, which it has not applied
+    unfinished: list[Remedy] = field(default_factory=list)  # the work of other commands
+    backup: str | None = None
+    cluster_file: str | None = None  # of an adoption
+    error: EtcdpilotError | None = None  # why it has ended before the cluster was healthy
+
+    def note_step(self, step: Step) -> None:
+        self.changes.append(step.title)
+        match step:
+            case MoveDataAside():
+                self.kept.append((step.member, step.wording.aside_place.format(path=step.path)))
+            case KeepCopy():
+                self.kept.append((step.member, step.place))
+            case InstallBinaries() if self.cluster_file:
+                self.kept += [(name, "/usr/local/bin/*.before-etcdpilot") for name in step.members]
+            case WriteFiles() if self.cluster_file:
+                paths = ((name, file.path) for name, files in step.files for file in files)
+                units = (each for each in paths if each[1].endswith(".service"))
+                self.kept += [(x, f"{path}{{,.d/*}}.before-etcdpilot") for x, path in units]
+            case RecordCorrections():
+                for each in step.corrections:
+                    self.kept += [(each.target.host, path) for path in each.old_files]
+            case CorrectMembers():
+                for each in step.corrections:
+                    self.changes += changes_of(each)
+                    if each.rejoins and each.had_data:
+                        self.kept.append((each.target.host, f"{each.data}/member.{each.stamp}"))
+
+    def verify(self, evidence: ClusterEvidence, *, is_last: bool) -> None:
+        """Raise ClusterFailed if a rebuilt member serves other data, or none at the last look."""
+        statuses = statuses_of(evidence)
+        for name in [each for each in self.unverified if is_last or each in statuses]:
+            self.unverified[name].require_shown(name, statuses.get(name))
+            del self.unverified[name]
+
+
+def changes_of(correction: MemberCorrection) -> list[str]:
+    changes = [f"write {each.path}" for each in correction.files]
+    changes += (f"replace {x} (any old one: {correction.copy_of(x)})" for x in correction.replaced)
+    for edit in correction.edits:
+        if isinstance(edit, AccessEdit):
+            changes += map(str, edit.commands)
+        elif isinstance(edit, ServiceEdit) and edit.unmasks:
+            changes.append(f"unmask {edit.unit}")
+    return [each + correction.target.on_host for each in changes]

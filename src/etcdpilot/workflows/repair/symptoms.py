@@ -1,0 +1,104 @@
+"""Reads from a diagnosis the parts of the picture that are the same on all platforms."""
+
+from collections.abc import Iterable, Iterator
+
+from etcdpilot.diagnosing.data import raised
+from etcdpilot.diagnosing.histories import sides_of
+from etcdpilot.diagnosing.start_faults import FailedMember, failed_members, is_full
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.etcd.answers import AlarmType
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.next_step import ManualTask, Question, Repair, Topic
+from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Move, Picture, Service
+from etcdpilot.model.reports.certificate_rows import is_blocking
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.raft_logs import Relation
+from etcdpilot.model.reports.room import COMPACT_ALL, DELETE_HISTORY
+from etcdpilot.model.reports.starts import StartFault
+from etcdpilot.model.state.member_state import Standing
+from etcdpilot.workflows.repair.interface import Attempts
+
+FULL = ("DATA-005", "DATA-006")
+CORRUPT = "DATA-004"
+DISK_FAULT = "DATA-021"
+# These say that a member fails, and not why.
+WITHOUT_CAUSE = ("CLU-004", "CLU-006", "CLU-007", "CLU-026", "CLU-038", "HOST-003", "POD-004")
+INTERRUPTED = Finding("TOOL-001", Severity.ERROR, "cluster", "A repair was interrupted.")
+
+
+def faults_in(diagnosis: Diagnosis) -> list[Finding]:
+    return [each for each in diagnosis.findings if each.severity.is_bad]
+
+
+def picture_with(diagnosis: Diagnosis, members: Iterable[MemberPicture]) -> Picture:
+    faults, alarms = faults_in(diagnosis), {each.type for each in raised(diagnosis.evidence)}
+    return Picture(
+        tuple(members),
+        diagnosis.quorum.holds,
+        tuple(tuple(each.name for each in side) for side in sides_of(diagnosis.evidence)),
+        is_expired=any(map(is_blocking, faults)),
+        is_full=AlarmType.NOSPACE in alarms,
+        is_corrupt=AlarmType.CORRUPT in alarms,
+        has_other_faults=bool(faults),
+    )
+
+
+def idle_service(
+    name: str, standing: Standing, diagnosis: Diagnosis, attempts: Attempts
+) -> Service:
+    """Judge a member that does not work. If it runs without a leader, the network is suspect."""
+    if name in attempts.treated(Cure.REJOIN):
+        return Service.STUCK
+    faults = faults_in(diagnosis)
+    has_cause = any(name in x.where.split() and x.rule not in WITHOUT_CAUSE for x in faults)
+    has_cause |= any(map(is_blocking, faults)) or standing not in (Standing.DOWN, Standing.STALLED)
+    if name in attempts.treated(Cure.START) and diagnosis.quorum.holds and not has_cause:
+        return Service.FAILS
+    return Service.HUNG if standing.may_hang else Service.DOWN
+
+
+def blocks_rejoin(member: FailedMember) -> bool:
+    """Tell whether an empty member could not start on this host either."""
+    faults, seen = {each.fault for each in member.faults}, member.seen
+    lacks_room = StartFault.DISK_FULL in faults and is_full(seen)
+    return bool(lacks_room or seen.is_read_only or faults & {StartFault.PORT, StartFault.LOCKED})
+
+
+def compared_data(name: str, evidence: ClusterEvidence) -> Data:
+    """Judge data in which no damage was found."""
+    own = (each for each in evidence.copies if each.name == name)
+    return Data.SOUND if any(each.fate is Relation.CONTAINS for each in own) else Data.UNKNOWN
+
+
+def unmounted_under_member(diagnosis: Diagnosis) -> Finding | None:
+    """No repair may trust what a member serves from below a mount point."""
+    is_any = any(x.works and x.seen.unmounted for x in failed_members(diagnosis.evidence))
+    return next((x for x in diagnosis.findings if is_any and x.rule == DISK_FAULT), None)
+
+
+def cause_of(diagnosis: Diagnosis, move: Move) -> Finding:
+    """Return the finding that a move answers. Some members that do not vote have none."""
+    faults = faults_in(diagnosis)
+    rules = {Cure.FREE_SPACE: FULL, Cure.DISARM: (CORRUPT,)}.get(move.cure, ())
+    causes = [x for x in faults if x.rule in rules or (move.cure is Cure.RENEW and is_blocking(x))]
+    causes += (each for each in faults if each.where in move.members)
+    if not diagnosis.quorum.holds or not move.members:
+        causes += faults
+    causes += (x for x in diagnosis.findings if x.where in move.members and x.rule in WITHOUT_CAUSE)
+    absent = (
+        Finding.error("CLU-004", x, "The member does not vote.", "", "") for x in move.members
+    )
+    return next(iter((*causes, *absent)), INTERRUPTED)
+
+
+def ways_to_free_space(cause: Finding) -> Iterator[Repair | Question]:
+    yield Repair.by(cause, Command("recover nospace"))
+    text = "May the history of the keys be deleted? Their present values stay."
+    answer = Repair(cause, DELETE_HISTORY, COMPACT_ALL, options=(("--delete-history",),))
+    yield Question(cause, Topic.CONSENT, text, (answer,))
+
+
+def task_for(cause: Finding, error: EtcdpilotError) -> ManualTask:
+    return ManualTask(cause, Remedy(error.what, error.why, error.advice), dict(error.facts))
