@@ -21,6 +21,7 @@ from etcdpilot.console import (
     text,
 )
 from etcdpilot.console.invocation import Invocation
+from etcdpilot.console.repair import report
 from etcdpilot.console.repair import terminal as repair_terminal
 from etcdpilot.model import advice as advice_model
 from etcdpilot.model.advice import Remedy, remedy_fields
@@ -80,6 +81,10 @@ def event_document(_printer, event):
     return json.loads(documents.event_line(event))
 
 
+def moves_document(repaired):
+    return {"moves": [report.move_document(each) for each in repaired.moves]}
+
+
 def command_document(command):
     return remedy_fields(Remedy(command), advice.selection())
 
@@ -94,6 +99,7 @@ PRINTERS = (
     (plans, "refusal_lines", "problems", documents.refusal_document),
     (diagnosis, "finding_text", "problems", documents.finding_document),
     (repair_terminal, "finding_text", "problems", documents.finding_document),
+    (report, "report_text", "results", moves_document),
     (diagnosis, "next_step_text", "steps", documents.next_step_document),
     (status, "findings_text", "problems", worst_finding),
     (plans.ProgressPrinter, "show", "events", event_document),

@@ -3,6 +3,7 @@
 from itertools import pairwise
 
 from etcdpilot.state.directory import StateFolder
+from tests.repair_model.traces import deviation
 from tests.simulation import sharing
 from tests.simulation.health import faults
 from tests.simulation.questions import is_question, is_task_for_person
@@ -36,9 +37,17 @@ def repair(user, *, killed_at=0, answers=False, pick=0):
             break
         histories = [words for words in offered if "--member" in words]
         answer = histories[pick % len(histories)] if offered[0] in histories else offered[0]
-        result = user.type_literally(with_member(user, answer, pick))
+        result = user.type_literally(with_host(user, with_member(user, answer, pick)))
         judge(user, result)
     return result
+
+
+def with_host(user, words):
+    """Fill in a spare host. A repeated suggestion gets the same one."""
+    spare = user.spare_hosts()
+    host = next((x for x in spare if x == user.chosen_hosts.get(words)), spare[0])
+    user.chosen_hosts[words] = host
+    return tuple(host if word == "HOST" else word for word in words)
 
 
 def with_member(user, words, pick=0):
@@ -51,6 +60,9 @@ def with_member(user, words, pick=0):
 
 def judge(user, result):
     """It must end healthy, or at what only a person knows or can do."""
+    for move in (x for each in result.documents.results for x in each.get("moves", ())):
+        if why := deviation(move):
+            raise Failure(f"`repair` deviates from its model: {why}.")
     if result.code == 0:
         if fault := next(faults(user), ""):
             raise Failure(f"`repair` is content, but {fault}.")

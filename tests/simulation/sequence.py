@@ -14,7 +14,7 @@ from tests.simulation.editing import edit_as_advised, edit_for
 from tests.simulation.endings import EXCLUSIONS, QUESTIONS, lost_hosts
 from tests.simulation.health import why_unhealthy
 from tests.simulation.questions import is_question
-from tests.simulation.repairs import judge, repair, with_member
+from tests.simulation.repairs import judge, repair, with_host, with_member
 from tests.simulation.user import Failure, Harm, User
 from tests.simulation.variants import RELEASES
 
@@ -150,7 +150,7 @@ def filled_in(user, words):
     """The user only fills in a spare host, the newest backup, signed certificates, or binaries."""
     match words:
         case ("repair", *rest) if "--yes" not in rest:
-            return with_member(user, (*words, "--yes"))
+            return filled_in(user, (*words, "--yes"))
         case ("repair", *rest) if "NAME" in rest:
             return with_member(user, words)
         case ("restore", "FILE", *rest):
@@ -164,11 +164,7 @@ def filled_in(user, words):
         case ("pki", "import", *rest):
             others = (word for word in rest if word not in ("--ca", "CA.crt", "FILE", "FILES…"))
             return ("pki", "import", *user.site.signed_files, *others)
-    spare = user.spare_hosts()
-    host = user.chosen_hosts[words] = next(
-        (x for x in spare if x == user.chosen_hosts.get(words)), spare[0]
-    )
-    return tuple(host if word == "HOST" else word for word in words)
+    return with_host(user, words)
 
 
 def needs_recovery_key(user):

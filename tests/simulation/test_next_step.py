@@ -3,9 +3,9 @@
 import json
 
 import pytest
-from etcdpilot.workflows.repair.trials import Trials
 
 from etcdpilot.observing.members import cluster
+from etcdpilot.workflows.repair.own_members import OwnMembers
 from tests.extent import only_long
 from tests.simulation.actions import edit, fault, lose_state
 from tests.simulation.disasters import downgrade
@@ -52,7 +52,7 @@ def test_without_any_data_no_refusal_advises_a_recovery(begin, command):
 
 def test_a_healthy_cluster_tries_no_plan(begin, monkeypatch):
     user = begin()
-    monkeypatch.delattr(Trials, "plan")
+    monkeypatch.delattr(OwnMembers, "trial")
     assert document_of(user, "doctor")["next_step"] is None
     assert "next_step" not in user.type("recover quorum").error
 
@@ -142,9 +142,6 @@ def test_a_waiting_restart_does_not_hide_the_question_about_a_lost_node(begin):
     user.type("recover quorum --lost etcd-0")
     edit(user, "option", 0)
     assert document_of(user, "doctor")["next_step"]["topic"] == "lost-host"
-    assert repair(user, answers=True).error["facts"]["edits"]
-    with user.site.editing() as document:
-        del document["etcd"]["options"]
     assert repair(user, answers=True).code == 0, user.transcript[-1]
 
 
@@ -162,11 +159,11 @@ def test_without_records_an_import_is_suggested_before_a_new_cluster(begin):
     assert user.type("member remove etcd-0").error["commands"][0]["argv"][1] == "state"
 
 
-def test_the_question_about_lost_hosts_says_what_the_recovery_lacks(begin):
+def test_a_planned_member_without_certificates_does_not_block_a_recovery(begin):
     user = begin(tls="requested")
     edit(user, "members", 0)
-    error = repair(broken(user, "lose lose")).error
-    assert error["facts"]["topic"] == "lost-host" and "pki import" in error["remedy"]
+    repair(broken(user, "lose lose"), answers=True)
+    assert user.world.leader
 
 
 def test_a_damaged_member_is_not_replaced_during_a_destruction(begin):
@@ -250,8 +247,8 @@ def test_a_damaged_member_that_is_being_replaced_does_not_count_for_a_quorum(beg
 
 
 @only_long
-def test_a_member_that_can_neither_start_nor_move_during_an_alarm_may_be_removed(begin):
+def test_an_empty_member_rejoins_after_space_is_freed_and_no_data_moves(begin):
     user = broken(begin(), "wipe fill")
     edit(user, "data", 0)
-    assert repair(user).error["commands"][0]["line"] == "etcdpilot member remove etcd-0"
-    assert "member remove" in document_of(user, "doctor")["next_step"]["remedy"]
+    assert user.type("repair --yes --delete-history").code == 0, user.transcript[-1]
+    assert len(user.world.leader.store.voters) == 3

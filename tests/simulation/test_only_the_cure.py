@@ -4,8 +4,8 @@ import pytest
 
 from tests.extent import only_long
 from tests.simulation.actions import edit, fault
-from tests.simulation.advice import advised
 from tests.simulation.health import why_unhealthy
+from tests.simulation.site import HOSTS
 from tests.simulation.variants import NEW
 
 
@@ -35,8 +35,8 @@ def test_a_start_does_not_make_an_edit_count_as_applied(begin):
     fault(user, "stop", 0)
     assert user.type("up").code == 0
     fault(user, "wipe", 1)
-    assert user.type("repair --yes").code == 3
-    assert not any(has_option(user))
+    assert user.type("repair --yes").code == 0
+    assert has_option(user) == [False] * 3
 
 
 @pytest.mark.parametrize(
@@ -47,37 +47,49 @@ def test_a_start_does_not_make_an_edit_count_as_applied(begin):
         (lambda user: edit(user, "members", 0), "+ members[etcd-3]"),
     ],
 )
-def test_a_replacement_stops_before_an_edit_and_goes_on_without_it(begin, change, named):
+def test_a_member_rejoins_without_an_edit_which_is_named_and_stays(begin, change, named):
     user = begin()
     applied = user.site.read()
     change(user)
+    edited = user.site.file.read_text()
     fault(user, "wipe", 2)
     result = user.type("repair --yes")
-    assert result.code == 3 and not result.events("done"), user.transcript[-1]
-    assert named in result.error["facts"]["edits"]
+    assert result.code == 0 and named in result.text, user.transcript[-1]
+    assert user.site.file.read_text() == edited
     user.site.write(applied)
-    assert user.type("repair --yes").code == 0
     assert why_unhealthy(user) == ""
+    assert user.type("plan --exit-code").code == 0
+
+
+def test_a_new_host_is_written_beside_the_edits_that_wait(begin):
+    user = begin()
+    edit(user, "option", 0)
+    fault(user, "lose", 1)
+    assert user.type(f"repair --yes --lost etcd-1 --new-host {HOSTS[3]}").code == 0
+    assert has_option(user) == [False] * 3
+    assert user.members[1] == {"name": "etcd-1", "host": HOSTS[3]}
+    assert user.type("apply").code == 0
+    assert has_option(user) == [True] * 3
 
 
 @pytest.mark.parametrize(
     ("wiped", "answer"), [(1, ""), (2, "--rebuild"), (3, "--accept-data-loss")]
 )
-def test_the_printed_command_repairs_and_applies_the_edit(begin, wiped, answer):
+def test_an_edit_outlasts_a_repair_and_is_applied_afterwards(begin, wiped, answer):
     user = begin()
     edit(user, "option", 0)
     for member in range(wiped):
         fault(user, "wipe", member)
     result = user.type(f"repair --yes {answer}".strip())
-    assert result.code == 3 and result.error["facts"]["edits"], user.transcript[-1]
+    assert result.code == 0, user.transcript[-1]
     assert not any(has_option(user))
-    assert user.type(" ".join(advised(result)[-1])).code == 0, user.transcript[-1]
+    assert user.type("apply").code == 0, user.transcript[-1]
     assert has_option(user) == [True] * 3
     fault(user, "wipe", 0)
     assert user.type("repair --yes").code == 0, user.transcript[-1]
 
 
-def test_an_interrupted_change_is_finished(begin):
+def test_an_interrupted_change_is_named_and_not_finished(begin):
     user = begin()
     edit(user, "option", 0)
     for killed_at in range(10, 200, 5):
@@ -85,8 +97,9 @@ def test_an_interrupted_change_is_finished(begin):
             user.type("apply", killed_at)
     assert set(has_option(user)) == {False, True}
     fault(user, "wipe", 0)
-    assert user.type("repair --yes").code == 0, user.transcript[-1]
-    assert has_option(user) == [True] * 3
+    result = user.type("repair --yes")
+    assert result.code == 0 and "not finished" in result.text, user.transcript[-1]
+    assert sorted(has_option(user)) == [False, True, True]
 
 
 def test_a_member_is_replaced_although_users_differ_and_they_stay(begin):
@@ -95,6 +108,6 @@ def test_a_member_is_replaced_although_users_differ_and_they_stay(begin):
         document["auth"] = {"enabled": True}
     fault(user, "wipe", 0)
     result = user.type("repair --yes")
-    assert result.code == 3 and "remove the user web" in result.text, user.transcript[-1]
+    assert result.code == 0 and "- auth.users[web]" in result.text, user.transcript[-1]
     assert len(user.world.processes) == 3
     assert "remove the user web" in user.type("plan").text

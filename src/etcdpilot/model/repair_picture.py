@@ -66,13 +66,17 @@ class MemberPicture(NamedTuple):
         return is_idle and self.may_have_data and self.seat is Seat.VOTER
 
     @property
-    def is_spent(self) -> bool:
-        """Tell whether only a rejoin helps it, and a quorum can do without its data."""
+    def must_rejoin(self) -> bool:
         if self.host is not Reach.UP or self.service is Service.STUCK or self.is_well:
             return False
-        if self.seat is not Seat.VOTER or not self.may_have_data:
-            return True
-        return self.service is Service.FAILS and self.data is Data.SOUND
+        return (
+            self.seat is not Seat.VOTER or self.service is Service.FAILS or not self.may_have_data
+        )
+
+    @property
+    def is_spent(self) -> bool:
+        """Tell whether only a rejoin helps it, and a quorum can do without its data."""
+        return self.must_rejoin and (self.data is not Data.UNKNOWN or self.seat is Seat.LEARNER)
 
 
 MemberTest = Callable[[MemberPicture], bool]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import asdict
+from enum import Enum
 from typing import Any
 
 from etcdpilot.console import errors
@@ -10,8 +11,9 @@ from etcdpilot.console.advice import selection
 from etcdpilot.console.documents import finding_document, plan_document
 from etcdpilot.console.text import clean, marked, wrapped
 from etcdpilot.model.advice import Command, Remedy, remedy_fields
+from etcdpilot.model.repair_picture import Picture
 from etcdpilot.planning.checks.applied_files import edit_lines
-from etcdpilot.workflows.repair.report import RepairReport
+from etcdpilot.workflows.repair.report import MadeMove, RepairReport
 
 
 def report_text(report: RepairReport) -> str:
@@ -45,6 +47,7 @@ def report_document(report: RepairReport) -> dict[str, Any]:
         "healthy": report.error is None,
         "causes": [finding_document(each) for each in report.causes.values()],
         "plans": [plan_document(each) for each in report.plans],
+        "moves": [move_document(each) for each in report.moves],
         "changes": report.changes,
         "kept": [{"place": place or None, "path": path} for place, path in report.kept],
         "unverified": [{"member": name, **asdict(x)} for name, x in report.unverified.items()],
@@ -54,3 +57,25 @@ def report_document(report: RepairReport) -> dict[str, Any]:
         "cluster_file": report.cluster_file,
         "error": report.error and errors.document(report.error, selection()),
     }
+
+
+def move_document(made: MadeMove) -> dict[str, Any]:
+    return {
+        "cure": word_for(made.move.cure),
+        "members": made.move.members,
+        "before": picture_document(made.before),
+        "after": made.after and picture_document(made.after),
+    }
+
+
+def picture_document(picture: Picture) -> dict[str, Any]:
+    fields = ("host", "service", "data", "seat")
+    members = {
+        x.name: {each: word_for(getattr(x, each)) for each in fields} for x in picture.members
+    }
+    alarms = ["full"] * picture.is_full + ["corrupt"] * picture.is_corrupt
+    return {"quorum": picture.has_quorum, "members": members, "alarms": alarms}
+
+
+def word_for(value: Enum) -> str:
+    return value.name.lower().replace("_", "-")

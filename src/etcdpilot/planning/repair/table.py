@@ -6,7 +6,7 @@ is safe by its own condition. `tests/repair_model/` checks both in every state.
 
 from collections.abc import Iterator
 
-from etcdpilot.model.repair_picture import Cure, Data, Move, Picture, Reach, Seat, Service
+from etcdpilot.model.repair_picture import Cure, Data, Move, Picture, Reach, Seat
 
 
 def moves(cluster: Picture) -> Iterator[Move]:
@@ -52,7 +52,7 @@ def with_quorum(cluster: Picture) -> Iterator[Move]:
             yield Move(Cure.REPLACE_HOST, name)
         elif member.host is Reach.SILENT:
             yield Move(Cure.ASK_HOST, name)
-        elif member.service is Service.FAILS and not member.is_spent:
+        elif member.must_rejoin and not member.is_spent:
             yield Move(Cure.ASK_LOSS, name)
         elif member.is_spent:
             if member.stays and ailing in ((), name) and not (learners or has_alarm):

@@ -46,6 +46,7 @@ from etcdpilot.workflows.repair.external import foreign_step, question_about_gue
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.next_step import ABOUT_HISTORIES
 from etcdpilot.workflows.repair.own_step import own_platform, own_step
+from etcdpilot.workflows.repair.report import MadeMove
 from etcdpilot.workflows.repair.symptoms import task_for
 
 MOST_ROUNDS = 40
@@ -63,6 +64,7 @@ class RepairLoop:
     began_at: float = field(default_factory=lambda: time.monotonic())
     settled_at: float = 0.0
     answered: Repair | None = None  # by a person, at the last look
+    made: MadeMove | None = None  # the last attempt, if it has succeeded
     failure: EtcdpilotError | None = None  # of the last attempt
     effort: Effort | None = None  # for its looks, once the gate has seen more than they did
 
@@ -86,6 +88,8 @@ class RepairLoop:
         run, is_settled = self.run, time.monotonic() > self.settled_at
         platform, step = asyncio.run(self.look(cluster))
         diagnosis = platform.diagnosis
+        if self.made is not None:
+            self.made.after = platform.picture
         run.report.verify(diagnosis.evidence, is_last=step is None)
         if diagnosis.evidence.installed and (file := earlier_adoption(diagnosis.evidence)):
             run.user.tell(f"An earlier repair has adopted this cluster. Using {file}")
@@ -173,7 +177,7 @@ class RepairLoop:
             raise LeftUnhealthy("The last round has made no progress.", remedy=repair.cause.remedy)
         if wording := wording_of(repair.remedy.edits):
             run.user.tell(wording, "")
-        self.failure = None
+        self.failure = self.made = None
         try:
             asyncio.run(platform.carry_out(repair, run))
         except Busy as busy:
@@ -192,6 +196,8 @@ class RepairLoop:
             if run.dry_run:
                 raise LeftUnhealthy("A repair is needed. This dry run has changed nothing.")
             run.attempts.note(platform, repair)
+            self.made = MadeMove(repair.move, platform.picture)
+            run.report.moves.append(self.made)
             pause = LOADING_SECONDS if run.report.unverified else SETTLING_SECONDS
             self.settled_at = time.monotonic() + pause
 

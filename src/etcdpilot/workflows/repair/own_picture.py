@@ -80,7 +80,7 @@ def own_member(
     if not is_silent and (is_unusable(name, inputs) or (failed and failed.is_spoiled)):
         is_held |= failed is not None and blocks_rejoin(failed)
         member = member._replace(data=Data.UNUSABLE)
-    elif member.stays:
+    elif member.stays and seat is Seat.VOTER:  # the gate compares what a former member has left
         member = member._replace(data=compared_data(name, diagnosis.evidence))
     return member._replace(service=Service.STUCK if is_held else service)
 

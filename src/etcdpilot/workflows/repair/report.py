@@ -11,6 +11,7 @@ from etcdpilot.model.edits import AccessEdit, ServiceEdit
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.repair_picture import Move, Picture
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.generations import SettingChange
 from etcdpilot.model.state.written_cluster import WrittenCluster
@@ -19,9 +20,17 @@ from etcdpilot.model.steps.steps import InstallBinaries, KeepCopy, MoveDataAside
 
 
 @dataclass
+class MadeMove:
+    move: Move
+    before: Picture
+    after: Picture | None = None  # at the last look before the next attempt
+
+
+@dataclass
 class RepairReport:
     causes: dict[tuple[str, str], Finding] = field(default_factory=dict)
     plans: list[Plan] = field(default_factory=list)
+    moves: list[MadeMove] = field(default_factory=list)
     changes: list[str] = field(default_factory=list)
     kept: list[tuple[str, str]] = field(default_factory=list)  # a host or a member, and a path
     unverified: dict[str, WrittenCluster] = field(default_factory=dict)  # by rebuilt member

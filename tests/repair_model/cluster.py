@@ -1,0 +1,157 @@
+"""The truth about a cluster, the faults that strike it, and the picture that the table gets."""
+
+from typing import NamedTuple
+
+from etcdpilot.model.repair_picture import Data, MemberPicture, Picture, Reach, Seat, Service
+
+# What a data directory holds. Besides these: "none", "new" (added, but never started), "rival"
+# (another history), "unproven" (the same, but nobody can tell) and "old" (before a rebuild).
+STARTABLE = ("current", "behind", "wrong")  # "wrong" has every write, and one bad value
+HAS_ALL_WRITES = ("current", "damaged current", "wrong")
+OF_THIS_HISTORY = (*STARTABLE, "damaged current", "damaged behind")
+SERVICES = {"hung": Service.HUNG, "fails": Service.FAILS, "stuck": Service.STUCK}
+
+
+class Member(NamedTuple):
+    host: str = "up"  # "silent", or "lost" once a person has said so
+    unit: str = "runs"  # "down", "disabled", "misconfigured", or one of SERVICES
+    data: str = "current"
+    seat: str = "voter"  # "learner" or "out"
+
+    @property
+    def serves(self):
+        return self.unit == "runs" and self.data in STARTABLE and self.seat != "out"
+
+    @property
+    def ended(self):
+        return "down" if self.unit in ("runs", "hung") else self.unit
+
+
+class Cluster(NamedTuple):
+    members: tuple
+    flags: frozenset = frozenset()  # "full", "corrupt", "expired", "rebuilding"
+
+    def most(self, test):
+        votes = [test(each) for each in self.members if each.seat == "voter"]
+        return votes.count(True) > votes.count(False)
+
+    @property
+    def has_quorum(self):
+        return self.most(lambda each: each.serves)
+
+    def changed(self, at, **fields):
+        members = list(self.members)
+        members[at] = members[at]._replace(**fields)
+        return Cluster(tuple(members), self.flags)
+
+    def mapped(self, change):
+        return Cluster(tuple(map(change, self.members)), self.flags)
+
+    def raising(self, flag):
+        return Cluster(self.members, self.flags | {flag})
+
+    def clearing(self, *flags):
+        return Cluster(self.members, self.flags.difference(flags))
+
+    def started(self, at):
+        member = self.members[at]
+        if member.unit not in ("down", "disabled", "hung") or "expired" in self.flags:
+            return self
+        if member.data == "new" and self.has_quorum:
+            return self.changed(at, unit="runs", data="current")
+        can_run = member.data in ("rival", "old") or member._replace(unit="runs").serves
+        return self.changed(at, unit="runs" if can_run else "down")
+
+    def settled(self):
+        """Let the followers catch up. The order of the members does not matter."""
+        members = self.members
+        if self.has_quorum:
+            members = (
+                x._replace(data="current") if x.data == "behind" and x.serves else x
+                for x in members
+            )
+        return Cluster(tuple(sorted(members)), self.flags)
+
+
+def common_faults(cluster):
+    """A write, and for each member: silence, return, boot, crash, a broken host, a lost or damaged
+    disk, a history of its own, and half of a replacement."""
+    has_quorum = cluster.has_quorum
+    if has_quorum and not cluster.flags:
+        yield cluster.mapped(
+            lambda x: x if x.serves else x._replace(data=x.data.replace("current", "behind"))
+        )
+    for at, member in distinct(cluster):
+        yield cluster.changed(at, host="silent" if member.host == "up" else "up")
+        if member.host != "up":
+            continue
+        stopped = cluster.changed(at, unit=member.ended)
+        yield cluster.started(at) if member.unit == "down" else stopped
+        yield cluster.changed(at, unit="stuck")
+        yield stopped.changed(at, data="none")
+        if member.data in ("current", "behind"):
+            yield stopped.changed(at, data=f"damaged {member.data}")
+            yield cluster.changed(at, data="rival")
+        if has_quorum and any(x.seat == "voter" for x in stopped.changed(at, seat="out").members):
+            yield stopped.changed(at, seat="out", data=member.data.replace("new", "none"))
+
+
+def rare_faults(cluster):
+    """Alarms, expired certificates, and a member that hangs, fails or differs."""
+    yield cluster.raising("full")
+    yield cluster.raising("expired")
+    for at, member in distinct(cluster):
+        if member.host == "up" and member.serves and member.data == "current":
+            yield from (cluster.changed(at, unit=x) for x in ("hung", "fails", "misconfigured"))
+            if member.seat == "voter":  # no write is acknowledged by a learner
+                yield cluster.changed(at, unit="fails", data="unproven")
+            yield cluster.changed(at, data="wrong")
+            yield cluster.changed(at, data="wrong").raising("corrupt")
+
+
+def distinct(cluster):
+    members = cluster.members
+    return [(at, each) for at, each in enumerate(members) if not at or each != members[at - 1]]
+
+
+def histories_in(cluster):
+    seen = [(str(at), x.data) for at, x in enumerate(cluster.members) if x.host == "up"]
+    apart = [(name,) for name, data in seen if data in ("rival", "wrong")]
+    main = tuple(name for name, data in seen if data in OF_THIS_HISTORY and data != "wrong")
+    histories = (main, *apart) if main else tuple(apart)
+    return histories if len(histories) > 1 else ()
+
+
+def picture_of(cluster):
+    """Hide what is on silent hosts, and who has the acknowledged writes."""
+    members, flags = cluster
+    has_quorum = cluster.has_quorum and any(x.host == "up" and x.serves for x in members)
+    histories = histories_in(cluster)
+    picture = Picture(
+        tuple(seen(str(at), x, has_quorum, bool(histories)) for at, x in enumerate(members)),
+        has_quorum,
+        histories,
+        is_rebuilding="rebuilding" in flags,
+        has_mistakes=any(x.host == "up" and x.unit == "misconfigured" for x in members),
+        is_expired="expired" in flags,
+        is_full="full" in flags,
+        is_corrupt="corrupt" in flags,
+    )
+    lost = [str(at) for at, each in enumerate(members) if each.host == "lost"]
+    return picture.with_lost(lost) if lost else picture
+
+
+def seen(name, member, has_quorum, is_split):
+    seat = Seat[member.seat.upper()]
+    if member.host != "up":
+        return MemberPicture(name, Reach.SILENT, Service.DOWN, Data.UNKNOWN, seat)
+    works = member.serves and has_quorum
+    service = Service.WORKS if works else SERVICES.get(member.unit, Service.DOWN)
+    data = Data.UNUSABLE
+    if member.data in STARTABLE:
+        data = Data.SOUND if has_quorum else Data.UNKNOWN
+    elif member.data == "unproven" or (member.data == "rival" and is_split):
+        data = Data.UNKNOWN
+    elif member.data == "old":
+        data = Data.SUPERSEDED
+    return MemberPicture(name, Reach.UP, service, data, seat)
