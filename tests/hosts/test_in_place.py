@@ -11,7 +11,7 @@ from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.plans.events import Done
 from etcdpilot.model.selection import HostsAsked
 from etcdpilot.workflows.context.over_ssh import through_hosts
-from etcdpilot.workflows.members.in_place import correct_in_place, unfinished_edits
+from etcdpilot.workflows.members.in_place import change_for, correct_in_place, unfinished_edits
 from etcdpilot.workflows.repair.report import RepairReport
 from lab.probes import until
 from tests.extent import only_long
@@ -61,7 +61,8 @@ def opened(site):
 def correct(site, edits_of, last=0):
     dialog = Agreeing(last)
     with opened(site) as config:
-        asyncio.run(correct_in_place(config, edits_of(config), dialog))
+        edits = edits_of(config)
+        asyncio.run(correct_in_place(config, edits, dialog, change_for(edits)))
     return dialog.report.kept
 
 

@@ -9,6 +9,7 @@ WAL has everything. No step deletes a file.
 import posixpath
 
 from etcdpilot.diagnosing.cluster_state import members_of, quorum_of, standing
+from etcdpilot.diagnosing.member_pictures import SeenMember, may_vote, seen_members
 from etcdpilot.diagnosing.option_edits import change_options, installed_as, target_of
 from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.start_faults import FailedMember, entries_of, is_outsider
@@ -16,6 +17,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.edits import Rejoin, ServiceEdit, SetAside
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import USE_REPAIR
+from etcdpilot.model.repair_picture import Data, MemberPicture, Picture, Seat
 from etcdpilot.model.reports.copies import may_set_aside
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import DAMAGES, StartFault
@@ -54,21 +56,24 @@ def data_remedy(
     if is_outsider(member, evidence):
         later = "Otherwise repair the others first. Then this says how it rejoins: " + LOOK_AGAIN
         return Remedy(APART, replacement(member, evidence) if quorum_of(evidence).holds else later)
-    voting = tuple(x for x in failed if may_vote(x) and not is_outsider(x, evidence))
-    spoiled = tuple(x for x in voting if x.is_spoiled and not can_be_rebuilt(x, evidence))
-    voters = max(len(voting), *(voters_of(each, evidence) for each in (member, *voting)))
-    if voters - len(spoiled) > voters // 2:
+    voters = [each for each in seen_members(evidence) if each.seat is Seat.VOTER]
+    if Picture(tuple(after_rebuilding(x, evidence) for x in voters), False).can_have_quorum:
         if can_be_rebuilt(member, evidence):
             return rebuilding(member, evidence)
         return Remedy(first, waiting(member, failed, evidence))
-    spoiled = tuple(x for x in voting if x.is_spoiled)  # rebuilding some would give no quorum
-    return Remedy(first, last_resort(member, spoiled, voters, evidence))
+    spoiled = tuple(x.failed for x in voters if x.failed and x.failed.is_spoiled)
+    return Remedy(first, last_resort(member, spoiled, len(voters), evidence))
 
 
-def may_vote(member: FailedMember) -> bool:
-    if member.entry is not None:
-        return not member.entry.is_learner
-    return not any(each.fault is StartFault.REMOVED for each in member.faults)
+def after_rebuilding(member: SeenMember, evidence: ClusterEvidence) -> MemberPicture:
+    is_curable = member.failed and can_be_rebuilt(member.failed, evidence)
+    return member.picture._replace(data=Data.UNKNOWN) if is_curable else member.picture
+
+
+def is_dispensable(member: FailedMember, evidence: ClusterEvidence) -> bool:
+    """Tell whether its data may be set aside without a question."""
+    own_copies = (each for each in evidence.copies if each.place == member.asked)
+    return member.has_no_write or any(may_set_aside(x, evidence.copies) for x in own_copies)
 
 
 def still_needed(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
@@ -96,12 +101,6 @@ def still_needed(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
         "clients before you take it.",
         evidence.manager_of(member.asked.name).restoring,
     )
-
-
-def voters_of(member: FailedMember, evidence: ClusterEvidence) -> int:
-    """The first node of kubeadm names only itself in its options, so those count last."""
-    listed_voters = quorum_of(evidence).voters if member.entry else 0
-    return listed_voters or member.data.voters or len(member.first_peers) or 1
 
 
 def on_host(member: FailedMember) -> str:
@@ -198,11 +197,7 @@ def joining(member: FailedMember, evidence: ClusterEvidence, change: Command | N
     is_learner = change is not None or bool(member.entry and member.entry.is_learner)
     options = {"initial-cluster-state": "existing", "initial-cluster": cluster}
     may_have_left = member.entry is None and not member.is_empty
-    own_copies = (each for each in evidence.copies if each.place == member.asked)
-    loses_nothing = member.has_no_write or any(
-        may_set_aside(x, evidence.copies) for x in own_copies
-    )
-    is_guess = may_have_left or not loses_nothing
+    is_guess = may_have_left or not is_dispensable(member, evidence)
     target = target_of(member.asked)
     may_be_retired = member.entry is None and (member.log.has_served or not member.failure)
     guessed_start = [ServiceEdit(target, member.asked.log.unit, is_guess=True)]

@@ -23,7 +23,7 @@ from etcdpilot.model.spec.embedded_etcd import K3s
 from etcdpilot.model.state.installed import LogSource, manager_of
 from etcdpilot.observing.installed.own_machine import find_own_containers, find_own_etcds
 from etcdpilot.workflows.change.failed_starts import question_about
-from etcdpilot.workflows.repair.external import OWN_FILE, is_ours
+from etcdpilot.workflows.repair.foreign_members import OWN_FILE, is_ours
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild import Rebuild
 from etcdpilot.workflows.repair.stopped_data import StoppedByUser

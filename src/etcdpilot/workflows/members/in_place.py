@@ -11,11 +11,8 @@ from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.hosts.foreign_member import ForeignMember
-from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.edits import MemberEdit, Rejoin
-from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.etcd.etcd_values import why_not_meant
-from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
 from etcdpilot.model.spec.external import external_cluster
 from etcdpilot.observing.installed.routes import distinct_url
@@ -26,7 +23,7 @@ from etcdpilot.state.records import Identity
 from etcdpilot.state.runs import recorded
 from etcdpilot.workflows.change.cluster_lock import hosts_locked
 from etcdpilot.workflows.change.interface import Change, Dialog, Goal
-from etcdpilot.workflows.change.plan_loop import Stage, plan_if_allowed
+from etcdpilot.workflows.change.plan_loop import Stage
 from etcdpilot.workflows.change.stages import run_external_stage
 from etcdpilot.workflows.context.cluster_context import ClusterContext, open_external, with_lock
 from etcdpilot.workflows.context.external import open_endpoints
@@ -41,16 +38,10 @@ def unfinished_edits(config: ClientConfig) -> tuple[MemberEdit, ...]:
     return tuple(edit for record in records if record for edit in record.edits)
 
 
-async def preview_correction(config: ClientConfig, edits: Sequence[MemberEdit]) -> Plan:
-    """Return the plan that `correct_in_place` would show, and write nothing."""
-    async with open_installed(config, edits) as context:
-        return await plan_if_allowed(context, change_for(edits))
-
-
 async def correct_in_place(
-    config: ClientConfig, edits: Sequence[MemberEdit], dialog: Dialog, consent: Consent = NO_CONSENT
+    config: ClientConfig, edits: Sequence[MemberEdit], dialog: Dialog, change: Change
 ) -> None:
-    """Correct one group of members.
+    """Correct one group of members. `change` comes from `change_for`.
 
     Without a quorum, or while it refuses writes, etcd cannot hold the lock. Then only this machine
     is locked. The same holds if a member that may have split off answers alone, unless another is
@@ -69,7 +60,6 @@ async def correct_in_place(
             context = await held.enter_async_context(hosts_locked(opened, state))
         else:
             context = with_lock(opened, state)
-        change = replace(change_for(edits), consent=consent, effort=Effort.COMPLETE)
         await run_external_stage(Stage(context, change, dialog, record))
 
 

@@ -2,19 +2,65 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from etcdpilot.diagnosing.member_pictures import SeenMember
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.libs.durable_files import make_directory
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import REPAIR_ON_HOSTS, Remedy
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.next_step import REPAIR, Repair
+from etcdpilot.model.repair_picture import Cure
+from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.adoptable import hosts_of
+from etcdpilot.model.state.member_state import Standing
 from etcdpilot.state.directory import StateFolder, state_home, state_root
 from etcdpilot.workflows.backup.restore_plans import clusters_of
 from etcdpilot.workflows.context.cluster_file import read_file
-from etcdpilot.workflows.members.adopt import AdoptionOptions, describe, logins_of
+from etcdpilot.workflows.members.adopt import describe, logins_of
+from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.symptoms import faults_in
+
+OTHER_RELEASE = "DATA-019"
+ADOPT = Remedy("Adopt the cluster, and repair it:", REPAIR)
+ADOPTION = (
+    "This repair needs an adoption. Under systemd, members that get new files run etcdpilot's unit "
+    "and binaries from then on, with the same options. Replaced files are kept as "
+    "*.before-etcdpilot. Manifests of kubeadm are not edited. It may stop, change and start "
+    "the members on all these hosts, also on those that you have not named: {}."
+)
+MORE_ACCESS = Remedy(
+    "To start and correct members, etcdpilot needs SSH access to the hosts of all of them:",
+    REPAIR_ON_HOSTS,
+)
+
+
+def is_adoption(repair: Repair) -> bool:
+    return repair.command == REPAIR and repair.move.cure is not Cure.DISARM
+
+
+def needs_cluster_file(fault: Finding) -> bool:
+    """Tell whether its cure is another release, or new certificates."""
+    verbs = {each.verb for each in Remedy(fault.remedy).commands}
+    return fault.rule == OTHER_RELEASE or "pki rescue" in verbs
+
+
+def starts_after_adoption(idle: Sequence[SeenMember], diagnosis: Diagnosis) -> bool:
+    """An adoption also puts manifests back, and reaches the hosts that the user has not named."""
+    managers = (each.installed.manager for each in idle if each.installed)
+    is_parked = any(isinstance(each, Kubeadm) and each.parked for each in managers)
+    if is_parked or any(map(needs_cluster_file, faults_in(diagnosis))):
+        return True
+    if diagnosis.quorum.holds or any(each.failed and each.failed.faults for each in idle):
+        return False
+    return any(x.standing in (Standing.DOWN, Standing.SILENT) and not x.installed for x in idle)
 
 
 def hosts_to_adopt(evidence: ClusterEvidence) -> tuple[str, ...]:
@@ -25,14 +71,22 @@ def hosts_to_adopt(evidence: ClusterEvidence) -> tuple[str, ...]:
     return tuple(hosts_of(evidence.installed, [*read, *(each.peer_urls for each in others)]))
 
 
-async def adopt(evidence: ClusterEvidence, options: AdoptionOptions, home: Path) -> Path:
-    """Write the cluster file below `home`. Nothing is changed on the hosts."""
-    adoption = await describe(replace(options, hosts=hosts_to_adopt(evidence)))
-    cluster = adoption.cluster
-    folder = home / "adopted" / f"{cluster.members[0].login.host}-{cluster.cluster_id}"
-    make_directory(folder)
-    write_private(folder / "cluster.yaml", adoption.text.encode())
-    return folder / "cluster.yaml"
+async def adopt(evidence: ClusterEvidence, cause: Finding, run: RepairRun) -> None:
+    """Write the cluster file with which the run goes on. Nothing is changed on the hosts."""
+    try:
+        adoption = await describe(replace(run.adoption, hosts=hosts_to_adopt(evidence)))
+    except EtcdpilotError as error:
+        by_hand = None if Remedy(cause.remedy).commands else cause.remedy
+        has_logins = any(each.host for each in evidence.installed)
+        error.advice = Remedy(error.advice, by_hand, None if has_logins else MORE_ACCESS)
+        raise
+    name = f"{adoption.cluster.members[0].login.host}-{adoption.cluster.cluster_id}"
+    file = (run.scratch or state_home()) / "adopted" / name / "cluster.yaml"
+    make_directory(file.parent)
+    write_private(file, adoption.text.encode())
+    run.report.cluster_file = str(file)
+    hosts = (f"{each.host} ({each.name})" for each in read_file(file)[0].members)
+    run.user.tell(ADOPTION.format(", ".join(hosts)))
 
 
 def discard_if_unused(file: Path) -> bool:

@@ -42,7 +42,8 @@ from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster, diagnose_external_cluster
 from etcdpilot.workflows.doctor.unopened import diagnose_unopened
 from etcdpilot.workflows.repair.adoption import discard_if_unused, earlier_adoption
-from etcdpilot.workflows.repair.external import foreign_step, question_about_guess, wording_of
+from etcdpilot.workflows.repair.external import foreign_step
+from etcdpilot.workflows.repair.guesses import question_about_guess, wording_of
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.next_step import ABOUT_HISTORIES
 from etcdpilot.workflows.repair.own_step import own_platform, own_step

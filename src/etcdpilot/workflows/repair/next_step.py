@@ -110,7 +110,8 @@ class StepFinder:
                     replace(step, remedy=Remedy(title_for(kept, histories), step.remedy))
                 )
                 continue
-            step = replace(step, cause=cause, remedy=way_to_keep(kept, histories), consent=consent)
+            remedy = Remedy(way_to_keep(kept, histories), edits=step.remedy.edits)
+            step = replace(step, cause=cause, remedy=remedy, consent=consent)
             if is_empty and set(step.options) <= {REBUILD}:
                 return replace(step, loses="", options=())
             step = replace(step, loses=LOSS, is_offered=kept in worth_offering(histories))

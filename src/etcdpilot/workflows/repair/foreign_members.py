@@ -1,0 +1,270 @@
+"""Is the platform of a repair for other people's units, static pods, and bare endpoints.
+
+A move is made in the members' own files, or through etcd's API. Only what neither can do needs an
+adoption.
+"""
+
+import posixpath
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
+from dataclasses import replace
+
+from etcdpilot.diagnosing.member_pictures import SeenMember, seen_members
+from etcdpilot.diagnosing.option_edits import target_of
+from etcdpilot.diagnosing.starts import service_edits
+from etcdpilot.etcd.cluster_connection import ClientConfig
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.consent import Consent
+from etcdpilot.model.edits import (
+    AccessEdit,
+    BinaryEdit,
+    MemberEdit,
+    Rejoin,
+    ServiceEdit,
+    member_edits,
+)
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.next_step import REPAIR, ManualTask, NextStep, Repair
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.repair_picture import Cure, Data, Move, Picture, Seat, Service
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.workflows.change.execute import execute_external
+from etcdpilot.workflows.change.interface import Change
+from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
+from etcdpilot.workflows.commands.table import open_change
+from etcdpilot.workflows.context.cluster_context import open_external
+from etcdpilot.workflows.members.in_place import (
+    change_for,
+    correct_in_place,
+    open_installed,
+    unfinished_edits,
+)
+from etcdpilot.workflows.repair.adoption import (
+    ADOPT,
+    MORE_ACCESS,
+    adopt,
+    is_adoption,
+    needs_cluster_file,
+    starts_after_adoption,
+)
+from etcdpilot.workflows.repair.foreign_picture import edits_for, foreign_picture
+from etcdpilot.workflows.repair.guesses import is_guess, question_about_guess
+from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
+from etcdpilot.workflows.repair.next_step import ABOUT_HISTORIES
+from etcdpilot.workflows.repair.own_changes import disarming
+from etcdpilot.workflows.repair.symptoms import (
+    FULL,
+    INTERRUPTED,
+    WITHOUT_CAUSE,
+    cause_of,
+    ways_to_free_space,
+)
+
+STUCK_LEARNER = "CLU-007"
+UNKNOWN_CRASH = "CLU-038"
+OWN_FILE = Remedy("If etcdpilot manages it, name its cluster file:", Command("repair -f FILE"))
+
+
+class ForeignMembers:
+    machine = "host"
+
+    def __init__(self, cluster: ForeignCluster, diagnosis: Diagnosis, attempts: Attempts) -> None:
+        self.cluster, self.diagnosis, self.attempts = cluster, diagnosis, attempts
+        config, evidence = cluster.config, diagnosis.evidence
+        self.members = seen_members(evidence)
+        self.faults = [
+            x for x in diagnosis.findings if x.severity.is_bad or x.rule == STUCK_LEARNER
+        ]
+        self.unfinished = unfinished_edits(config)
+        self.has_hosts = bool(config.installed) and evidence.manager.allows_repair
+        self.has_hosts = self.has_hosts and not is_ours(config)
+        self.has_files = self.has_hosts and not any(each.engine for each in config.installed)
+        self.editable = [each for each in self.faults if self.can_make(member_edits(each.remedy))]
+        self.picture = replace(
+            foreign_picture(diagnosis, self.members, attempts),
+            has_mistakes=bool(self.unfinished or self.mistakes() or self.by_api("member update")),
+        )
+
+    def can_make(self, edits: Sequence[MemberEdit]) -> bool:
+        """In containers, only the user changes the options."""
+        keeps_options = all(isinstance(each, AccessEdit | ServiceEdit) for each in edits)
+        return bool(edits) and (self.has_files or (self.has_hosts and keeps_options))
+
+    def mistakes(self) -> list[Finding]:
+        """Return the findings with corrections. Those of a rejoining member wait for that."""
+        rejoins = (each for each in self.editable if is_rejoin(each) and not is_guess(each))
+        waiting = {each.where for each in rejoins}
+        return [x for x in self.editable if not (is_start(x) or is_rejoin(x) or x.where in waiting)]
+
+    def ways(self, move: Move, picture: Picture) -> Iterator[NextStep]:
+        cause = cause_of(self.diagnosis, move)
+        members = [each for each in self.members if each.name in move.members]
+        match move.cure:
+            case Cure.CORRECT:
+                yield from self.correcting(picture)
+            case Cure.START:
+                yield from in_place(self.starts(members))
+                if starts_after_adoption(members, self.diagnosis):
+                    yield from self.adopting(cause)
+            case Cure.REJOIN | Cure.REMOVE if members:
+                yield from self.rejoining(cause, move.cure, members[0], picture)
+            case Cure.REPLACE_HOST:
+                yield Repair.by(cause, Command("member remove {}", move.members[0]))
+            case Cure.PROMOTE:  # a new learner may be somebody's work in progress
+                yield from self.by_api("member promote")
+            case Cure.FREE_SPACE:
+                yield from ways_to_free_space(cause)
+            case Cure.DISARM:
+                yield Repair.by(cause, REPAIR, "Compare the members, and clear the alarm")
+            case Cure.RENEW | Cure.REBUILD:
+                yield from self.adopting(cause)
+            case Cure.MEND:
+                yield from self.mending()
+            case Cure.CALL_PERSON:
+                yield self.task(next(iter(self.faults), INTERRUPTED))
+
+    def correcting(self, picture: Picture) -> Iterator[NextStep]:
+        """Corrected members start, and may need the stopped ones for a quorum."""
+        if self.unfinished:  # a member gets no other edit until these are made
+            remedy = Remedy("Finish the corrections:", REPAIR, edits=self.unfinished)
+            yield Repair(INTERRUPTED, remedy)
+        idle = picture.names(lambda each: each.can_start and picture.can_have_quorum)
+        stopped = (x for x in self.editable if is_start(x) and x.where in idle and not is_guess(x))
+        yield from in_place([*self.mistakes(), *stopped])
+        yield from self.by_api("member update")
+
+    def starts(self, members: Iterable[SeenMember]) -> Iterator[Finding]:
+        """Beside a quorum, a crash without a known cause gets one more start before its rejoin."""
+        for member in members:
+            yield from (x for x in self.editable if is_start(x) and edits_for(member, x.remedy))
+            crashes = (x for x in self.faults if (x.rule, x.where) == (UNKNOWN_CRASH, member.name))
+            edits = service_edits(member.failed) if member.failed else []
+            if self.picture.has_quorum and self.can_make(edits):
+                yield from (replace(each, remedy=Remedy(*edits)) for each in crashes)
+
+    def rejoining(
+        self, cause: Finding, cure: Cure, seen: SeenMember, picture: Picture
+    ) -> Iterator[NextStep]:
+        """Remove no member that could not be brought back afterwards."""
+        member = picture.member(seen.name)
+        consent = Consent((picture.kept,) if picture.kept else ())
+        own = [each for each in self.editable if edits_for(seen, each.remedy)]
+        is_decided = member.data is Data.GIVEN_UP or seen.name in self.attempts.treated(Cure.REMOVE)
+        if member.may_have_data and member.service is not Service.FAILS and not is_decided:
+            yield from in_place(self.starts([seen]))  # such as a learner that was stopped
+        elif not (self.has_files and seen.installed) or is_split_widely(picture):
+            return
+        elif seen.installed.manager.owns_members:
+            yield from self.adopting(cause)
+        elif cure is Cure.REMOVE:
+            listed = seen.failed.entry if seen.failed else None
+            name = f"{listed.id:x}" if listed and not listed.name else seen.name
+            remedy = Remedy(f"Remove {seen.name}, and let it rejoin later:", REPAIR)
+            yield Repair(cause, remedy, Command("member remove {}", name), consent=consent)
+        elif is_decided or member.seat is Seat.VOTER:
+            edits = [edit for x in own if not is_guess(x) for edit in edits_for(seen, x.remedy)]
+            edits.append(Rejoin(target_of(seen.installed)))
+            remedy = Remedy(f"Let {seen.name} rejoin:", REPAIR, edits=edits)
+            yield Repair(cause, remedy, consent=consent)
+        else:  # it may have been removed on purpose
+            yield from in_place(own)
+
+    def mending(self) -> Iterator[NextStep]:
+        yield from self.by_api("defrag")
+        for fault in self.faults:
+            if fault.rule in FULL:
+                yield from ways_to_free_space(fault)
+            elif needs_cluster_file(fault):
+                yield from self.adopting(fault)
+
+    def by_api(self, verb: str) -> list[Repair]:
+        """Return the repairs of the findings whose advice begins with this command."""
+        return [
+            Repair.by(fault, command, "Repair it through etcd's API")
+            for fault in self.faults
+            for command in Remedy(fault.remedy).commands[:1]
+            if command.verb == verb and not command.placeholders and self.diagnosis.quorum.holds
+        ]
+
+    def adopting(self, cause: Finding) -> list[Repair]:
+        return [Repair(cause, ADOPT, REPAIR)] if self.has_files else []
+
+    def task(self, fault: Finding) -> ManualTask:
+        config, diagnosis = self.cluster.config, self.diagnosis
+        lacks_hosts = len(config.installed) < max(diagnosis.quorum.voters, 1)
+        access = MORE_ACCESS if lacks_hosts and diagnosis.evidence.manager.allows_repair else None
+        follow = f"Follow the finding {fault.rule} of {fault.where}."
+        return ManualTask(fault, Remedy(follow, OWN_FILE if is_ours(config) else access))
+
+    async def would_help(self, repair: Repair) -> bool:
+        if is_adoption(repair):
+            return True
+        edits = member_edits(repair.remedy)
+        async with open_repair(repair, edits) as change:
+            plan = await self.trial(replace(change, consent=repair.consent), edits)
+        require_no_refusals(plan)
+        return bool(plan.steps)
+
+    async def trial(self, change: Change, edits: Sequence[MemberEdit]) -> Plan:
+        config = self.cluster.config
+        async with open_installed(config, edits) if edits else open_external(config) as context:
+            return await plan_if_allowed(context, change)
+
+    async def carry_out(self, repair: Repair, run: RepairRun) -> None:
+        if is_adoption(repair):
+            await adopt(self.diagnosis.evidence, repair.cause, run)
+            return
+        cluster, dialog = self.cluster, run.dialog(saves=True)
+        edits = [
+            replace(each, folder=run.adoption.etcd_dir) if isinstance(each, BinaryEdit) else each
+            for each in member_edits(repair.remedy)
+        ]
+        async with open_repair(repair, edits) as plain:
+            change = run.as_repair(plain, repair)
+            if run.dry_run:
+                dialog.show_plan(await self.trial(change, edits))
+            elif edits:
+                await correct_in_place(cluster.config, edits, dialog, change)
+            else:
+                await execute_external(cluster.config, cluster.name, cluster.state, change, dialog)
+
+
+def open_repair(repair: Repair, edits: Sequence[MemberEdit]) -> AbstractAsyncContextManager[Change]:
+    if repair.move.cure is Cure.DISARM:
+        return nullcontext(disarming())
+    return open_change(repair.command, None) if repair.command else nullcontext(change_for(edits))
+
+
+def in_place(findings: Iterable[Finding]) -> Iterator[NextStep]:
+    """Make all certain edits together, and then ask about each guess."""
+    faults = list(findings)
+    if certain := [each for each in faults if not is_guess(each)]:
+        edits = [edit for each in certain for edit in member_edits(each.remedy)]
+        remedy = Remedy("Correct and start the members in place:", REPAIR, edits=edits)
+        yield Repair(certain[0], remedy)
+    yield from map(question_about_guess, filter(is_guess, faults))
+
+
+def is_start(fault: Finding) -> bool:
+    edits = member_edits(fault.remedy)
+    return fault.rule in WITHOUT_CAUSE and all(isinstance(each, ServiceEdit) for each in edits)
+
+
+def is_rejoin(fault: Finding) -> bool:
+    """A new member that has begun alone, and has stored no key, only needs a correction."""
+    edits = member_edits(fault.remedy)
+    return fault.rule not in ABOUT_HISTORIES and any(isinstance(each, Rejoin) for each in edits)
+
+
+def is_split_widely(picture: Picture) -> bool:
+    """A member rejoins the cluster that most members serve. That must be the chosen one."""
+    given_up = picture.names(lambda each: each.data is Data.GIVEN_UP)
+    return bool(picture.kept) and len(given_up) >= len(picture.names(lambda each: each.is_well))
+
+
+def is_ours(config: ClientConfig) -> bool:
+    for member in config.installed:
+        folders = {"/etc/etcd", *(posixpath.dirname(each.path) for each in member.files)}
+        if any("etcdpilot.json" in member.machine.names(each) for each in folders):
+            return True
+    return False
