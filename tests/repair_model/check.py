@@ -6,7 +6,7 @@ with every answer. Its first moves must lead to health.
 
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.planning.repair import table
-from tests.repair_model.cluster import Cluster, Member, common_faults, picture_of, rare_faults
+from tests.repair_model.cluster import OF_THIS_HISTORY, Cluster, Member, common_faults, picture_of, rare_faults
 from tests.repair_model.effects import Violation, after_person, phases, require
 
 
@@ -82,11 +82,19 @@ class Check:
             ends = []
             for kept in picture.histories:
                 others = [name for each in picture.histories if each != kept for name in each]
-                ends += self.ends(cluster, picture.keeping(kept), others, passed)
+                ends += self.ends(choosing(cluster, int(kept[0])), picture.keeping(kept), others, passed)
             return ends
         states = phases(cluster, move, given_up)
         passed += states
         return states[-1:]
+
+
+def choosing(cluster, at):
+    """If a person keeps a rival, its history is the right one from now on."""
+    if cluster.members[at].data != "rival":
+        return cluster
+    others = cluster.mapped(lambda x: x._replace(data="rival") if x.data in OF_THIS_HISTORY else x)
+    return others.changed(at, unit=cluster.members[at].ended, data="current")
 
 
 def struck(clusters, faults):
