@@ -93,7 +93,9 @@ def command(asked: Namespace) -> int:
         records.append(record)
         print(*lines_of(record), sep="\n", flush=True)
         if asked.show or asked.run:
-            print(record.get("shown", ""), record.get("repair", {}).get("output", ""), sep="\n")
+            repair = record.get("repair", {})
+            outputs = (each.get("output", "") for each in (repair, repair.get("answered", {})))
+            print(record.get("shown", ""), *outputs, sep="\n")
     print("", *summary(records), sep="\n")
     return 0 if has_passed(records) else 1
 

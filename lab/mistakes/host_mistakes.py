@@ -44,8 +44,8 @@ def file_pattern(scene: Scene, file: str) -> str:
         return either(literal(path), "options are missing")  # nothing refers to a deleted drop-in
     role = {
         "ca.crt": r"trusts|trusted CA|CA (file|certificate)",
-        "server.crt": r"(server|serving) certificate|certificate for clients",
-        "peer.crt": r"peer certificate|certificate for peers",
+        "server.crt": r"(server|serving) certificate|certificate (for clients|of its client port)",
+        "peer.crt": r"peer certificate|certificate (for peers|of its peer port)",
     }
     options = [name for name, value in TLS_OPTIONS.items() if value == path]
     return either(literal(file), option(*options), role.get(file, ""))

@@ -13,6 +13,7 @@ from lab import Lab
 from lab.etcd_binaries import etcd_folder
 from lab.mistakes import stage
 from lab.mistakes.cases import Case
+from lab.mistakes.certificates import CA, key_pem
 from lab.mistakes.client import KEYS_MISSING, Client, Health
 from lab.mistakes.judge import matches
 from lab.mistakes.program import TIME_LIMIT, Program
@@ -20,7 +21,9 @@ from lab.mistakes.program import TIME_LIMIT, Program
 HEALED, EXPLAINED, UNEXPLAINED = "healed", "explained", "unexplained"
 FALSE_SUCCESS, WORSE, LOST = "false success", "worse", "lost writes"
 PLANTED_LOSS = "planted loss"  # all serve, but the mistake has left no copy of some keys
-CONSENT = r"(?m)^ +etcdpilot repair .* (--accept-guess|--rebuild)$"
+OFFER = r"(?m)^ +etcdpilot repair .*$"
+# No host is lost, and the client must keep its CA, so the judge says no to --lost and --new-ca.
+CONSENTS = ("--accept-guess", "--rebuild", "--accept-data-loss", "--delete-history")
 TASK = r"To do:|etcdpilot [a-z ]+ -"  # advice, or a command with its options
 # A repair changes one of these paths. etcd itself changes none.
 WATCHED = (
@@ -47,10 +50,31 @@ def repair(program: Program, client: Client, before: Health, *, kills: bool) -> 
     had_copy = has_copy(lab, case, client)
     was_killed = kills and kill_in_a_change(program)
     record = judged_run(program, client, before, had_copy) | {"killed": was_killed}
-    consent = re.search(CONSENT, record["output"])
-    if consent and record["outcome"] in (EXPLAINED, UNEXPLAINED):
-        record["after_yes"] = judged_run(program, client, before, had_copy, consent[1])
+    last, answers = record, []
+    while last["outcome"] in (EXPLAINED, UNEXPLAINED):
+        new = answer_to(last["output"], case, answers)
+        if case.design.tls and not answers:
+            (lab.home / "ca.key").write_text(key_pem(CA))
+            new += ["--ca-key", str(lab.home / "ca.key")]
+        if not new:
+            break
+        answers += new
+        last = judged_run(program, client, before, had_copy, *answers)
+        record["answered"] = last | {"answers": answers}
     return record
+
+
+def answer_to(output: str, case: Case, given: list[str]) -> list[str]:
+    """Return the options of the first true answer that `repair` offers, and has not got yet."""
+    offers = [line.split() for line in re.findall(OFFER, output)]
+    offers = [words for words in offers if not {"--lost", "--new-ca"}.intersection(words)]
+    names = [words[words.index("--member") + 1] for words in offers if "--member" in words]
+    if names and "--member" not in given:
+        return [
+            "--member",
+            min(names, key=lambda x: (x in case.without_data, x in case.may_rejoin)),
+        ]
+    return [x for words in offers for x in words if x in CONSENTS and x not in given][:1]
 
 
 def options_of(case: Case) -> tuple[str, ...]:

@@ -6,10 +6,10 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Any
 
-from lab.mistakes.repairs import EXPLAINED, HEALED, PLANTED_LOSS
+from lab.mistakes.repairs import EXPLAINED, HEALED, LOST, PLANTED_LOSS, WORSE
 
 Record = dict[str, Any]
-LEAST_NAMED, LEAST_HEALED = 0.9, 0.8
+LEAST_NAMED, LEAST_HEALED = 0.9, 0.85  # healed: after the answers
 
 
 def lines_of(record: Record) -> Iterator[str]:
@@ -24,12 +24,12 @@ def lines_of(record: Record) -> Iterator[str]:
     if repair := record.get("repair"):
         killed = " after a kill" if repair["killed"] else ""
         yield f"    repair: {repair['outcome']}{killed}, exit code {repair['exit_code']}"
-        if "after_yes" in repair:
-            yield f"    after one yes: {last_outcome(record)}"
+        if "answered" in repair:
+            yield f"    with {' '.join(repair['answered']['answers'])}: {last_outcome(record)}"
 
 
 def last_outcome(record: Record) -> str:
-    return record["repair"].get("after_yes", record["repair"])["outcome"]
+    return record["repair"].get("answered", record["repair"])["outcome"]
 
 
 def summary(records: list[Record]) -> Iterator[str]:
@@ -45,7 +45,7 @@ def summary(records: list[Record]) -> Iterator[str]:
         yield f"  seeds with harmful advice: {harmful(records, program)}"
         yield f"  sound seeds with an error: {false_alarms(records, program)}"
     if repaired := [each for each in broken if "repair" in each]:
-        yield "\nrepair heals"
+        yield "\nrepair --yes heals"
         groups = {x["kind"]: [y for y in repaired if y["kind"] == x["kind"]] for x in repaired}
         killed = [each for each in repaired if each["repair"]["killed"]]
         for kind, group in [*sorted(groups.items()), ("killed", killed), ("all", repaired)]:
@@ -54,7 +54,8 @@ def summary(records: list[Record]) -> Iterator[str]:
             yield f"  {kind:<9}{share([each == HEALED for each in outcomes])}  {others}"
         outcomes = list(map(last_outcome, repaired))
         others = counted(each for each in outcomes if each != HEALED)
-        yield f"  with one yes to a question: {share([x == HEALED for x in outcomes])}  {others}"
+        yield f"  after answers: {share([x == HEALED for x in outcomes])}  {others}"
+        yield f"  seeds that got worse: {[x['seed'] for x in repaired if last_outcome(x) in (WORSE, LOST)]}"
 
 
 def has_passed(records: list[Record]) -> bool:
@@ -65,10 +66,10 @@ def has_passed(records: list[Record]) -> bool:
             return False
         if sum(each["doctor"][program]["named"] for each in broken) < LEAST_NAMED * len(broken):
             return False
-    outcomes = [each["repair"]["outcome"] for each in broken if "repair" in each]
+    outcomes = [last_outcome(each) for each in broken if "repair" in each]
     if outcomes.count(HEALED) < LEAST_HEALED * len(outcomes):
         return False
-    outcomes += [last_outcome(each) for each in broken if "repair" in each]
+    outcomes += [each["repair"]["outcome"] for each in broken if "repair" in each]
     return set(outcomes) <= {HEALED, EXPLAINED, PLANTED_LOSS} and not with_state(
         records, "not built"
     )

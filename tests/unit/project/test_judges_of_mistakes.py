@@ -8,7 +8,7 @@ from lab.mistakes.cases import Wishes, draw
 from lab.mistakes.client import Health
 from lab.mistakes.harms import harms_of
 from lab.mistakes.judge import names_a_mistake
-from lab.mistakes.repairs import outcome_of
+from lab.mistakes.repairs import answer_to, outcome_of
 from tests.paths import ROOT
 
 NO_DATA_DIR, NO_KEY, NO_WAL = "option/missing/data-dir", "file/missing/peer.key", "data/missing/wal"
@@ -41,6 +41,16 @@ def new_line(line, guess=False):
         (NO_DATA_DIR, {"where": "10.77.0.11", "remedy": "Set ETCD_DATA_DIR."}, True),
         (NO_DATA_DIR, new_line("--data-dir=/var/lib/etcd"), True),
         (NO_DATA_DIR, {}, False),
+        (
+            "file/no-address/peer",
+            {"what": "The certificate of its peer port does not cover x"},
+            True,
+        ),
+        (
+            "file/no-address/peer",
+            {"what": "The certificate of its client port does not cover x"},
+            False,
+        ),
         (NO_DATA_DIR, {"where": "infra2", "what": "`data-dir` is not set."}, False),
         (NO_DATA_DIR, {"remedy": "Check `data-dir`."}, False),
         (NO_DATA_DIR, {"remedy": "If `data-dir` has changed, correct it."}, False),
@@ -120,3 +130,16 @@ def test_the_generator_imports_only_the_messages_of_etcd_from_etcdpilot():
     source = "".join(each.read_text() for each in (ROOT / "lab/mistakes").glob("*.py"))
     imports = re.findall(r"(?:from|import) etcdpilot.*", source)
     assert imports == ["from etcdpilot.etcd import etcd_pb2 as messages"]
+
+
+@pytest.mark.parametrize(
+    ("offers", "answer"),
+    [
+        (["--accept-guess --accept-data-loss"], ["--accept-data-loss"]),
+        (["--member infra1", "--member infra2"], ["--member", "infra2"]),
+        (["--lost infra1 --accept-data-loss", "--new-ca", "--accept-guess"], []),
+    ],
+)
+def test_the_judge_gives_only_true_answers_and_each_once(offers, answer):
+    output = "".join(f"    etcdpilot repair --yes {each}\n" for each in offers)
+    assert answer_to(output, case_with("data/missing/all"), ["--accept-guess"]) == answer
