@@ -62,6 +62,22 @@ def test_what_evidence_determines_is_healed_in_place(tmp_path, seed, mistake):
 
 
 @only_long
+@pytest.mark.parametrize(
+    ("seed", "answer"), [(60008, "--accept-guess"), (60017, "--ca-key"), (60061, "--ca-key")]
+)
+def test_a_missing_unit_or_a_wrong_certificate_is_healed_after_an_answer(tmp_path, seed, answer):
+    (record,) = records_of(tmp_path, "--seed", str(seed), "--repair")
+    assert answer in record["repair"]["output"]
+    assert "adoption" not in record["repair"]["answered"]["output"]
+
+
+@only_long
+def test_nobody_is_asked_to_choose_between_clusters_without_a_write(tmp_path):
+    (record,) = records_of(tmp_path, "--seed", "60042", "--repair")
+    assert record["repair"]["outcome"] == "healed"
+
+
+@only_long
 def test_the_readme_shows_real_output(tmp_path):
     case = "--seed 5 --mistake option/misspelled/listen-peer-urls --layout flags --size 3 --no-tls"
     (record,) = records_of(tmp_path, *case.split(), "--moment", "later", "--on", "one", "--repair")

@@ -1,12 +1,14 @@
 """`repair --host` and its questions heal clusters that were built by hand."""
 
 import os
+import re
 from dataclasses import replace
 
 import pytest
 
 from lab.commands import run
 from lab.kubernetes.cluster import install_etcdpilot
+from lab.mistakes.certificates import ca_pem, key_pem, leaf_pem
 from lab.probes import until
 from tests.extent import only_long
 from tests.hosts.adopted_clusters import ETCD as RELEASES
@@ -209,6 +211,86 @@ def test_all_certificates_have_expired(three_hosts, tmp_path):
     site.restart_after(":")
     site.repair()
     site.assert_whole(adopted=True)
+
+
+@only_long
+@pytest.mark.parametrize("has_alarm", [False, True])
+def test_a_member_that_differs_from_two_that_agree_rejoins_in_place(site, has_alarm):
+    if has_alarm:
+        site.restart_after(f"echo ETCD_EXPERIMENTAL_CORRUPT_CHECK_TIME=5s >>{SETTINGS}")
+    until(lambda: site.etcdctl("put setting GOODVALUE"), 60)
+    database = site.hosts[2].root / USUAL.data.lstrip("/") / "member/snap/db"
+    until(lambda: b"GOODVALUE" in database.read_bytes(), 60)
+    with database.open("r+b") as file:
+        for value in re.finditer(b"GOODVALUE", file.read()):
+            os.pwrite(file.fileno(), b"EVIL", value.start())
+    if has_alarm:
+        until(lambda: site.etcdctl("alarm list | grep -q CORRUPT"), 60)
+    assert "--member etcd-1" in site.repair(code=3)
+    site.repair("--member", "etcd-1")
+    assert site.etcdctl("get setting | grep -qx GOODVALUE", at=site.hosts[2])
+    site.assert_whole(adopted=False)
+
+
+@only_long
+def test_a_member_loses_its_data_during_the_alarm_nospace(site):
+    site.restart_after(f"echo ETCD_QUOTA_BACKEND_BYTES=8388608 >>{SETTINGS}")
+    site.write_keys_again(site.hosts[0])
+    site.hosts[0].run("head -c 500000 /dev/zero > /root/value")
+    assert not all(site.etcdctl("put /large < /root/value") for _ in range(40))
+    site.stop(site.hosts[2])
+    site.hosts[2].run(WIPE)
+    site.repair("--delete-history")
+    site.assert_whole(adopted=False)
+
+
+@only_long
+def test_the_empty_wal_of_a_failed_start_is_no_loss(site):
+    host = site.hosts[2]
+    site.restart_after(f"{WIPE}; echo ETCD_INITIAL_CLUSTER_STATE=existing >>{SETTINGS}", host)
+    until(lambda: "lastIndex(0)" in host.journal("etcd"), 60)
+    site.repair()
+    site.assert_whole(adopted=False)
+
+
+@only_long
+def test_all_members_were_switched_to_https_at_once(site):
+    for host in site.hosts:
+        files = {
+            "TRUSTED_CA": ca_pem(),
+            "CERT": leaf_pem(host.name, (host.address,)),
+            "KEY": key_pem(host.name),
+        }
+        for name, text in files.items():
+            (host.root / f"etc/etcd-{name}.pem").write_text(text)
+            for prefix in ("ETCD", "ETCD_PEER"):
+                host.run(f"echo {prefix}_{name}_FILE=/etc/etcd-{name}.pem >>{SETTINGS}")
+    site.restart_after(f"sed -i s/http:/https:/g {SETTINGS}")
+    for host in site.hosts:
+        until(lambda host=host: "TLS handshake" in host.journal("etcd"), 60)
+    assert site.json_output("doctor", *selecting(site.hosts))["findings"][0]["rule"] == "CLU-050"
+    site.repair()
+    assert not any("http:" in host.read(SETTINGS) for host in site.hosts)
+    site.assert_whole(adopted=False)
+
+
+@only_long
+def test_an_empty_member_is_not_pointed_at_the_data_of_another_cluster(three_hosts, tmp_path):
+    site = Broken(three_hosts, tmp_path, USUAL, members=1)
+    (host,) = site.hosts
+    url = "http://127.0.0.1:2479"
+    command = (
+        f"{USUAL.program} --name events --data-dir /var/lib/etcd-events --listen-client-urls {url} "
+        f"--advertise-client-urls {url} --listen-peer-urls http://127.0.0.1:2480"
+    )
+    unit = host.root / "etc/systemd/system/etcd-events.service"
+    unit.write_text(f"[Service]\nType=notify\nExecStart={command}\n")
+    host.run("systemctl daemon-reload; systemctl start etcd-events")
+    try:
+        assert USUAL.data not in site.repair("--endpoints", url)
+    finally:
+        host.run("systemctl stop etcd-events; rm -r /var/lib/etcd-events")
+        unit.unlink()
 
 
 @only_long

@@ -33,7 +33,7 @@ PATH = click.Path(exists=True, resolve_path=True)
 )
 @click.option("--wal-dir", type=FOLDER, help="With --data-dir: the member's separate WAL.")
 @click.option("--etcd-dir", type=FOLDER, help="For an adoption: directory with etcd's binaries.")
-@click.option("--ca-key", type=PATH, help="For an adoption: the key of the cluster's CA.")
+@click.option("--ca-key", type=PATH, help="The key of the CA, for new certificates.")
 @click.option("--tools-image", default="", help="With --pods: an image with sh and GNU coreutils.")
 @invocation.shared(invocation.ENDPOINTS)
 def repair(

@@ -299,7 +299,7 @@ def last_resort(
             "No member has data of its own. Restore the newest backup; later writes are lost.",
             manager.restoring,
         )
-    elif best is not member:
+    elif best != member:
         steps = Remedy(
             f"Leave it stopped. The newest data is that of {best.name}: follow its finding."
         )
@@ -335,7 +335,7 @@ def salvaging_by_hand(
     member: FailedMember, spoiled: tuple[FailedMember, ...], evidence: ClusterEvidence
 ) -> Remedy:
     asked, manager = member.asked, evidence.manager_of(member.asked.name)
-    others = tuple(each.name for each in spoiled if each is not member)
+    others = tuple(each.name for each in spoiled if each != member)
     repair = Command("repair --data-dir {}", asked.data, selects=False)
     return Remedy(
         f"First stop {listed(others)}." if others else "",

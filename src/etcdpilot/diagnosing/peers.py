@@ -1,10 +1,12 @@
 """Why members that run have no connection to each other."""
 
+import re
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, metrics_of, quorum_of, standing
-from etcdpilot.diagnosing.options import options_of
+from etcdpilot.diagnosing.option_edits import restart_with
+from etcdpilot.diagnosing.options import options_of, with_files
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_address
 from etcdpilot.model.advice import Command, Remedy
@@ -14,6 +16,7 @@ from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.state.member_state import Port, Standing
 
 APART = "CLU-011"
+ANNOUNCED = ("initial-advertise-peer-urls", "initial-cluster")
 
 
 def other_scheme(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -42,6 +45,7 @@ def other_scheme(evidence: ClusterEvidence) -> Iterator[Finding]:
                 "When the cluster has a leader, change one member at a time: run its command, then "
                 f"restart it with {real}.",
                 *Remedy(*remedy.commands).lines(),
+                edits=[x for name in urls for x in listening_with(listed_as, name, evidence).edits],
             )
         yield Finding(
             "CLU-050",
@@ -53,6 +57,41 @@ def other_scheme(evidence: ClusterEvidence) -> Iterator[Finding]:
             "with other options.",
             remedy,
             isolates=tuple(urls),
+        )
+
+
+def listening_with(scheme: str, name: str, evidence: ClusterEvidence) -> Remedy:
+    urls = with_files(evidence).get(name, {}).get("listen-peer-urls", "")
+    changes = {"listen-peer-urls": re.sub("https?://", f"{scheme}://", urls)}
+    return restart_with(changes, evidence, name) if urls else Remedy()
+
+
+def unfinished_switch(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Report the next member whose options have https for peers everywhere but in its listener.
+
+    It waits until the one before it is connected again, and has its new URL in the member list.
+    """
+    if not (evidence.installed and quorum_of(evidence).is_complete) or pairs_apart(evidence):
+        return
+    waiting = []
+    for entry in (each.entry for each in evidence.members if each.entry):
+        options, url = with_files(evidence).get(entry.name, {}), entry.peer_urls[0]
+        if options.get("listen-peer-urls", "").partition(":")[0] != urlsplit(url).scheme:
+            return
+        secure = url.replace("http://", "https://")
+        is_meant = all(secure in options.get(each, "") for each in ANNOUNCED)
+        if secure != url and is_meant and options.get("peer-cert-file"):
+            waiting.append((entry.name, secure))
+    for name, secure in waiting[:1]:
+        update = Command("member update {} {}", name, secure)
+        yield Finding.error(
+            "CLU-050",
+            name,
+            "The switch to https is not finished: the member listens for its peers with http.",
+            f"Its other options have {quoted(secure)}. Its peer traffic is not encrypted.",
+            Remedy(
+                listening_with("https", name, evidence), "Then correct the member list:", update
+            ),
         )
 
 
@@ -160,4 +199,4 @@ def peer_urls(members: list[MemberEvidence]) -> str:
     return ", ".join(url for each in members if each.entry for url in each.entry.peer_urls)
 
 
-RULES = (other_scheme, other_authority, peers_apart)
+RULES = (other_scheme, unfinished_switch, other_authority, peers_apart)

@@ -20,7 +20,13 @@ from etcdpilot.diagnosing.data_remedies import (
 from etcdpilot.diagnosing.option_edits import change_options, installed_as, target_of
 from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.start_faults import FailedMember, denied_path, failed_members, is_full
-from etcdpilot.diagnosing.unit_edits import directives, failure_of, set_directive, suspects
+from etcdpilot.diagnosing.unit_edits import (
+    Directive,
+    directives,
+    failure_of,
+    set_directive,
+    suspects,
+)
 from etcdpilot.diagnosing.unit_faults import files_at_fault
 from etcdpilot.libs.systemd_failures import failures
 from etcdpilot.model.advice import Advice, Command, Remedy
@@ -378,8 +384,7 @@ def unit_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
         case "start-limit-hit":
             return Remedy("Find out what has restarted it.", edits=service_edits(member))
         case "dependency":
-            intro = f"{on_host(member)}, repair what it requires. Do not start it without its disk."
-            return Remedy(intro, Command.shell("systemctl list-dependencies {}", unit))
+            return dependency_repair(culprit, member, evidence)
         case "bad-setting" if len(lines := directives(seen, ["ExecStart"])) == 2:
             later, earlier = (set(each.line["value"].split()) for each in lines)
             if later <= earlier and lines[0].path.startswith("/etc/"):  # it adds nothing
@@ -404,6 +409,20 @@ def unit_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
     return Remedy(
         "" if is_certain else "Provide what this directive needs, or do without it.", edit
     )
+
+
+def dependency_repair(
+    culprit: Directive | None, member: FailedMember, evidence: ClusterEvidence
+) -> Remedy:
+    """Offer to do without units that do not exist. No drop-in can remove a dependency."""
+    intro = f"{on_host(member)}, repair what it requires. Do not start it without its disk."
+    repair = Remedy(intro, Command.shell("systemctl list-dependencies {}", member.asked.log.unit))
+    if not culprit or not culprit.path.startswith("/etc/") or member.is_spoiled or evidence.managed:
+        return repair
+    units = culprit.line["value"].split()
+    rest = [each for each in units if f"{each} (not-found)" not in member.seen.unit.unmet]
+    edit = set_directive(member.seen, culprit.line["name"], " ".join(rest), culprit, is_guess=True)
+    return repair if rest == units else Remedy(repair, "If it does not need that unit:", edit)
 
 
 def new_binary(member: FailedMember, evidence: ClusterEvidence) -> Remedy | None:

@@ -139,7 +139,7 @@ def issue(authority: Authority, spec: CertificateSpec, now: datetime) -> Issued:
     certificate = sign(authority, spec, key.public_key(), now)
     return Issued(
         spec,
-        _with_chain(authority, certificate),
+        with_chain(authority, certificate),
         key_pem(key),
         certificate.not_valid_after_utc,
     )
@@ -214,7 +214,7 @@ def certificate_builder(
     )
 
 
-def _with_chain(authority: Authority, leaf: x509.Certificate) -> bytes:
+def with_chain(authority: Authority, leaf: x509.Certificate) -> bytes:
     above = (authority.certificate, *authority.parents)
     return b"".join(
         pem(certificate) for certificate in (leaf, *(c for c in above if c.subject != c.issuer))

@@ -25,7 +25,7 @@ def data_beside(member: MemberViews) -> Iterator[Mistake]:
     """Report data next to an empty data directory. It may be an old copy, unless another view has
     its path."""
     own, usual = member.installed.data.rstrip("/"), member.agreed("data-dir")
-    used = {x.installed.data for x in member.others if x.installed.host == member.installed.host}
+    used = member.installed.data_on_host
     copies = (f"{own}.", f"{own}-", f"{own}_")
     folders = sorted(x for x in member.seen.data_folders - {own, *used} if not x.startswith(copies))
     is_empty = own not in member.seen.data_folders or StartFault.LOST_DATA in member.faults

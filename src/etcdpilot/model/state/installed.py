@@ -127,6 +127,7 @@ class InstalledMember:
     seen: HostView = field(default_factory=HostView)
     unset_variables: tuple[str, ...] = ()  # that its unit's command uses
     safe_place: str = ""  # for the files of a repair, if its script may empty the data directory
+    data_on_host: tuple[str, ...] = ()  # of all etcds on its machine, also of other clusters
 
     @property
     def engine(self) -> Engine | None:

@@ -11,6 +11,7 @@ import posixpath
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -69,7 +70,9 @@ def find_etcds(machine: MachineAccess) -> tuple[InstalledMember, ...]:
         masked = units_of(machine, behind_masks=True)
         found = [each for name, unit in masked.items() for each in of_unit(machine, name, unit)]
     once = {(x.name, x.data, x.is_hidden and x.where): x for x in reversed(found)}
-    return tuple(each for each in found if any(each is kept for kept in once.values()))
+    members = [each for each in found if any(each is kept for kept in once.values())]
+    data = tuple(each.data.rstrip("/") for each in members)
+    return tuple(replace(each, data_on_host=data) for each in members)
 
 
 def text_of(machine: MachineAccess, path: str) -> str:

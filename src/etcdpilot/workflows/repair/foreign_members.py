@@ -27,7 +27,9 @@ from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import REPAIR, ManualTask, NextStep, Repair
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Cure, Data, Move, Picture, Seat, Service
+from etcdpilot.model.reports.certificate_rows import is_blocking
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.sentences import listed
 from etcdpilot.workflows.change.execute import execute_external
 from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
@@ -47,6 +49,7 @@ from etcdpilot.workflows.repair.adoption import (
     needs_cluster_file,
     starts_after_adoption,
 )
+from etcdpilot.workflows.repair.foreign_certificates import MemberLeaf, unusable_leaves
 from etcdpilot.workflows.repair.foreign_picture import edits_for, foreign_picture
 from etcdpilot.workflows.repair.guesses import is_guess, question_about_guess
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
@@ -60,6 +63,8 @@ from etcdpilot.workflows.repair.symptoms import (
     ways_to_free_space,
 )
 
+OF_CERTIFICATES = ("TLS-", "CLU-036")
+WITH_CA_KEY = Remedy("Or let etcdpilot issue the certificates:", Command("repair --ca-key FILE"))
 STUCK_LEARNER = "CLU-007"
 UNKNOWN_CRASH = "CLU-038"
 OWN_FILE = Remedy("If etcdpilot manages it, name its cluster file:", Command("repair -f FILE"))
@@ -80,10 +85,20 @@ class ForeignMembers:
         self.has_hosts = self.has_hosts and not is_ours(config)
         self.has_files = self.has_hosts and not any(each.engine for each in config.installed)
         self.editable = [each for each in self.faults if self.can_make(member_edits(each.remedy))]
+        self.leaves = self.leaves_at_fault()
+        picture = foreign_picture(diagnosis, self.members, attempts)
         self.picture = replace(
-            foreign_picture(diagnosis, self.members, attempts),
+            picture,
+            is_expired=picture.is_expired or bool(self.leaves and cluster.ca_key),
             has_mistakes=bool(self.unfinished or self.mistakes() or self.by_api("member update")),
         )
+
+    def leaves_at_fault(self) -> list[MemberLeaf]:
+        evidence = self.diagnosis.evidence
+        is_suspected = any(each.rule.startswith(OF_CERTIFICATES) for each in self.faults)
+        if not (is_suspected and self.has_files) or evidence.manager.owns_members:
+            return []
+        return unusable_leaves(evidence.installed, evidence.now)
 
     def can_make(self, edits: Sequence[MemberEdit]) -> bool:
         """In containers, only the user changes the options."""
@@ -104,8 +119,8 @@ class ForeignMembers:
                 yield from self.correcting(picture)
             case Cure.START:
                 yield from in_place(self.starts(members))
-                if starts_after_adoption(members, self.diagnosis):
-                    yield from self.adopting(cause)
+                needs_file = starts_after_adoption(members, self.diagnosis)
+                yield from self.adopting(cause) if needs_file else ()
             case Cure.REJOIN | Cure.REMOVE if members:
                 yield from self.rejoining(cause, move.cure, members[0], picture)
             case Cure.REPLACE_HOST:
@@ -116,7 +131,9 @@ class ForeignMembers:
                 yield from ways_to_free_space(cause)
             case Cure.DISARM:
                 yield Repair.by(cause, REPAIR, "Compare the members, and clear the alarm")
-            case Cure.RENEW | Cure.REBUILD:
+            case Cure.RENEW:
+                yield from self.renewing(cause)
+            case Cure.REBUILD:
                 yield from self.adopting(cause)
             case Cure.MEND:
                 yield from self.mending()
@@ -155,10 +172,10 @@ class ForeignMembers:
         elif not (self.has_files and seen.installed) or is_split_widely(picture):
             return
         elif seen.installed.manager.owns_members:
-            yield from self.adopting(cause)
+            return  # only its manager adds a member, also after an adoption
         elif cure is Cure.REMOVE:
-            listed = seen.failed.entry if seen.failed else None
-            name = f"{listed.id:x}" if listed and not listed.name else seen.name
+            entry = seen.failed.entry if seen.failed else None
+            name = f"{entry.id:x}" if entry and not entry.name else seen.name
             remedy = Remedy(f"Remove {seen.name}, and let it rejoin later:", REPAIR)
             yield Repair(cause, remedy, Command("member remove {}", name), consent=consent)
         elif is_decided or member.seat is Seat.VOTER:
@@ -168,6 +185,16 @@ class ForeignMembers:
             yield Repair(cause, remedy, consent=consent)
         else:  # it may have been removed on purpose
             yield from in_place(own)
+
+    def renewing(self, cause: Finding) -> Iterator[Repair]:
+        """If a quorum lives on connections from before an expiry, no member can restart alone."""
+        has_expired = any(map(is_blocking, self.faults))
+        names = tuple(dict.fromkeys(each.member.name for each in self.leaves))
+        must_all_stop = has_expired and self.picture.has_quorum and len(names) > 1
+        if names and self.cluster.ca_key and not must_all_stop:
+            yield Repair(cause, Remedy(f"Issue certificates for {listed(names)}:", REPAIR))
+        if has_expired:
+            yield from self.adopting(cause)
 
     def mending(self) -> Iterator[NextStep]:
         yield from self.by_api("defrag")
@@ -194,12 +221,21 @@ class ForeignMembers:
         lacks_hosts = len(config.installed) < max(diagnosis.quorum.voters, 1)
         access = MORE_ACCESS if lacks_hosts and diagnosis.evidence.manager.allows_repair else None
         follow = f"Follow the finding {fault.rule} of {fault.where}."
-        return ManualTask(fault, Remedy(follow, OWN_FILE if is_ours(config) else access))
+        signing = WITH_CA_KEY if self.leaves and not self.cluster.ca_key else None
+        return ManualTask(fault, Remedy(follow, signing, OWN_FILE if is_ours(config) else access))
+
+    def edits_of(self, repair: Repair) -> Sequence[MemberEdit]:
+        """Certificates differ each time, so the repair that issues them does not hold them."""
+        if repair.move.cure is Cure.RENEW:
+            return [
+                x.reissued(self.cluster.ca_key, self.diagnosis.evidence.now) for x in self.leaves
+            ]
+        return member_edits(repair.remedy)
 
     async def would_help(self, repair: Repair) -> bool:
         if is_adoption(repair):
             return True
-        edits = member_edits(repair.remedy)
+        edits = self.edits_of(repair)
         async with open_repair(repair, edits) as change:
             plan = await self.trial(replace(change, consent=repair.consent), edits)
         require_no_refusals(plan)
@@ -217,7 +253,7 @@ class ForeignMembers:
         cluster, dialog = self.cluster, run.dialog(saves=True)
         edits = [
             replace(each, folder=run.adoption.etcd_dir) if isinstance(each, BinaryEdit) else each
-            for each in member_edits(repair.remedy)
+            for each in self.edits_of(repair)
         ]
         async with open_repair(repair, edits) as plain:
             change = run.as_repair(plain, repair)

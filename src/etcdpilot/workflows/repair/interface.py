@@ -54,6 +54,7 @@ class ForeignCluster:
     name: str = ""
     state: Path | None = None
     pods: FoundPods | None = None
+    ca_key: str = ""  # a file on this machine
 
 
 class RepairUser(Protocol):

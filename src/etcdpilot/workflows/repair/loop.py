@@ -113,6 +113,7 @@ class RepairLoop:
     ) -> tuple[RepairPlatform, NextStep | None]:
         run, effort = self.run, self.effort
         if isinstance(cluster, ForeignCluster):
+            cluster = replace(cluster, ca_key=run.adoption.ca_key)
             diagnosis = await diagnose_external_cluster(
                 cluster.config, cluster.name, effort=effort, probes_ports=True
             )
@@ -204,6 +205,10 @@ class RepairLoop:
 
     def go_on_after(self, error: EtcdpilotError, repair: Repair, platform: RepairPlatform) -> None:
         """A failure leads to the next move, but a failed rebuild not to an older backup."""
+        if isinstance(error, LockLost) and Command("plan") in error.advice.commands:
+            error.advice = Remedy(
+                "Run the same command again: it continues from the current state."
+            )
         is_declined = isinstance(error, Refused) and error.code in DECLINED
         if is_declined or isinstance(error, LockLost) or self.run.dry_run:
             raise error

@@ -1,0 +1,113 @@
+"""The next step for members that somebody else runs, if every plan is accepted."""
+
+from datetime import UTC, datetime
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from etcdpilot.etcd.cluster_connection import ClientConfig
+from etcdpilot.model.edits import Rejoin, ServiceEdit
+from etcdpilot.model.errors import LockLost
+from etcdpilot.model.etcd.answers import Alarm, AlarmType
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.next_step import ManualTask, Topic
+from etcdpilot.model.repair_picture import Cure
+from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.raft_logs import Relation
+from etcdpilot.model.state.locks import LOOK_FIRST
+from etcdpilot.workflows.doctor.diagnose import diagnosis_of
+from etcdpilot.workflows.repair.adoption import is_adoption
+from etcdpilot.workflows.repair.external import foreign_step
+from etcdpilot.workflows.repair.foreign_certificates import unusable_leaves
+from etcdpilot.workflows.repair.foreign_members import ForeignMembers
+from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster
+from etcdpilot.workflows.repair.loop import RepairLoop
+from lab.mistakes.certificates import CA, FORMER_CA, ca_pem, key_pem, leaf_pem
+from tests.unit.diagnosing.installed_files import install
+from tests.unit.diagnosing.test_views import member, start_of
+from tests.unit.start_evidence import BAD_WAL, EMPTY, LINES, all_down, one_down
+
+FULL = Known((Alarm(1, AlarmType.NOSPACE),))
+WIPED = EMPTY | {"logged": 0}
+
+
+@pytest.fixture
+def installed(tmp_path, monkeypatch):
+    monkeypatch.setattr(ForeignMembers, "would_help", AsyncMock(return_value=True))
+    return tuple(member(tmp_path, number) for number in (1, 2, 3))
+
+
+async def steps_for(evidence, count=1):
+    """Return the steps of a run in which nothing helps."""
+    cluster = ForeignCluster(ClientConfig((), installed=evidence.installed))
+    attempts, steps = Attempts(), []
+    while True:
+        platform, step = await foreign_step(cluster, diagnosis_of(evidence), attempts)
+        steps.append(step)
+        if len(steps) == count:
+            return steps
+        attempts.note(platform, step)
+
+
+async def test_an_unknown_crash_gets_one_start_and_one_rejoin(installed):
+    crash = start_of(installed[1], LINES["CLU-038"])
+    copies = (DataCopy("m2", "c1", fate=Relation.CONTAINS),)
+    start, rejoin, task = await steps_for(one_down(crash, installed=installed, copies=copies), 3)
+    assert [type(x) for x in (*start.remedy.edits, *rejoin.remedy.edits)] == [ServiceEdit, Rejoin]
+    assert isinstance(task, ManualTask)
+
+
+@pytest.mark.parametrize("alarms", [Known(()), FULL])
+async def test_data_that_was_not_compared_is_given_up_only_after_a_question(installed, alarms):
+    start = start_of(installed[1], data={"damage": BAD_WAL})
+    (step,) = await steps_for(one_down(start, installed=installed, alarms=alarms))
+    assert step.topic is Topic.DATA_LOSS
+
+
+async def test_an_empty_member_leaves_before_space_is_freed(installed):
+    start = start_of(installed[1], data=WIPED)
+    (step,) = await steps_for(one_down(start, installed=installed, alarms=FULL))
+    assert step.move == (Cure.REMOVE, ("m2",))
+
+
+@pytest.mark.parametrize("code", ["CLU-034", "CLU-036"])
+async def test_a_cause_outside_the_data_is_left_to_a_person(installed, code):
+    (step,) = await steps_for(one_down(start_of(installed[1], LINES[code]), installed=installed))
+    assert isinstance(step, ManualTask)
+
+
+@pytest.mark.parametrize("damaged", [0, 1, 2])
+async def test_a_stopped_cluster_is_adopted_only_if_too_few_members_can_start(installed, damaged):
+    starts = [start_of(each, data={"damage": BAD_WAL}) for each in installed[:damaged]]
+    starts += map(start_of, installed[damaged:])
+    (step,) = await steps_for(all_down(*starts, installed=installed))
+    assert is_adoption(step) == (damaged == 2)
+
+
+def test_a_lost_lock_advises_no_command_that_needs_a_cluster_file():
+    with pytest.raises(LockLost) as lost:
+        RepairLoop(Mock()).go_on_after(LockLost("Lost.", remedy=LOOK_FIRST), Mock(), Mock())
+    assert lost.value.advice and not lost.value.advice.commands
+
+
+@pytest.mark.parametrize(
+    ("certificate", "is_replaced"),
+    [
+        (leaf_pem("m1", ("10.0.0.11",)), False),
+        (leaf_pem("m1", ("10.0.0.11",), ca=FORMER_CA), False),
+        (leaf_pem("m1") + key_pem("m1"), False),
+        (leaf_pem("m1"), True),
+        (leaf_pem("other", ("10.0.0.11",)), True),
+        ("", True),
+    ],
+    ids=["sound", "public CA", "with its key", "no address", "other key", "empty"],
+)
+def test_only_an_unusable_server_certificate_is_issued_again(tmp_path, certificate, is_replaced):
+    now, ca_key = datetime.now(UTC), tmp_path / "ca.key"
+    ca_key.write_text(key_pem(CA))
+    member(tmp_path, 1, {"trusted-ca-file": "/pki/ca.crt"})
+    files = {"/pki/ca.crt": ca_pem(), "/pki/m1.crt": certificate, "/pki/m1.key": key_pem("m1")}
+    leaves = unusable_leaves([install(tmp_path / "h1", files)], now)
+    assert len(leaves) == is_replaced
+    for edit in (each.reissued(str(ca_key), now) for each in leaves):
+        assert not unusable_leaves([install(tmp_path / "h1", {edit.path: edit.after})], now)
