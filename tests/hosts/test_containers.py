@@ -176,6 +176,25 @@ def test_one_damaged_member_of_three_joins_anew_by_the_printed_steps(site):
 
 
 @only_long
+@pytest.mark.parametrize("moment", ["", "truncate log", "docker start"])
+def test_one_damaged_member_of_three_rejoins_with_its_options_unchanged(site, moment):
+    site.compose(CLUSTER, *THREE)
+    site.damage("etcd2")
+    processes = "docker inspect -f '{{.State.Pid}}' etcd1 etcd3"
+    before = site.run(processes).stdout
+    assert "empty WAL" in site.pilot("repair --dry-run", code=1).stdout
+    if moment:
+        kill_repair(site, *moment.split())
+
+    site.pilot("repair --yes")
+
+    assert "3 of 3" in site.pilot("status").stdout
+    assert site.run(processes).stdout == before
+    site.run("test -f etcd2/member.aside-*/snap/db")
+    down_and_up(site, *THREE)
+
+
+@only_long
 def test_a_backup_in_an_empty_member_of_three_needs_a_choice_and_room(site):
     site.compose(CLUSTER, *THREE)
     site.pilot("backup save saved.db")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
 
 from etcdpilot.applying.host_lock import HeldLock
@@ -25,6 +25,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.model.state.rollout import ChangedMember, Rollout, settings_digest
 from etcdpilot.model.steps.steps import Step
+from etcdpilot.model.steps.volume_steps import ChangeVolumes
 from etcdpilot.observing.clock import Clock
 from etcdpilot.observing.members.member_status import ask, patience_with
 from etcdpilot.observing.members.membership import membership
@@ -64,6 +65,7 @@ class StepContext:
     )  # by member, as each has answered since this run began
     installed: tuple[InstalledMember, ...] = ()  # of an external cluster
     uncorrected: dict[str, MemberCorrection] = field(default_factory=dict)  # of these, by name
+    change_volumes: Callable[[ChangeVolumes], Awaitable[None]] | None = None  # set by `repair`
     is_proven: bool = False  # this run has checked the restored members
     _last_observation: tuple[float, EtcdObservation] | None = None
 

@@ -96,6 +96,7 @@ from etcdpilot.model.steps.steps import (
 )
 from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
 from etcdpilot.model.steps.user_steps import UserStep
+from etcdpilot.model.steps.volume_steps import ChangeVolumes
 from etcdpilot.state.restores import begun
 
 
@@ -215,6 +216,9 @@ class StepExecutor(StepContext):
                 from etcdpilot.applying.corrections import change_in_place
 
                 return change_in_place(step, self)
+            case ChangeVolumes():
+                assert self.change_volumes is not None
+                return self.change_volumes(step)
             case StopControlPlane() | StartControlPlane() | RenewOnNodes():
                 from etcdpilot.applying.nodes import change_nodes
 

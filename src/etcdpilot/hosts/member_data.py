@@ -23,6 +23,7 @@ from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.state.written_cluster import WrittenCluster
 
 PATIENCE = 600.0
+BLOCKER = "ffffffffffffffff-0000000000000000.wal"  # as in PLACES
 
 # $1 the data directory, $2 that of the WAL, $3 the user, $4 the volume of Bitnami's image,
 # $5 its engine. There, old scripts fail if they find a `member_id` that they have not written.
@@ -102,6 +103,8 @@ rmdir -- "$blocker" && rm -f blocked && sync -f -- . "$wal"
 SET_ASIDE = r"""
 (umask 022 && mkdir -p -- "$data") && rm -rf -- "$new" && mkdir -- "$new"
 enter && mkdir -p member/snap "member/wal/${blocker##*/}"
+owner=$(stat -c %u:%g -- "$data/member" 2>/dev/null) || owner=${user:-$(stat -L -c %u:%g -- "$data")}
+[ -z "$engine" ] || chown -hR -- "$owner" member
 tell_chart 0
 [ ! -e "$data/member" ] || mv -T -- "$data/member" "$1"
 mv -T -- member "$data/member"
@@ -110,6 +113,7 @@ mv -T -- member "$data/member"
 BEGIN_ANEW = r"""
 [ -d "$blocker" ] || exit 0
 enter && truncate -s 64000000 log
+[ -z "$engine" ] || chown --reference "$wal" log
 mv -- log "$wal/0000000000000000-0000000000000000.wal"
 tell_chart "$1" && sync -f . && rmdir -- "$blocker" "$new" && echo begun
 """

@@ -117,6 +117,7 @@ class Question:
     answers: tuple[Repair | ManualTask, ...]
     wording: Advice = ""  # of all answers together, if a finding has it already
     caution: str = ""  # what could not be checked; also shown if an option gives the answer
+    code: str = "REF-001"  # of the refusal if nobody answers
 
     def answered_by(self, given: Collection[Option]) -> Repair | None:
         """Return the first answer that has all its options. Any member of a history names it."""

@@ -5,19 +5,19 @@ from __future__ import annotations
 from contextlib import nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import Mock
 
 import pytest
 
-from etcdpilot.console.repair.pods import ChartDialog
 from etcdpilot.diagnosing.pod_faults import needs_volumes
-from etcdpilot.model.errors import Refused
+from etcdpilot.model.errors import Refused, StalePlanError
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.observing.pods.pod_groups import PodGroup
 from etcdpilot.observing.pods.pod_volumes import obstacle_to_repair
 from etcdpilot.observing.starts.log_endings import log_report
 from etcdpilot.workflows.context.over_pods import installed_member
+from etcdpilot.workflows.repair.chart_members import ChartMembers
 from etcdpilot.workflows.repair.pods import ChartRepair
 from tests.unit.observing.sample_pods import settings
 from tests.unit.pod_evidence import CRASHED, KILLED, KUBECTL, NO_IMAGE, failing, in_pods
@@ -60,12 +60,12 @@ def test_a_volume_that_a_killed_repair_has_blocked_is_read():
 
 
 async def test_nothing_joins_if_another_cluster_answers_after_the_diagnosis(monkeypatch):
-    rival = nullcontext((None, Mock(endpoints={})))
-    monkeypatch.setattr("etcdpilot.console.repair.pods.open_members", lambda _: rival)
-    repair = AsyncMock(**{"found.group.repair_note": ""})
-    await ChartDialog(repair, Mock(), None, Mock(evidence=failing(CRASHED), findings=())).choose()
-    repair.unusable_data.assert_awaited()
-    repair.rejoin.assert_not_called()
+    rival = nullcontext(Mock(**{"identity.cluster_id": "another"}))
+    monkeypatch.setattr("etcdpilot.workflows.repair.volume_members.open_external", lambda _: rival)
+    platform = object.__new__(ChartMembers)
+    platform.cluster, platform.diagnosis = Mock(), Mock(evidence=failing(CRASHED))
+    with pytest.raises(StalePlanError):
+        await platform.rejoin(Mock(), Mock())
 
 
 @pytest.mark.parametrize(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import shutil
 import subprocess
+from contextlib import suppress
 from dataclasses import replace
 from itertools import count
 from types import SimpleNamespace
@@ -13,10 +14,11 @@ from unittest.mock import AsyncMock
 import pytest
 
 from etcdpilot.hosts.member_data import MemberData
-from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.errors import HostFailed, StalePlanError
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.reports.starts import LogSource, StartQuestion
-from etcdpilot.workflows.repair.pods import ChartRepair
+from etcdpilot.model.steps.volume_steps import JOINING, ChangeVolumes
+from etcdpilot.workflows.repair.pods import ChartRejoin
 
 URLS = ("http://m:2380",)
 READY = {"metadata": {"name": "m"}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}
@@ -76,8 +78,8 @@ class Release:
     async def pods(self):
         return [READY]
 
-    def failure(self, state):
-        return HostFailed("m", state)
+    async def mark(self, _note):
+        pass
 
     async def run(self, _doing, script, *words, stdin, seconds):
         command = ["sh", "-c", f"sync() {{ :; }}\n{script}", "sh", *words]
@@ -88,17 +90,22 @@ class Release:
     async def rejoin(self):
         options = {"initial-advertise-peer-urls": URLS[0]}
         place = StartQuestion("m", options, str(self.data), LogSource(), "m")
-        repair = object.__new__(ChartRepair)
-        repair.found = SimpleNamespace(pods=[SimpleNamespace(is_bitnami=True)])
-        repair.members = {"m": MemberData(self.run, place, str(self.volume))}
-        repair.chart, repair.is_since_11 = self, self.chart >= 11
-        return await repair.rejoin(SimpleNamespace(cluster=self), ["m"], len(self.others))
+        member, client = (
+            MemberData(self.run, place, str(self.volume)),
+            SimpleNamespace(cluster=self),
+        )
+        rejoin = ChartRejoin(member, client, self, len(self.others), is_since_11=self.chart >= 11)
+        while True:
+            with suppress(StalePlanError):
+                for action in JOINING:
+                    await rejoin.take(ChangeVolumes(action, ("m",)))
+                return rejoin.old_data[0]
 
 
 @pytest.fixture(autouse=True)
 def no_pauses(monkeypatch):
     clock = SimpleNamespace(sleep=AsyncMock())
-    monkeypatch.setattr("etcdpilot.workflows.repair.pods.asyncio", clock)
+    monkeypatch.setattr("etcdpilot.workflows.repair.rejoin.asyncio", clock)
 
 
 @pytest.mark.parametrize("moment", [None, *range(7)])

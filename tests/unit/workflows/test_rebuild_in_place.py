@@ -1,22 +1,30 @@
 """The identity and the restarts of members whose data is rebuilt in place."""
 
+from functools import partial
 from io import BytesIO
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from etcdpilot.console.repair.rebuild import RebuildDialog
+from etcdpilot.console.repair.report import report_text
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.libs.snapshot.table_values import StoredMember
-from etcdpilot.model.errors import Busy, ClusterFailed, HostFailed
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.errors import Busy, ClusterFailed
+from etcdpilot.model.next_step import Repair
 from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.written_cluster import WrittenCluster
-from etcdpilot.workflows.repair.rebuild import NewCluster, Rebuild
+from etcdpilot.model.steps.volume_steps import VolumeAction
+from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.rebuild import Rebuild
+from etcdpilot.workflows.repair.rebuild_change import RebuildChange
 from etcdpilot.workflows.repair.remains import Remains
 from etcdpilot.workflows.repair.report import RepairReport
+from etcdpilot.workflows.repair.symptoms import INTERRUPTED
+from etcdpilot.workflows.repair.volume_change import volumes_locked
 from tests.unit.doctor_evidence import CLUSTER_ID, cluster_evidence, dead
 
 
@@ -29,19 +37,9 @@ def test_unknown_options_do_not_match_the_member_with_the_default_peer_url(tmp_p
 
 def test_pods_of_the_same_name_share_a_lock_only_in_one_namespace(tmp_path):
     data = MemberData(AsyncMock(), StartQuestion("a", {}, "/data", LogSource(), host="etcd-0"))
-    call, rebuild = SimpleNamespace(state=tmp_path), Rebuild({"a": data}, AsyncMock())
-    dialog = RebuildDialog(call, [], None, False, None, rebuild)
-    with dialog.lock("one"), dialog.lock("two"), pytest.raises(Busy), dialog.lock("one"):
+    lock = partial(volumes_locked, Rebuild({"a": data}, AsyncMock()), tmp_path)
+    with lock("one"), lock("two"), pytest.raises(Busy), lock("one"):
         pass
-
-
-async def test_stopped_members_start_again_if_another_cannot_be_stopped(tmp_path):
-    supervisor = AsyncMock()
-    supervisor.stop.side_effect = [True, HostFailed("a", "The engine hangs.")]
-    choose = AsyncMock(return_value=NewCluster(tmp_path, 1, {"a": (), "b": ()}))
-    with pytest.raises(HostFailed):
-        await Rebuild({}, supervisor).prepare(choose, tmp_path)
-    supervisor.start.assert_awaited_once_with("b")
 
 
 @pytest.mark.parametrize(("cluster", "revision"), [(CLUSTER_ID + 1, 5000), (CLUSTER_ID, 5001)])
@@ -55,11 +53,11 @@ def test_a_rebuild_counts_as_repaired_only_after_its_member_has_shown_the_new_da
     written = WrittenCluster(f"{CLUSTER_ID:x}", 5000)
     report = RepairReport(changes=["replace the data"], unverified={"m2": written})
     report.verify(cluster_evidence(dead(2)), is_last=False)
-    assert "not verified" in report.text() and "Repaired" not in report.text()
+    assert "not verified" in report_text(report) and "Repaired" not in report_text(report)
     with pytest.raises(ClusterFailed, match="no status"):
         report.verify(cluster_evidence(dead(2)), is_last=True)
     report.verify(cluster_evidence(), is_last=True)
-    assert "Repaired" in report.text()
+    assert "Repaired" in report_text(report)
 
 
 @pytest.mark.parametrize("has_id", [False, True])
@@ -76,22 +74,31 @@ async def test_both_copies_outlast_a_script_that_empties_the_data_directory(tmp_
         await member.send(name, BytesIO(text.encode()))
     assert (safe / "member.repair/db").read_text() == "new"
 
-    written = await Rebuild({"a": member}, AsyncMock()).finish("s")
+    rebuild = Rebuild({"a": member}, AsyncMock(), stamp="s")
+    await rebuild.take(VolumeAction.BLOCK)
+    await rebuild.take(VolumeAction.SWAP)
 
-    assert written == {"a": WrittenCluster("c1", 7)}
+    assert rebuild.written == {"a": WrittenCluster("c1", 7)}
     assert (safe / "member.s/snap/db").read_text() == "old"
     assert [each.read_text() for each in data.glob("member_id")] == ["2\n"] * has_id
 
 
-@pytest.mark.parametrize("looks", [[True], [False, True]], ids=["reading", "asking"])
+@pytest.mark.parametrize("looks", [[False], [True, False, False]], ids=["reading", "asking"])
 async def test_a_cluster_that_regains_its_quorum_meanwhile_is_not_rebuilt(
     tmp_path, monkeypatch, looks
 ):
-    dialog = RebuildDialog(None, [], None, False, None, Rebuild({}, AsyncMock()))
-    dialog.has_recovered = AsyncMock(side_effect=looks)
-    source = SimpleNamespace(name="the data", revision=5)
-    monkeypatch.setattr(dialog, "source_from", AsyncMock(return_value=("", source, [])))
-    monkeypatch.setattr(dialog, "peer_urls", Mock())
-    monkeypatch.setattr(dialog, "ask", asked := Mock())
-    assert await dialog.choose(tmp_path) is None
-    assert asked.call_count == len(looks) - 1
+    data = MemberData(LocalMachine().run, StartQuestion("a", {}, str(tmp_path), LogSource()))
+    rebuild, dialog = Rebuild({"a": data}, AsyncMock()), Mock(ask=AsyncMock())
+    run = RepairRun(Mock(dialog=lambda: dialog), [("--rebuild",)], None)
+    change = RebuildChange(
+        run, Repair(INTERRUPTED, Remedy()), rebuild, AsyncMock(side_effect=looks)
+    )
+    source = SimpleNamespace(name="the data", revision=5, path="db")
+    monkeypatch.setattr(change, "source_from", AsyncMock(return_value=("", source, [])))
+    monkeypatch.setattr(change, "peer_urls", Mock(return_value={"a": ()}))
+
+    with volumes_locked(rebuild, tmp_path) as state:
+        await change.carry_out(state)
+
+    assert dialog.ask.called == looks[0]
+    assert not (rebuild.supervisor.stop.called or run.report.changes)

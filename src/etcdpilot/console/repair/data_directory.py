@@ -11,7 +11,6 @@ from pathlib import Path
 from etcdpilot.console.advice import repeat_only_options, say
 from etcdpilot.console.endpoints import ExternalCluster
 from etcdpilot.console.invocation import Invocation
-from etcdpilot.console.repair.rebuild import AGAIN, RebuildDialog
 from etcdpilot.console.text import wrapped
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.hosts.member_data import MemberData
@@ -25,8 +24,8 @@ from etcdpilot.observing.installed.own_machine import find_own_containers, find_
 from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.repair.foreign_members import OWN_FILE, is_ours
 from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.rebuild import Rebuild
-from etcdpilot.workflows.repair.stopped_data import StoppedByUser
+from etcdpilot.workflows.repair.rebuild_change import AGAIN
+from etcdpilot.workflows.repair.stopped_data import StoppedByUser, repair_stopped
 
 
 def repair_directory(
@@ -59,16 +58,12 @@ def repair_directory(
         raise SpecError(f"There is no {place.wal}.", remedy=remedy)
     data = MemberData(LocalMachine().run, place, found[0].safe_place if found else "")
     user = StoppedByUser(data, next(iter(found), None))
-    say("… checking that nothing starts etcd with this data")
-    asyncio.run(user.stop(place.name))
-    rebuild = Rebuild({place.name: data}, user)
-    dialog = RebuildDialog(call, run.options, run.backup, run.dry_run, run.report, rebuild, True)
-    asyncio.run(dialog.run())
+    left_out = asyncio.run(repair_stopped(user, run, Path(call.state) if call.state else None))
     manager = manager_of(found, place.name)
     start = Remedy("Now start the member.", manager.after_repair if found else None)
     if not run.report.changes:
         start += "\nIf its cluster has lost the quorum for good, pass --rebuild instead."
-    others = manager.rejoining(dialog.left_out) if dialog.left_out else None
+    others = manager.rejoining(left_out) if left_out else None
     say(wrapped("", manager.with_caveat(Remedy(start, others))))
 
 

@@ -27,7 +27,7 @@ def unanswered(question: Question, given: Collection[Option], again: Command) ->
             error = LeftUnhealthy("A lost member needs a new host.", remedy=Remedy(command))
             return error.with_facts(topic=question.topic.value)
         ways.append(Remedy(answer.label, "If so:" if answer.remedy.edits else "", command))
-    refusal = Refused(question.text, remedy=Remedy(*ways), code="REF-001")
+    refusal = Refused(question.text, remedy=Remedy(*ways), code=question.code)
     return refusal.with_facts(topic=question.topic.value)
 
 

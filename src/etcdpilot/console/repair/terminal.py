@@ -4,7 +4,6 @@ import sys
 from collections.abc import Collection, Iterator
 from contextlib import AbstractAsyncContextManager, contextmanager
 from dataclasses import dataclass, replace
-from functools import partial
 
 import click
 
@@ -18,7 +17,6 @@ from etcdpilot.console.dialog import Terminal, confirm_steps, ignoring_closed_ou
 from etcdpilot.console.invocation import Invocation
 from etcdpilot.console.recoveries import survivors_text
 from etcdpilot.console.repair.questions import ask_on_terminal, unanswered
-from etcdpilot.console.repair.rebuild import RebuildDialog
 from etcdpilot.console.restores import after_text
 from etcdpilot.console.text import indented, wrapped
 from etcdpilot.etcd.cluster_connection import ClusterConnection
@@ -26,14 +24,13 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import REPAIR, Option, Question, Repair
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import Survivor
+from etcdpilot.model.selection import Selection
 from etcdpilot.workflows.backup.restore import completed_restore
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from etcdpilot.workflows.change.interface import Dialog
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
-from etcdpilot.workflows.repair.containers import rebuild_of, regained_quorum
-from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
+from etcdpilot.workflows.repair.interface import ForeignCluster
 
 
 @dataclass
@@ -49,6 +46,7 @@ class PlanPrinter(Terminal):
 class RepairTerminal:
     call: Invocation
     dry_run: bool
+    typed: Selection | None = None  # before an adoption
 
     @contextmanager
     def select(self, file: str | None) -> Iterator[SelectedCluster | ForeignCluster]:
@@ -63,7 +61,7 @@ class RepairTerminal:
             cluster = self.call.choose_cluster()
             if file is None:
                 self.typed = selection()
-            elif self.dry_run:
+            elif self.dry_run and self.typed:
                 select(self.typed)
             if isinstance(cluster, endpoints.ExternalCluster):
                 yield ForeignCluster(cluster.config(), cluster.name, cluster.state, cluster.in_pods)
@@ -91,22 +89,9 @@ class RepairTerminal:
     def ask(self, question: Question, given: Collection[Option]) -> Repair:
         if sys.stdin.isatty() and not self.dry_run:
             return ask_on_terminal(question)
-        _, *words = replace(REPAIR, again=True).selected(self.typed)
+        _, *words = replace(REPAIR, again=True).selected(self.typed or selection())
         again = Command(words=tuple(words), selects=False)
         raise unanswered(question, given, again.plus("--yes") if self.call.yes else again)
 
     def dialog(self) -> Dialog:
         return PlanPrinter(confirm_steps(yes=self.call.yes), format_for(self.call))
-
-    async def repair_volumes(
-        self, run: RepairRun, cluster: ForeignCluster, diagnosis: Diagnosis
-    ) -> None:
-        from etcdpilot.console.repair.pods import ChartDialog
-        from etcdpilot.workflows.repair.pods import ChartRepair
-
-        chart = ChartRepair(cluster.pods, run.tools_image) if cluster.pods else None
-        rebuild = chart.rebuild if chart else rebuild_of(diagnosis.evidence.installed)
-        assert rebuild is not None
-        dialog = RebuildDialog(self.call, run.options, run.backup, run.dry_run, run.report, rebuild)
-        dialog.has_recovered = partial(regained_quorum, cluster.config, diagnosis)
-        await (ChartDialog(chart, dialog, cluster.config, diagnosis) if chart else dialog).run()

@@ -45,6 +45,7 @@ from etcdpilot.model.steps.step_facts import (
 )
 from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
 from etcdpilot.model.steps.user_steps import UserStep
+from etcdpilot.model.steps.volume_steps import ChangeVolumes
 
 KEPT_COPY = "member.kept-"  # in a data directory: its files from before a start
 
@@ -354,6 +355,7 @@ Step = (
     | RecordCorrections
     | EmptyMembers
     | CorrectMembers
+    | ChangeVolumes
     | StopMembers
     | DisableService
     | StopForMaintenance

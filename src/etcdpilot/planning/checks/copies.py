@@ -38,6 +38,7 @@ from etcdpilot.model.steps.steps import (
     StartMembers,
     Step,
 )
+from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.planning.checks.general_checks import cut_after, preceded_by
 
 WORKING = (MemberState.VOTING, MemberState.LEARNING)
@@ -79,7 +80,7 @@ def stakes_of(plan: Plan, done: Sequence[Step]) -> Stakes:
     starting, set_aside, removed, filled, removed_first = (set[str]() for _ in range(5))
     for step in steps:
         match step:
-            case MoveDataAside() | EmptyMembers():
+            case MoveDataAside() | EmptyMembers() | ChangeVolumes(action=VolumeAction.SET_ASIDE):
                 set_aside.update(step.hosts)
             case RemoveMember() if step.member in plan.start.voters:
                 removed.add(step.member)
@@ -87,8 +88,8 @@ def stakes_of(plan: Plan, done: Sequence[Step]) -> Stakes:
             case AddLearner():
                 filled.add(step.member)
                 handled.add(step.member)
-            case StartLearner():
-                filled.add(step.member)
+            case StartLearner() | ChangeVolumes(action=VolumeAction.START_EMPTY):
+                filled.update(step.hosts)
         down = (x for x in started_by(step) if plan.start.state_of(x) not in WORKING)
         starting.update(set(down) - handled - set_aside)
     return Stakes(*map(frozenset, (starting, set_aside, removed, filled, removed_first)))

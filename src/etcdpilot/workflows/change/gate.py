@@ -196,7 +196,10 @@ async def evidence_for_plan(
         installed = [each for each in context.installed if not each.is_hidden]
         pairs = [(each, place_after_edits(each, steps)) for each in installed]
         looks = [installed_process(*each) for each in pairs if silent([each[1]], evidence)]
-    return replace(evidence, copies=await inventory.take(await asyncio.gather(*looks)))
+    copies = await inventory.take(await asyncio.gather(*looks))
+    read = {each.name for each in context.volume_copies}
+    rest = (each for each in copies if each.url or each.name not in read)
+    return replace(evidence, copies=(*rest, *context.volume_copies))
 
 
 def silent(places: Sequence[StartQuestion], evidence: ClusterEvidence) -> list[StartQuestion]:

@@ -4,7 +4,7 @@ members."""
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -30,10 +30,12 @@ from etcdpilot.workflows.context.state_places import state_of
 if TYPE_CHECKING:
     from etcdpilot.applying.host_lock import HeldLock
     from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.reports.copies import DataCopy
     from etcdpilot.model.spec.files import FileToWrite
     from etcdpilot.model.state.locks import Holder
     from etcdpilot.model.state.observation import Observation
     from etcdpilot.model.steps.steps import Step
+    from etcdpilot.model.steps.volume_steps import ChangeVolumes
     from etcdpilot.state.journal import Journal
 
 
@@ -64,6 +66,8 @@ class ClusterContext:
     automatic: bool = False  # the change was started by `upkeep run`
     repair_id: str = ""  # the journal has all changes of one `repair` as one run
     shared_look: Observation | None = None  # in place of a new one, for plans that are only tried
+    change_volumes: Callable[[ChangeVolumes], Awaitable[None]] | None = None  # set by `repair`
+    volume_copies: tuple[DataCopy, ...] = ()  # of a chart, which only `repair` reads
     left_hosts_asked: bool = False  # whether they are back, which is asked once
     installed: tuple[
         InstalledMember, ...

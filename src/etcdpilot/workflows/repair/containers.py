@@ -1,29 +1,42 @@
-"""Rebuilds a cluster of containers, which their engine stops and starts."""
+"""Is the platform of a repair for containers, which their engine stops and starts."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
+from etcdpilot.diagnosing.data_remedies import is_dispensable
 from etcdpilot.diagnosing.option_edits import restart_with
-from etcdpilot.etcd.cluster_connection import ClientConfig
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.hosts.foreign_member import ForeignMember
-from etcdpilot.hosts.member_data import MemberData
+from etcdpilot.hosts.member_data import BLOCKER, MemberData
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.etcd.comparison import Effort
-from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.next_step import (
+    ACCEPT_GUESS,
+    ACCEPT_LOSS,
+    ManualTask,
+    NextStep,
+    Question,
+    Repair,
+    Topic,
+)
+from etcdpilot.model.repair_picture import (
+    Cure,
+    Data,
+    MemberPicture,
+    Seat,
+)
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.installed import InstalledMember
-from etcdpilot.observing.members.evidence import look_at_members
+from etcdpilot.planning.commands.corrections import TRUE
 from etcdpilot.workflows.change.failed_starts import question_about
-from etcdpilot.workflows.context.external import open_members
+from etcdpilot.workflows.repair.foreign_members import is_start
 from etcdpilot.workflows.repair.rebuild import Rebuild
-
-SEPARATE = ("CLU-001", "CLU-002")
+from etcdpilot.workflows.repair.rejoin import VolumeRejoin
+from etcdpilot.workflows.repair.symptoms import FULL
+from etcdpilot.workflows.repair.volume_members import VolumeMembers
 
 
 @dataclass(frozen=True)
@@ -50,14 +63,70 @@ def rebuild_of(installed: Sequence[InstalledMember]) -> Rebuild | None:
     return Rebuild(data, EngineSupervisor(members))
 
 
-async def regained_quorum(config: ClientConfig, earlier: Diagnosis) -> bool:
-    """Tell whether a cluster that had no quorum serves now."""
-    if not earlier.quorum.holds:
-        with suppress(EtcdpilotError):
-            async with open_members(config) as (_, connection):
-                members = (await look_at_members(connection, effort=Effort.NONE)).members
-                return any(isinstance(each.read, Known) for each in members)
-    return False
+class ContainerMembers(VolumeMembers):
+    async def complete_picture(self, rebuild: Rebuild) -> None:
+        self.rebuild, self.seen = rebuild, {each.name: each for each in self.members}
+        members = (
+            x._replace(data=Data.UNUSABLE) if self.lacks_data(x.name) else x
+            for x in self.picture.members
+        )
+        is_rebuilding = bool(await rebuild.unfinished())
+        self.picture = replace(self.picture, members=tuple(members), is_rebuilding=is_rebuilding)
+
+    def lacks_data(self, name: str) -> bool:
+        """Once no start is left to try, a member without a container counts as one without data.
+        The rebuild learns its name from the data of the others, probes it, and asks."""
+        if self.picture.has_quorum or (seen := self.seen.get(name)) is None:
+            return self.is_blocked(name)
+        if seen.installed is None:
+            return not any(map(is_start, self.editable))
+        has_any = any(
+            not (each.failed and each.failed.is_empty) for each in self.members if each.installed
+        )
+        return self.is_blocked(name) or bool(has_any and seen.failed and seen.failed.is_empty)
+
+    def is_blocked(self, name: str) -> bool:
+        """Tell whether its rejoin was interrupted."""
+        member = self.seen[name].installed if name in self.seen else None
+        return member is not None and BLOCKER in member.machine.names(question_about(member).wal)
+
+    def ways_to_rejoin(self, repair: Repair, member: MemberPicture) -> Iterator[NextStep]:
+        name = member.name
+        failed = self.seen[name].failed if name in self.seen else None
+        if failed is None or not can_begin_empty(self.rebuild.members[failed.asked.name]):
+            return
+        has_begun = self.is_blocked(name) or name in self.attempts.treated(Cure.REMOVE)
+        if has_begun or member.data is Data.GIVEN_UP or member.seat is not Seat.OUT:
+            yield repair
+        elif is_dispensable(failed, self.diagnosis.evidence):
+            text = f"{name} may have been removed on purpose. Shall it rejoin?"
+            yield Question(
+                repair.cause, Topic.CONSENT, text, (replace(repair, options=(ACCEPT_GUESS,)),)
+            )
+        else:
+            text = f"{name} may have writes that the others lack. Do you accept their loss?"
+            yield Question(
+                repair.cause, Topic.DATA_LOSS, text, (replace(repair, options=(ACCEPT_LOSS,)),)
+            )
+
+    def rejoin_of(self, name: str, client: CoreClient) -> VolumeRejoin:
+        failed = self.seen[name].failed
+        assert failed is not None
+        return VolumeRejoin(
+            self.rebuild.members[failed.asked.name], client, self.rebuild.supervisor
+        )
+
+    def task(self, fault: Finding) -> ManualTask:
+        task = super().task(fault)
+        quota = larger_quota(self.diagnosis.evidence) if fault.rule in FULL else None
+        return replace(task, remedy=Remedy(task.remedy, quota))
+
+
+def can_begin_empty(member: MemberData) -> bool:
+    """Bitnami's script changes the member list by itself, and a separate WAL is not set aside."""
+    options = member.place.options
+    founds_cluster = options.get("force-new-cluster", "").lower() in TRUE
+    return not (member.bitnami_volume or options.get("wal-dir") or founds_cluster)
 
 
 def larger_quota(evidence: ClusterEvidence) -> Remedy:

@@ -14,20 +14,44 @@ from etcdpilot.model.next_step import (
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.workflows.repair.adoption import ADOPT, MORE_ACCESS, is_adoption
+from etcdpilot.workflows.repair.containers import ContainerMembers, rebuild_of
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
-from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairPlatform
+from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.lost_hosts import probed_external
 from etcdpilot.workflows.repair.next_step import answers_in, next_step
-from etcdpilot.workflows.repair.symptoms import unmounted_under_member
+from etcdpilot.workflows.repair.symptoms import INTERRUPTED, NO_LOGIN, unmounted_under_member
+from etcdpilot.workflows.repair.volume_members import VolumeMembers
 
-NO_LOGIN = "AUTH-004"
+VOLUME_CODES = {Topic.HISTORY: "CLU-002", Topic.DATA_LOSS: "REF-043"}
 
 
 async def foreign_step(
-    cluster: ForeignCluster, diagnosis: Diagnosis, attempts: Attempts
+    cluster: ForeignCluster, diagnosis: Diagnosis, attempts: Attempts, run: RepairRun | None = None
 ) -> tuple[RepairPlatform, NextStep | None]:
-    platform = ForeignMembers(cluster, diagnosis, attempts)
-    return platform, await step_on(platform)
+    """Only with a `run` may the volumes of a chart be read."""
+    platform: VolumeMembers
+    if diagnosis.evidence.pods:
+        from etcdpilot.workflows.repair.chart_members import ChartMembers
+
+        platform = ChartMembers(cluster, diagnosis, attempts)
+        if platform.needs_reading:
+            if not (run and cluster.pods) or run.dry_run:
+                cause = next(iter(platform.faults), INTERRUPTED)
+                return platform, Repair.by(cause, REPAIR, "Compare the volumes, and repair them")
+            await platform.complete_picture(cluster.pods, run)
+    elif rebuild := rebuild_of(cluster.config.installed):
+        platform = ContainerMembers(cluster, diagnosis, attempts)
+        await platform.complete_picture(rebuild)
+    else:
+        others = ForeignMembers(cluster, diagnosis, attempts)
+        return others, await step_on(others)
+    if run is not None:
+        platform.honour_choice(run)
+    step = await step_on(platform)
+    if isinstance(step, Question) and step.topic in VOLUME_CODES:
+        is_difference = step.cause.rule == "DATA-002"
+        step = replace(step, code=step.cause.rule if is_difference else VOLUME_CODES[step.topic])
+    return platform, step
 
 
 async def step_on(platform: ForeignMembers) -> NextStep | None:

@@ -80,10 +80,6 @@ class RepairUser(Protocol):
 
     def dialog(self) -> Dialog: ...
 
-    async def repair_volumes(
-        self, run: RepairRun, cluster: ForeignCluster, diagnosis: Diagnosis
-    ) -> None: ...
-
 
 @dataclass
 class Attempts:

@@ -117,7 +117,8 @@ class RepairLoop:
             diagnosis = await diagnose_external_cluster(
                 cluster.config, cluster.name, effort=effort, probes_ports=True
             )
-            return await foreign_step(cluster, diagnosis, run.attempts)
+            is_early = cluster.pods and time.monotonic() <= self.settled_at  # to read volumes
+            return await foreign_step(cluster, diagnosis, run.attempts, None if is_early else run)
         try:
             async with cluster.open() as context:
                 run.user.log_in(context.connection)
@@ -213,6 +214,7 @@ class RepairLoop:
         if is_declined or isinstance(error, LockLost) or self.run.dry_run:
             raise error
         has_fallback = self.run.backup is not None and isinstance(error, Refused)
+        has_fallback &= repair.command != REPAIR  # that has considered the backup
         has_fallback |= bool(error.facts.get("no_data"))
         is_final = repair.move.cure in (Cure.REBUILD, Cure.FINISH_REBUILD) and not has_fallback
         has_failed = isinstance(error, HostFailed | ClusterFailed)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from io import BytesIO
 from pathlib import Path
 from typing import Protocol
@@ -21,6 +21,7 @@ from etcdpilot.libs.salvage.new_member import raft_files, write_database
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.state.written_cluster import WrittenCluster
+from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 
 
 class MemberSupervisor(Protocol):
@@ -35,15 +36,19 @@ class MemberSupervisor(Protocol):
 @dataclass(frozen=True)
 class NewCluster:
     snapshot: Path
+    database: Path  # a temporary place for the one that is made of it
     revision: int
     peer_urls: Mapping[str, tuple[str, ...]]  # by name; the member with the best data comes first
 
 
-@dataclass(frozen=True)
+@dataclass
 class Rebuild:
     members: Mapping[str, MemberData]
     supervisor: MemberSupervisor
     trusts_options: bool = False  # their peer URLs count, and not those in the data
+    stamp: str = ""  # of the new files, once all members have them
+    stopped: list[str] = field(default_factory=list)
+    written: dict[str, WrittenCluster] = field(default_factory=dict)  # what each member must show
 
     def other_founders(self) -> tuple[str, ...]:
         """Name the members that only `initial-cluster` shows."""
@@ -58,32 +63,44 @@ class Rebuild:
         """Return the stamp of a rebuild that must be finished, or an empty text."""
         return max((x.stamp for x in (await self.look()).values() if x.has_begun), default="")
 
-    async def has_blocked_all(self, stamp: str) -> bool:
-        return all(x.has_begun for x in (await self.look()).values() if x.stamp == stamp)
+    async def steps(
+        self, choose: Callable[[], Awaitable[NewCluster | None]]
+    ) -> list[ChangeVolumes]:
+        """Return the steps that are left, and change nothing. `choose` reads the data and asks."""
+        self.stamp, self.before = await self.unfinished(), await self.look()
+        actions = [VolumeAction.BLOCK, VolumeAction.SWAP, VolumeAction.START, VolumeAction.CLEAN]
+        staged = [each for each in self.before.values() if each.stamp == self.stamp]
+        if not (self.stamp and all(each.has_begun for each in staged)):
+            if (new := await choose()) is None:
+                return []
+            self.choose, self.new = choose, new
+            actions = [VolumeAction.STOP, VolumeAction.STAGE, *actions]
+        return [ChangeVolumes(each, tuple(self.members)) for each in actions]
 
-    async def prepare(self, choose: Callable[[], Awaitable[NewCluster | None]], work: Path) -> str:
-        """Stop the members, and give them their new files. Return the stamp, unless `choose`
-        finds nothing to do. The best member stops last, so that empty ones found no cluster."""
-        before = await self.look()
-        new = await choose()
-        if new is None:
-            return ""
-        stopped = []
+    async def take(self, action: VolumeAction) -> None:
+        """If it fails before the first member is blocked, they start again with their old data."""
+        if action not in (VolumeAction.STOP, VolumeAction.STAGE):
+            return await self.finish(action)
         try:
-            for name in reversed([*new.peer_urls]):
-                if await self.supervisor.stop(name):
-                    stopped.append(name)
-            if await self.look() != before:
-                new = await choose() or new
-            return await self.stage(new, work / "db")
+            await (self.stop() if action is VolumeAction.STOP else self.stage())
         except EtcdpilotError:
-            for name in reversed(stopped):
+            for name in reversed(self.stopped):
                 await self.supervisor.start(name)
             await self.run_on([*self.members], "cleaning", CLEAR)
             raise
 
-    async def stage(self, new: NewCluster, database: Path) -> str:
+    async def stop(self) -> None:
+        """The best member stops last, so that empty ones found no cluster. Until then they may
+        accept writes, so data that has changed is read again."""
+        for name in reversed([*self.new.peer_urls]):
+            if await self.supervisor.stop(name):
+                self.stopped.append(name)
+        if await self.look() != self.before:
+            self.new = await self.choose() or self.new
+
+    async def stage(self) -> None:
         """The new IDs keep members with old data out."""
+        new, database = self.new, self.new.database
         token, stamp = secrets.token_hex(), new_stamp()
         founders = [
             StoredMember(member_id(urls, token), name, urls, (), False)
@@ -101,20 +118,24 @@ class Rebuild:
             notes = {"id": b"%x" % founder.id, "written": written, "stamp": stamp.encode()}
             for name, content in (raft_files(founder, founders) | notes).items():
                 await member.send(name, BytesIO(content))
-        return stamp
+        self.stamp = stamp
 
-    async def finish(self, stamp: str) -> dict[str, WrittenCluster]:
-        """Return what each member must show."""
-        states = {name: each for name, each in (await self.look()).items() if each.stamp == stamp}
+    async def finish(self, action: VolumeAction) -> None:
+        states = {name: x for name, x in (await self.look()).items() if x.stamp == self.stamp}
         waiting = [name for name, each in states.items() if not each.is_done]
-        for name in waiting:
-            await self.supervisor.stop(name)
-        await self.run_on(waiting, "blocking", BLOCK_STARTS)
-        await self.run_on(waiting, "replacing the data in", SWAP)
-        for name in states:
-            await self.supervisor.start(name)
-        await self.run_on([*states], "cleaning", CLEAR)
-        return {name: each.written for name, each in states.items() if each.written}
+        match action:
+            case VolumeAction.BLOCK:
+                self.written = {name: x.written for name, x in states.items() if x.written}
+                for name in waiting:
+                    await self.supervisor.stop(name)
+                await self.run_on(waiting, "blocking", BLOCK_STARTS)
+            case VolumeAction.SWAP:
+                await self.run_on(waiting, "replacing the data in", SWAP)
+            case VolumeAction.START:
+                for name in states:
+                    await self.supervisor.start(name)
+            case VolumeAction.CLEAN:
+                await self.run_on([*states], "cleaning", CLEAR)
 
     async def run_on(self, names: Sequence[str], doing: str, script: str) -> None:
         for name in names:

@@ -22,13 +22,14 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from etcdpilot.workflows.context.stored_copies import StoredCopies
 
+NO_CLUSTER = external_cluster("etcd", ClientAccess(()), (RosterEntry("etcd", (), ()),))
+
 
 class Remains(SurvivorCollector):
     """Reads only files, so it has no cluster file and no connection."""
 
     def __init__(self, members: Mapping[str, MemberData], work: Path) -> None:
-        spec = external_cluster("etcd", ClientAccess(()), (RosterEntry("etcd", (), ()),))
-        access = (spec, hosts_of(spec), None, StateFolder(work))
+        access = (NO_CLUSTER, hosts_of(NO_CLUSTER), None, StateFolder(work))
         super().__init__((), tuple(members), *access, SystemClock(), RevisionFloor())
         self.members, self.find_stored = members, self.own_snapshots
         self.results: dict[str, Salvage] = {}

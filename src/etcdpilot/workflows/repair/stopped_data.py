@@ -1,4 +1,4 @@
-"""Makes sure that nothing uses a data directory of this machine whose member the user stops."""
+"""Repairs a data directory of this machine, whose member the user stops and starts."""
 
 from __future__ import annotations
 
@@ -10,9 +10,18 @@ from pathlib import Path
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.libs.salvage.places import DataPlaces
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.errors import Refused
+from etcdpilot.model.errors import LeftUnhealthy, Refused
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.next_step import REBUILD, Repair
+from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Picture, Reach, Seat, Service
 from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.backup.salvage import not_in_use
+from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.rebuild import Rebuild
+from etcdpilot.workflows.repair.rebuild_change import RebuildChange
+from etcdpilot.workflows.repair.remains import Remains
+from etcdpilot.workflows.repair.volume_change import volumes_locked
 
 QUIET_SECONDS = 20  # longer than the usual pauses between restarts
 UNIT_STATE = 'systemctl is-active -- "$1" || :'
@@ -59,3 +68,27 @@ class StoppedByUser:
             if folder.stat().st_mtime != changed:
                 return True
         return False
+
+
+async def repair_stopped(user: StoppedByUser, run: RepairRun, home: Path | None) -> tuple[str, ...]:
+    """Make the table's move unless it is the start. Return the members that are left out."""
+    name = user.data.place.name
+
+    async def needs_rebuild(remains: Remains) -> bool:
+        is_sound = any(not each.source.alarms for each in remains.found) and not remains.damage
+        data = Data.SOUND if is_sound else Data.UNUSABLE
+        picture = Picture((MemberPicture(name, Reach.UP, Service.DOWN, data, Seat.VOTER),), False)
+        if run.backup or REBUILD in run.options:
+            picture = picture.giving_up([name])
+        return next(moves(picture)).cure is Cure.REBUILD
+
+    run.user.tell("checking that nothing starts etcd with this data", "… ")
+    await user.stop(name)
+    repair = Repair(Finding.error("DATA-016", name, "Its data needs a repair.", "", ""), Remedy())
+    rebuild = Rebuild({name: user.data}, user)
+    change = RebuildChange(run, repair, rebuild, needs_rebuild, is_directory=True)
+    with volumes_locked(rebuild, home) as state:
+        await change.carry_out(state)
+    if run.dry_run and run.report.plans:
+        raise LeftUnhealthy("A repair is needed. This dry run has changed nothing.")
+    return change.left_out

@@ -22,6 +22,7 @@ from etcdpilot.workflows.repair.interface import Attempts
 
 FULL = ("DATA-005", "DATA-006")
 CORRUPT = "DATA-004"
+NO_LOGIN = "AUTH-004"
 DISK_FAULT = "DATA-021"
 # These say that a member fails, and not why.
 WITHOUT_CAUSE = ("CLU-004", "CLU-006", "CLU-007", "CLU-026", "CLU-038", "HOST-003", "POD-004")

@@ -1,0 +1,161 @@
+"""Is the platform of a repair for somebody else's StatefulSet.
+
+Its picture is complete only with the volumes. Reading them takes pods, so only `repair` does that.
+"""
+
+from collections.abc import Collection, Iterator
+from dataclasses import replace
+
+from etcdpilot.diagnosing.histories import answering_copies
+from etcdpilot.diagnosing.pod_faults import (
+    PodAdviser,
+    advisers_of,
+    chart_advice,
+    is_under_repair,
+    needs_volumes,
+)
+from etcdpilot.etcd.client import CoreClient
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.next_step import (
+    REPAIR,
+    ManualTask,
+    NextStep,
+    Repair,
+)
+from etcdpilot.model.repair_picture import (
+    Cure,
+    Data,
+    MemberPicture,
+    Move,
+    Picture,
+    Reach,
+    Seat,
+    Service,
+)
+from etcdpilot.model.reports.copies import may_set_aside
+from etcdpilot.model.reports.histories import contested
+from etcdpilot.model.reports.starts import DataReport
+from etcdpilot.state.directory import LockedState
+from etcdpilot.workflows.context.over_pods import FoundPods
+from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.pods import ChartRejoin, ChartRepair
+from etcdpilot.workflows.repair.symptoms import FULL, INTERRUPTED, NO_LOGIN, picture_with
+from etcdpilot.workflows.repair.volume_members import VolumeMembers
+
+
+class ChartMembers(VolumeMembers):
+    machine = "node"
+    volumes: ChartRepair | None = None  # once they were read
+    unusable: Collection[str] = ()
+
+    @property
+    def needs_reading(self) -> bool:
+        return self.volumes is None and (
+            is_under_repair(self.diagnosis.evidence) or self.can_read()
+        )
+
+    def can_read(self) -> bool:
+        has_login = all(each.rule != NO_LOGIN for each in self.faults)
+        return has_login and needs_volumes(
+            self.diagnosis.evidence, is_split=bool(self.picture.histories)
+        )
+
+    def can_rebuild(self) -> bool:
+        return self.volumes is not None and bool(self.unusable or self.picture.histories)
+
+    async def complete_picture(self, found: FoundPods, run: RepairRun) -> None:
+        volumes = self.volumes = ChartRepair(found, run.tools_image)
+        self.rebuild, note = volumes.rebuild, found.group.repair_note
+        self.faults += [INTERRUPTED] if note else []
+        if note.isdecimal() or self.picture.histories:  # a rebuild reads all volumes by itself
+            self.picture = replace(self.picture, is_rebuilding=note.isdecimal())
+            return
+        advisers = advisers_of(self.diagnosis.evidence)
+        run.user.tell("reading the volumes of the members that do not work", "… ")
+        with self.lock():
+            async with volumes.helping():
+                self.unusable = await volumes.unusable_data([x for x in advisers if x.is_suspect])
+                if self.unusable and self.picture.has_quorum:
+                    await self.compare(volumes, self.unusable)
+        members = [self.picture_of(each) for each in advisers]
+        for number in range(len(members), self.diagnosis.quorum.voters):  # they have no pod
+            members.append(
+                MemberPicture(
+                    f"member {number + 1}", Reach.UP, Service.STUCK, Data.UNUSABLE, Seat.VOTER
+                )
+            )
+        picture = picture_with(self.diagnosis, members)
+        self.picture = replace(
+            picture, has_mistakes=self.picture.has_mistakes, has_other_faults=bool(self.faults)
+        )
+
+    async def compare(self, volumes: ChartRepair, unusable: dict[str, DataReport]) -> None:
+        """A quorum is no proof that the others have the data."""
+        async with self.open_quorum() as (_, client):
+            serving, *copies = await volumes.judged_copies(client, self.serving, unusable)
+        evidence, self.volume_copies = self.diagnosis.evidence, tuple(copies)
+        others = (x for x in answering_copies(evidence) if x.name not in (serving.name, *unusable))
+        evidence = replace(evidence, copies=contested((serving, *others, *copies)))
+        self.diagnosis = replace(self.diagnosis, evidence=evidence)
+
+    def picture_of(self, pod: PodAdviser) -> MemberPicture:
+        name, evidence = pod.pod.member, self.diagnosis.evidence
+        seat = Seat.OUT if self.picture.has_quorum else Seat.VOTER
+        for entry in (each.entry for each in evidence.members if each.entry):
+            if entry.name == name or entry.is_at(self.rebuild.members[name].place.peer_urls):
+                seat = Seat.LEARNER if entry.is_learner else Seat.VOTER
+        if name not in self.unusable:  # Kubernetes starts it, or a person must help
+            service = Service.WORKS if pod.works else Service.STUCK
+            return MemberPicture(name, Reach.UP, service, Data.UNKNOWN, seat)
+        copies = (each for each in self.volume_copies if each.name == name)
+        data = (
+            Data.UNUSABLE
+            if all(may_set_aside(x, evidence.copies) for x in copies)
+            else Data.UNKNOWN
+        )
+        return MemberPicture(name, Reach.UP, Service.FAILS, data, seat)
+
+    def ways(self, move: Move, picture: Picture) -> Iterator[NextStep]:
+        if move.cure is Cure.PROMOTE and INTERRUPTED in self.faults:
+            yield Repair.by(INTERRUPTED, Command("member promote {}", *move.members), "Finish it")
+        elif move.cure is Cure.MEND and INTERRUPTED in self.faults:
+            yield Repair.by(INTERRUPTED, REPAIR, "Finish it")
+        yield from super().ways(move, picture)
+
+    def ways_to_rejoin(self, repair: Repair, member: MemberPicture) -> Iterator[NextStep]:
+        if member.name in self.unusable:
+            yield repair
+
+    def rejoin_of(self, name: str, client: CoreClient) -> ChartRejoin:
+        assert self.volumes is not None
+        chart, is_since_11 = self.volumes.chart, self.volumes.is_since_11
+        return ChartRejoin(self.rebuild.members[name], client, chart, is_since_11=is_since_11)
+
+    def task(self, fault: Finding) -> ManualTask:
+        task = super().task(fault)
+        advice = chart_advice(self.diagnosis.evidence, is_full=fault.rule in FULL)
+        return replace(task, remedy=Remedy(task.remedy, advice))
+
+    async def carry_out(self, repair: Repair, run: RepairRun) -> None:
+        if self.needs_reading:  # in a dry run
+            return run.user.tell("Temporary pods will read the volumes. The plan depends on them.")
+        await super().carry_out(repair, run)
+
+    async def change_volumes(self, repair: Repair, run: RepairRun, state: LockedState) -> None:
+        volumes, cure = self.volumes, repair.move.cure
+        assert volumes is not None
+        async with volumes.helping():
+            if cure in (Cure.REJOIN, Cure.REMOVE):
+                await self.rejoin(repair, run)
+            elif cure is not Cure.MEND:
+                async with volumes.stopping(run.user.tell):
+                    if (
+                        cure is Cure.REBUILD
+                        or volumes.chart.is_stopped
+                        or await self.rebuild.unfinished()
+                    ):
+                        await super().change_volumes(repair, run, state)
+        await volumes.chart.mark(None)
+        if repair.cause == INTERRUPTED:
+            run.report.changes.append("finish the interrupted repair")

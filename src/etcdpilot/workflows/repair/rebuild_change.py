@@ -1,0 +1,235 @@
+"""Makes a rebuild in place a change: chooses the data, gets the consent, and has it carried out."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from pathlib import Path
+
+from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.files.scratch import scratch_folder
+from etcdpilot.hosts.cluster_hosts import hosts_of
+from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.tables import read_tables
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.consent import Consent
+from etcdpilot.model.errors import Refused, StalePlanError
+from etcdpilot.model.etcd.revisions import BUMP, revision_by_clock
+from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Option, Question, Repair, Topic
+from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.reports.copies import as_shown, consent_covers
+from etcdpilot.model.reports.sources import best_source
+from etcdpilot.model.reports.survivors import losses
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.membership import Membership
+from etcdpilot.model.state.observation import EtcdObservation, Observation
+from etcdpilot.model.state.restore_record import RestoreSource
+from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
+from etcdpilot.observing.recorded_state import remember_identity
+from etcdpilot.observing.restore_source import Terms, judged_source
+from etcdpilot.planning.checks.general_checks import plan_of
+from etcdpilot.state.directory import LockedState
+from etcdpilot.state.records import Identity
+from etcdpilot.workflows.change.inventory import NOT_READ
+from etcdpilot.workflows.context.cluster_context import ClusterContext, with_lock
+from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.lost_hosts import require_left_out_lost
+from etcdpilot.workflows.repair.rebuild import NewCluster, Rebuild
+from etcdpilot.workflows.repair.remains import NO_CLUSTER, Remains
+from etcdpilot.workflows.repair.volume_change import follow
+
+AGAIN = Command("repair", again=True)
+DELETE_HISTORY = ("--delete-history",)
+
+
+@dataclass
+class RebuildChange:
+    run: RepairRun
+    repair: Repair
+    rebuild: Rebuild
+    is_needed: Callable[[Remains], Awaitable[bool]]  # still: reading and asking take long
+    is_directory: bool = False  # the user has named the data, and stops and starts its member
+    answering: tuple[str, ...] = ()  # members that run, although no lock of theirs can be seen
+    left_out: tuple[str, ...] = ()
+    shown: list[str] = field(default_factory=list)
+    has_stopped: bool = False
+
+    async def carry_out(self, state: LockedState) -> None:
+        """It needs only files, so its context has no endpoints."""
+        context = ClusterContext(
+            NO_CLUSTER, state, hosts_of(NO_CLUSTER), ClusterConnection({}, None)
+        )
+        context.external_identity = Identity(NO_CLUSTER.name, "", "", (), formed=True)
+        context.change_volumes, report = self.take, self.run.report
+        async with AsyncExitStack() as self.stack:
+            self.work = self.stack.enter_context(scratch_folder())
+            await follow(with_lock(context, state), self.plan, self.run, self.repair)
+        report.unverified |= self.rebuild.written
+        for member in self.rebuild.members.values() if context.done else ():
+            report.changes.append(f"replace the data in {member.place.data}")
+            report.kept.append((member.place.host, member.aside(self.rebuild.stamp)))
+
+    async def plan(self, context: ClusterContext) -> Plan:
+        steps = await self.rebuild.steps(self.choose)
+        if self.is_directory:
+            steps = [each for each in steps if each.action is not VolumeAction.START]
+        unasked = Observation((), EtcdObservation(NOT_READ, ()), Membership())
+        recorded, now = remember_identity(context.identity), context.clock.now()
+        return plan_of(PlanningInput(NO_CLUSTER, unasked, recorded, now, {}), steps)
+
+    async def take(self, step: ChangeVolumes) -> None:
+        if step.action is VolumeAction.STOP and not await self.is_needed(self.remains):
+            raise StalePlanError("The cluster has a quorum again.")
+        self.has_stopped = True
+        await self.rebuild.take(step.action)
+
+    async def choose(self) -> NewCluster | None:
+        remains = self.remains = await self.read()
+        if not (self.has_stopped or await self.is_needed(remains)):
+            return None
+        best, source, lost = await self.source_from(remains)
+        peer_urls = self.peer_urls(remains, best, source)
+        stored = remains.results[best].members if best else ()
+        lost_members = () if self.is_directory else self.left_out
+        if caution := await require_left_out_lost(self.rebuild, lost_members, stored):
+            self.run.user.tell(caution)
+        self.ask(
+            f"{listed(tuple(remains.members))} will be rebuilt from {source.name} at revision {source.revision}. "
+            "Old revisions and alarms are dropped. The revision is raised, so clients must watch anew.",
+            self.consent_needed(remains, best, lost),
+        )
+        seen = [source.revision, *(x.source.revision for x in (*remains.found, *remains.backups))]
+        seen.append(revision_by_clock(datetime.now(UTC)) if lost else 0)
+        return NewCluster(Path(source.path), self.work / "db", max(seen) + BUMP, peer_urls)
+
+    async def read(self) -> Remains:
+        run, remains = self.run, Remains(self.rebuild.members, self.work)
+        options = (*run.options, *self.repair.options)
+        remains.named = next((str(x[1]) for x in options if x[0] == "--member"), None)
+        if run.backup:
+            remains.base = await self.stack.enter_async_context(run.user.open_backup(run.backup))
+        async for doing in remains.gather():
+            run.user.tell(Remedy(doing), "… ")
+        for error in remains.uncopied.values():
+            raise error
+        for at, each in enumerate(remains.found):
+            remains.found[at] = replace(each, running=each.running or each.name in self.answering)
+        return remains
+
+    def consent_needed(self, remains: Remains, best: str, lost: list[str]) -> dict[Option, str]:
+        """Say for each option which loss it allows. Every rebuild drops the old revisions, but only
+        with sound data would the user not expect that."""
+        needs: dict[Option, str] = {}
+        for name in self.left_out:
+            option = REBUILD if self.is_directory else ("--lost", name)
+            needs[option] = (
+                f"The new cluster leaves out {listed(self.left_out)}. Writes that only they have are "
+                "lost, and they must be stopped and join anew. If they can be started again, do that instead."
+            )
+        if len(remains.members) > 1:
+            needs[REBUILD] = "This makes a new cluster. Writes that only lost disks had are gone."
+        if not (needs or lost or remains.damage or self.run.backup or REBUILD in self.run.options):
+            needs[DELETE_HISTORY] = "The data is sound, but its history cannot be kept."
+        if dropped := [*lost, *remains.v2_losses(best)]:
+            needs[ACCEPT_LOSS] = " ".join(dropped)
+        return needs
+
+    def settle_history(self, remains: Remains) -> bool:
+        """Tell whether histories are separate. If so, a person has named the member to keep, and
+        knew of all writes of the others."""
+        written = [each.copy for each in remains.found if not each.copy.has_no_write]
+        consent, is_named = self.repair.consent, any(x.name == remains.named for x in remains.found)
+        is_misnamed = remains.named and remains.found and not (is_named or self.is_directory)
+        is_split = bool((len(written) > 1 and consent.keeps) or remains.rivals() or is_misnamed)
+        given_up = (each for each in written if each.name not in consent.keeps)
+        if is_split and not (is_named and consent_covers(consent, given_up)):
+            self.run.user.show_copies(remains, None)
+            cause, shown = self.repair.cause, tuple(map(as_shown, written))
+            answers = []
+            for name in (each.name for each in written or [x.copy for x in remains.found]):
+                answer = Repair(
+                    cause, Remedy(f"To keep the data of {name}:"), options=(("--member", name),)
+                )
+                answers.append(replace(answer, consent=Consent((name,), shown)))
+            text = "The members have separate histories. Whose data is kept?"
+            self.repair = self.run.answer(
+                Question(cause, Topic.HISTORY, text, tuple(answers), code="CLU-002")
+            )
+            remains.named = self.repair.consent.keeps[0]
+        return is_split
+
+    async def source_from(self, remains: Remains) -> tuple[str, RestoreSource, list[str]]:
+        """Return the best member, the snapshot to use, and what that loses."""
+        is_split = self.settle_history(remains)
+        named = [each for each in remains.found if each.name == remains.named]
+        member = best_source(named or remains.found, ())
+        remains.named = remains.named if named and len(remains.members) > 1 else None
+        best = member if remains.named else best_source(remains.found, remains.backups)
+        if is_split:
+            best = remains.keep_only((named[0].name,))
+            remains.given_up = {}  # their data is set aside where it is
+        name = member.name if member else ""
+        voters = [x.name for x in remains.results[name].members if not x.is_learner] if name else []
+        lost = []
+        if best is not None:
+            lost = [*losses(best, remains.written_logs(), voters), *remains.other_losses(best)]
+        file = remains.base
+        is_used = best is not None and file is not None and file.name in (best.name, best.base)
+        if is_used or not (self.is_directory or lost or best is None):
+            file = None
+        if not self.shown:
+            self.run.user.show_copies(remains, None if file else best)
+        if file is not None:
+            terms = Terms(manifest=file.manifest, without_checksum=True)
+            source = await judged_source(file.path, file.name, terms, remains.floor)
+            lost = [f"Writes after {file.name} are lost."]
+            if best is not None and best.source.revision > source.revision:
+                lost.append(f"Without --backup, {best.name} gives revision {best.source.revision}.")
+            return name, source, lost
+        if best is None:
+            remedy = Remedy("If its disk is mounted, name a snapshot:", AGAIN.plus("--backup FILE"))
+            raise Refused("No data of etcd can be salvaged.", remedy=remedy, code="REF-042")
+        return name, best.source, lost
+
+    def peer_urls(
+        self, remains: Remains, best: str, source: RestoreSource
+    ) -> dict[str, tuple[str, ...]]:
+        """Also note who is left out. A backup counts last: it may be of another cluster."""
+        members = self.rebuild.members
+        stored = remains.results[best].members if best else ()
+        if not stored and not any(each.place.where for each in members.values()):
+            with BoltFile.open(Path(source.path)) as database:
+                stored = read_tables(database).members
+        unlisted = () if stored else self.rebuild.other_founders()
+        peer_urls = {}
+        for name in sorted(members, key=lambda each: each != best):
+            entry = remains.entry_of(members[name], stored, is_alone=len(members) == 1)
+            if entry is None and not members[name].place.where:
+                ways = (AGAIN.option("--member", each.name) for each in stored)
+                remedy = Remedy("Name the member, or pass a snapshot of it with --backup.", *ways)
+                raise Refused("The data does not show its peer URL.", remedy=remedy, code="REF-001")
+            known = entry if entry and not self.rebuild.trusts_options else members[name].place
+            peer_urls[name] = known.peer_urls
+            stored = tuple(each for each in stored if each != entry)
+        self.left_out = unlisted or tuple(each.name or f"{each.id:x}" for each in stored)
+        return peer_urls
+
+    def ask(self, plan: str, needs: dict[Option, str]) -> None:
+        """Ask once, and again only if the data of the stopped members shows another loss."""
+        unasked = [option for option, loss in needs.items() if loss not in self.shown]
+        for line in (plan, *needs.values()):
+            if line not in self.shown:
+                self.shown.append(line)
+                self.run.user.tell(Remedy(line))
+        given = [*self.run.options, *self.repair.options]
+        if self.repair.options or self.repair.consent.keeps:  # that answer was about a rebuild
+            given.append(REBUILD)
+        missing = tuple(each for each in unasked if each not in given)
+        if missing and not self.run.dry_run:
+            answer = Repair(self.repair.cause, Remedy("To give it:"), options=missing)
+            question = Question(answer.cause, Topic.CONSENT, "This needs your consent.", (answer,))
+            if ACCEPT_LOSS in missing:
+                question = replace(question, topic=Topic.DATA_LOSS, code="REF-043")
+            self.run.answer(question)

@@ -1,0 +1,148 @@
+"""Lets a member rejoin on its volume, beside a quorum.
+
+It gets an empty WAL with its new identity. So etcd ignores `initial-cluster-state`, no option has
+to change, and a start script sees an ordinary restart.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import TypeVar
+
+from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.errors import NotFound, NotYet, Unavailable, UnknownOutcome
+from etcdpilot.hosts.member_data import SET_ASIDE, MemberData, new_stamp
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.libs.salvage.new_member import empty_wal
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import HostFailed, StalePlanError
+from etcdpilot.model.etcd.answers import MemberAdded, MemberEntry
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.repair_picture import Cure
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
+from etcdpilot.model.steps.steps import Step
+from etcdpilot.model.steps.volume_steps import JOINING, ChangeVolumes, VolumeAction
+from etcdpilot.planning.checks.general_checks import plan_of
+from etcdpilot.planning.checks.learners import learner_support_refusals
+from etcdpilot.planning.commands.corrections import WAS_READ
+from etcdpilot.planning.commands.external_members import with_newcomer
+from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.members.external_members import look
+from etcdpilot.workflows.repair.rebuild import MemberSupervisor
+
+T = TypeVar("T")
+ATTEMPTS = 300  # one each second
+JOINS = 3
+TRANSIENT = (NotYet, NotFound, Unavailable, UnknownOutcome)
+
+
+@dataclass
+class VolumeRejoin:
+    member: MemberData
+    client: CoreClient  # of a member that works
+    supervisor: MemberSupervisor
+    working: int = 0
+    old_data: list[str] = field(default_factory=list)  # a place for each attempt
+
+    async def plan(self, cure: Cure, context: ClusterContext) -> Plan:
+        """The old ID leaves before the data does, so the member never votes with an empty log."""
+        name, urls = self.member.place.name, self.member.place.peer_urls
+        context.wanted = context.hosts.wanted = with_newcomer(context.wanted, name, urls)
+        inputs = await look(context)
+        self.working = inputs.observed.membership.quorum.answering
+        if inputs.observed.membership.state_of(name) is MemberState.VOTING:  # it has recovered
+            return plan_of(inputs)
+        steps: list[Step] = []
+        if (entry := inputs.entries.get(name)) and not self.old_data:
+            steps.append(RemoveMember(name, as_hex(entry.id), because="it must rejoin"))
+        refusals = learner_support_refusals(inputs, (*steps, AddLearner(name, urls)))
+        if cure is Cure.REJOIN:
+            steps += (ChangeVolumes(action, (name,)) for action in JOINING)
+        return plan_of(inputs, steps, refusals, without=WAS_READ)
+
+    async def take(self, step: ChangeVolumes) -> None:
+        match step.action:
+            case VolumeAction.SET_ASIDE:
+                await patiently(self.remove)
+                await self.vacate()
+            case VolumeAction.ADD:
+                self.added = await patiently(self.add)
+            case VolumeAction.START_EMPTY:
+                wal = empty_wal(self.added.member.id, self.added.header.cluster_id)
+                if not await self.member.begin_anew(self.added.member.id, wal):
+                    await self.begin_again()
+                await self.start()
+            case VolumeAction.PROMOTE:
+                if not await self.see_through(self.added.member):
+                    await self.begin_again()
+
+    async def begin_again(self) -> None:
+        if len(self.old_data) < JOINS:
+            raise StalePlanError("A start script has emptied the volume, or replaced the member.")
+        await patiently(self.remove)
+        raise self.failure("joined: its scripts keep changing the member")
+
+    async def entry(self) -> MemberEntry | None:
+        entries = (await self.client.cluster.list()).members
+        return next((each for each in entries if each.is_at(self.member.place.peer_urls)), None)
+
+    async def remove(self) -> None:
+        """A start script may have added the member again."""
+        if entry := await self.entry():
+            await self.client.cluster.remove(entry.id)
+
+    async def set_aside(self) -> None:
+        self.old_data.append(self.member.aside(new_stamp()))
+        await self.member.run("blocking", SET_ASIDE, self.old_data[-1])
+
+    async def add(self) -> MemberAdded:
+        """Add no voter that the quorum would need."""
+        await self.remove()
+        size = len((await self.client.cluster.list()).members) + 1
+        votes = self.must_vote_at_once() and self.working > size // 2
+        return await self.client.cluster.add(self.member.place.peer_urls, learner=not votes)
+
+    async def see_through(self, added: MemberEntry) -> bool:
+        """Wait until it votes and is ready. Return False if a script has changed its entry."""
+        is_learner = added.is_learner
+        for _ in range(2 * ATTEMPTS):
+            with suppress(*TRANSIENT):
+                entry = await self.entry()
+                if not entry or entry.id != added.id or (is_learner and not entry.is_learner):
+                    return False
+                if entry.name and is_learner:  # a learner fails the readiness probe
+                    await self.client.cluster.promote(entry.id)
+                    is_learner = False
+                elif entry.name and await self.is_ready():
+                    return True
+            await asyncio.sleep(1)
+        raise self.failure("started")
+
+    def failure(self, state: str) -> HostFailed:
+        name, remedy = self.member.place.name, Remedy("See why:", Command("doctor"))
+        return HostFailed(name, f"{name} has not {state}.", remedy=remedy)
+
+    # A chart has its own ways for these.
+
+    async def vacate(self) -> None:
+        await self.supervisor.stop(self.member.place.name)
+        await self.set_aside()
+
+    def must_vote_at_once(self) -> bool:
+        return False
+
+    async def start(self) -> None:
+        await self.supervisor.start(self.member.place.name)
+
+    async def is_ready(self) -> bool:
+        return True
+
+
+async def patiently(change: Callable[[], Awaitable[T]]) -> T:
+    for _ in range(ATTEMPTS):
+        with suppress(*TRANSIENT):
+            return await change()
+        await asyncio.sleep(1)
+    return await change()

@@ -1,0 +1,153 @@
+"""Is the base of the platforms whose members are repaired on their volumes."""
+
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterator, Iterator
+from contextlib import AbstractContextManager, AsyncExitStack, asynccontextmanager, suppress
+from dataclasses import replace
+from functools import partial
+
+from etcdpilot.diagnosing.histories import answering_copies
+from etcdpilot.etcd.client import CoreClient
+from etcdpilot.model.errors import EtcdpilotError, StalePlanError
+from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.next_step import (
+    REPAIR,
+    NextStep,
+    Repair,
+)
+from etcdpilot.model.repair_picture import (
+    Cure,
+    Data,
+    MemberPicture,
+    Move,
+    Picture,
+)
+from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.raft_logs import Relation
+from etcdpilot.observing.members.evidence import look_at_members
+from etcdpilot.state.directory import LockedState
+from etcdpilot.state.lock import locked
+from etcdpilot.workflows.change.cluster_lock import hosts_locked
+from etcdpilot.workflows.context.cluster_context import ClusterContext, open_external, with_lock
+from etcdpilot.workflows.context.external import open_members
+from etcdpilot.workflows.repair.adoption import is_adoption
+from etcdpilot.workflows.repair.foreign_members import ForeignMembers
+from etcdpilot.workflows.repair.foreign_picture import MOVED
+from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.rebuild import Rebuild
+from etcdpilot.workflows.repair.rebuild_change import RebuildChange
+from etcdpilot.workflows.repair.rejoin import VolumeRejoin
+from etcdpilot.workflows.repair.symptoms import INTERRUPTED, cause_of
+from etcdpilot.workflows.repair.volume_change import follow, volumes_locked
+
+
+class VolumeMembers(ForeignMembers, ABC):
+    """Adds the moves that would otherwise need an adoption."""
+
+    rebuild: Rebuild
+    volume_copies: tuple[DataCopy, ...] = ()
+
+    @abstractmethod
+    def ways_to_rejoin(self, repair: Repair, member: MemberPicture) -> Iterator[NextStep]: ...
+
+    @abstractmethod
+    def rejoin_of(self, name: str, client: CoreClient) -> VolumeRejoin: ...
+
+    def ways(self, move: Move, picture: Picture) -> Iterator[NextStep]:
+        """Given-up members that serve are stopped only by a rebuild, which reads them again."""
+        yield from super().ways(move, picture)
+        cause = cause_of(self.diagnosis, move)
+        has_rival = picture.names(lambda x: x.data is Data.GIVEN_UP and x.name in self.answering)
+        match move.cure:
+            case Cure.FINISH_REBUILD:
+                yield Repair.by(INTERRUPTED, REPAIR, "Finish it")
+            case Cure.REBUILD if self.can_rebuild() and not picture.is_rebuilding:
+                yield Repair.by(cause, REPAIR, "Rebuild it from the data that is left")
+            case Cure.REJOIN | Cure.REMOVE if not has_rival:
+                member = picture.member(move.members[0])
+                if member.name not in self.attempts.treated(Cure.REJOIN):
+                    yield from self.ways_to_rejoin(
+                        Repair.by(cause, REPAIR, f"Let {member.name} rejoin"), member
+                    )
+
+    def can_rebuild(self) -> bool:
+        """A rebuild keeps the peer URLs that are in the data."""
+        return all((each.rule, each.where) != MOVED for each in self.faults)
+
+    @property
+    def answering(self) -> tuple[str, ...]:
+        return tuple(each.name for each in answering_copies(self.diagnosis.evidence))
+
+    def honour_choice(self, run: RepairRun) -> None:
+        """Never discard the member that --member names, unless the others have its writes."""
+        unproven = {
+            x.name for x in self.diagnosis.evidence.copies if x.fate is not Relation.CONTAINS
+        }
+        for name in self.picture.names(lambda each: each.must_rejoin and each.name in unproven):
+            if (
+                ("--member", name) in run.options
+                and self.picture.has_quorum
+                and not self.picture.histories
+            ):
+                others = {each.name for each in self.picture.members} - {name}
+                self.picture = replace(self.picture.giving_up(others), kept=name)
+
+    async def carry_out(self, repair: Repair, run: RepairRun) -> None:
+        if not is_adoption(repair):
+            return await super().carry_out(repair, run)
+        with self.lock() as state:
+            await self.change_volumes(repair, run, state)
+
+    def lock(self) -> AbstractContextManager[LockedState]:
+        pods = self.cluster.pods
+        return volumes_locked(self.rebuild, None, pods.kubectl.namespace if pods else "")
+
+    async def change_volumes(self, repair: Repair, run: RepairRun, state: LockedState) -> None:
+        if repair.move.cure in (Cure.REJOIN, Cure.REMOVE):
+            return await self.rejoin(repair, run)
+        is_needed = partial(self.needs_rebuild, run)
+        change = RebuildChange(run, repair, self.rebuild, is_needed, answering=self.answering)
+        await change.carry_out(state)
+
+    async def needs_rebuild(self, run: RepairRun, _remains: object) -> bool:
+        """Return False if a cluster that had no quorum serves now."""
+        if not self.diagnosis.quorum.holds:
+            with suppress(EtcdpilotError):
+                async with open_members(self.cluster.config) as (_, connection):
+                    members = (await look_at_members(connection, effort=Effort.NONE)).members
+                    if any(isinstance(each.read, Known) for each in members):
+                        run.user.tell("The cluster has a quorum again, so it is not rebuilt.")
+                        return False
+        return True
+
+    @asynccontextmanager
+    async def open_quorum(self) -> AsyncIterator[tuple[ClusterContext, CoreClient]]:
+        """Reach the cluster that was diagnosed, and a member that worked in it."""
+        async with open_external(self.cluster.config) as context:
+            connection = context.connection
+            for copy in answering_copies(self.diagnosis.evidence):
+                is_same = copy.leader and copy.cluster_id == context.identity.cluster_id
+                if is_same and (endpoint := connection.endpoints.get(copy.name)):
+                    self.serving = copy
+                    yield context, connection.client().at(endpoint)
+                    return
+        raise StalePlanError("Another cluster answers now.", remedy="Run this command again.")
+
+    async def rejoin(self, repair: Repair, run: RepairRun) -> None:
+        async with self.open_quorum() as (opened, client), AsyncExitStack() as held:
+            rejoin = self.rejoin_of(repair.move.members[0], client)
+            had_data = (await rejoin.member.look()).files
+            opened.change_volumes, opened.volume_copies = rejoin.take, self.volume_copies
+            state = held.enter_context(locked(opened.state, "repair", opened.clock.now()))
+            if not run.dry_run:
+                await held.enter_async_context(hosts_locked(opened, state))
+            try:
+                await follow(
+                    with_lock(opened, state), partial(rejoin.plan, repair.move.cure), run, repair
+                )
+            finally:
+                if opened.done:
+                    run.attempts.beside_quorum.append(repair.move)
+                if had_data and rejoin.old_data:
+                    run.report.kept.append((rejoin.member.place.name, rejoin.old_data[0]))

@@ -1,0 +1,224 @@
+"""A rebuild of three members loses no write and leaves one cluster, wherever it is killed.
+
+The directories and the scripts are real. A database is a text, and a member is a name in a set.
+"""
+
+import subprocess
+from contextlib import suppress
+from itertools import count
+
+import pytest
+
+from etcdpilot.hosts.member_data import APPEND, BLOCKER, LACKING_BYTES, LOOK, MemberData
+from etcdpilot.libs.identifiers import as_hex, cluster_id
+from etcdpilot.libs.salvage.new_member import raft_files
+from etcdpilot.model.errors import HostFailed, Refused
+from etcdpilot.model.reports.starts import LogSource, StartQuestion
+from etcdpilot.model.state.written_cluster import WrittenCluster
+from etcdpilot.model.steps.volume_steps import VolumeAction
+from etcdpilot.workflows.repair.rebuild import NewCluster, Rebuild
+
+URLS = {name: (f"http://{name}:2380",) for name in "bac"}  # b has the best data
+CHANGES = 27  # calls of a whole rebuild that count for a kill
+
+
+class Killed(BaseException):
+    pass
+
+
+class Site:
+    """Is the supervisor and the shell. `after_call` stands for whatever happens meanwhile."""
+
+    def __init__(self, root):
+        self.root, self.running, self.calls = root, set("abc"), []
+        self.after_call, self.lacking_bytes = lambda: None, 0
+        for name in "abc":
+            (root / name / "member/wal").mkdir(parents=True)
+            self.database(name).parent.mkdir()
+        self.write("old")
+
+    def database(self, name):
+        return self.root / name / "member/snap/db"
+
+    def startable(self):
+        free = (x for x in "abc" if not (self.root / x / "member/wal" / BLOCKER).exists())
+        return {name: self.database(name).read_text() for name in free}
+
+    def write(self, text, names="abc"):
+        for name in names:
+            self.database(name).write_text(text)
+
+    def note(self, call):
+        self.calls.append(call)
+        self.after_call()
+
+    def called(self, verb):
+        return "".join(each[-1] for each in self.calls if each.startswith(verb))
+
+    async def stop(self, name):
+        was_running = name in self.running
+        self.running.discard(name)
+        self.note(f"stop {name}")
+        return was_running
+
+    async def start(self, name):
+        assert name in self.startable()
+        self.running.add(name)
+        self.note(f"start {name}")
+
+    async def run(self, doing, script, *words, stdin, seconds):
+        if script.endswith(LACKING_BYTES):
+            return b"%d" % self.lacking_bytes
+        if script.endswith('sync -f -- "$new"'):
+            return b""
+        assert not (doing.startswith("replacing") and doing[-1] in self.running)
+        command = ["sh", "-c", f"sync() {{ :; }}; truncate() {{ :; }}\n{script}", "sh", *words]
+        said = subprocess.check_output(command, input=stdin)
+        is_between = script.endswith(APPEND) and words[-2] not in ("db", "stamp")
+        if not (script.endswith(LOOK) or is_between):
+            self.note(doing)
+        return said
+
+    def write_database(self, snapshot, database, founders, revision):
+        self.founders = founders
+        database.write_text(f"new at {revision}: {snapshot.read_text()}")
+
+    async def choose(self):
+        self.calls.append("read b")
+        (self.root / "snapshot").write_text(self.database("b").read_text())
+        return NewCluster(self.root / "snapshot", self.root / "db", 7, URLS)
+
+    def rebuild(self, **options):
+        places = (StartQuestion(x, options, str(self.root / x), LogSource()) for x in "abc")
+        return Rebuild({each.name: MemberData(self.run, each) for each in places}, self)
+
+    async def repair(self, while_asking=lambda: None):
+        rebuild = self.rebuild()
+        steps = await rebuild.steps(self.choose)
+        while_asking()
+        for step in steps:
+            await rebuild.take(step.action)
+        return rebuild
+
+    def fail_after(self, number, error, verb=""):
+        numbers = count(1)
+
+        def fail():
+            if self.calls[-1].startswith(verb) and next(numbers) == number:
+                raise error
+
+        self.after_call = fail
+
+    async def kill_repair(self, number, verb=""):
+        self.fail_after(number, Killed(), verb)
+        with pytest.raises(Killed):
+            await self.repair()
+        self.calls.clear()
+
+    def assert_serves(self, text, running="abc"):
+        assert self.startable() == dict.fromkeys("abc", text)
+        assert self.running == set(running)
+        assert not list(self.root.glob("*/member.repair"))
+
+
+@pytest.fixture
+def site(tmp_path, monkeypatch):
+    site = Site(tmp_path)
+    monkeypatch.setattr("etcdpilot.workflows.repair.rebuild.write_database", site.write_database)
+    return site
+
+
+async def test_each_member_founds_the_new_cluster_and_keeps_its_old_data(site):
+    rebuild = await site.repair()
+
+    site.assert_serves("new at 7: old")
+    assert site.calls[:4] == ["read b", "stop c", "stop a", "stop b"]
+    assert len(site.calls) == 1 + CHANGES
+    assert {x.name: x.peer_urls for x in site.founders if not x.is_learner} == URLS
+    written = WrittenCluster(as_hex(cluster_id(each.id for each in site.founders)), 7)
+    assert rebuild.written == dict.fromkeys("abc", written)
+    for founder in site.founders:
+        data = site.root / founder.name
+        assert (data / f"member.{rebuild.stamp}/snap/db").read_text() == "old"
+        files = {each.name: each.read_bytes() for each in data.glob("member/*/*.*")}
+        assert files == raft_files(founder, site.founders)
+
+
+async def test_every_attempt_has_new_member_ids(site):
+    ids = set()
+    for _ in range(2):
+        await site.kill_repair(1, "blocking")
+        for founder in site.founders:
+            assert (site.root / founder.name / "member.repair/id").read_text() == as_hex(founder.id)
+            ids.add(founder.id)
+    assert len(ids) == 6
+
+
+async def test_a_write_before_the_stop_is_kept(site):
+    await site.repair(while_asking=lambda: site.write("old and late"))
+    site.assert_serves("new at 7: old and late")
+
+
+async def test_old_and_new_data_can_never_start_together(site):
+    def check():
+        assert len(set(site.startable().values())) <= 1
+
+    site.after_call = check
+    await site.repair()
+
+
+@pytest.mark.parametrize("calls", range(1, CHANGES))
+async def test_a_killed_rebuild_is_completed_with_the_writes_since(site, calls):
+    await site.kill_repair(calls)
+    site.running, startable, expected = set("abc"), site.startable(), "new at 7: old"
+    if startable.get("b") == "old":
+        site.write("old and late", startable)
+        expected += " and late"
+
+    await site.repair()
+
+    site.assert_serves(expected)
+    assert bool(site.called("read")) == ("old" in startable.values())
+    assert len(list(site.root.glob("*/member.aside-*"))) == 3
+
+
+async def test_members_with_new_data_are_neither_stopped_nor_swapped_again(site):
+    await site.kill_repair(2, "replacing")
+    await site.repair()
+    assert site.called("stop") == site.called("blocking") == site.called("replacing") == "c"
+
+
+async def test_staged_files_alone_are_no_unfinished_rebuild(site):
+    await site.kill_repair(6, "writing")
+    assert await site.rebuild().unfinished() == ""
+
+
+async def test_without_room_those_that_ran_start_again_the_best_first(site):
+    site.running, site.lacking_bytes = set("bc"), 1
+    with pytest.raises(Refused):
+        await site.repair()
+    site.assert_serves("old", running="bc")
+    assert site.called("start") == "bc"
+
+
+@pytest.mark.parametrize(("verb", "running"), [("stop", "bc"), ("writing", "abc")])
+async def test_a_failure_before_the_block_is_taken_back(site, verb, running):
+    site.fail_after(2, HostFailed("a", "The engine hangs."), verb)
+    with pytest.raises(HostFailed):
+        await site.repair()
+    site.assert_serves("old", running)
+
+
+async def test_a_failure_after_the_block_is_not_taken_back(site):
+    site.fail_after(1, HostFailed("a", "The disk fails."), "replacing")
+    with suppress(HostFailed):
+        await site.repair()
+    assert not site.running
+    steps = await site.rebuild().steps(site.choose)
+    assert (steps[0].action, steps[0].members) == (VolumeAction.BLOCK, ("a", "b", "c"))
+
+
+def test_members_that_only_the_options_name_are_found(site):
+    founders = {"initial-cluster": "e=http://e?x=y,a=http://a, d=http://d"}
+    assert site.rebuild(**founders).other_founders() == ("d", "e")
+    assert site.rebuild().other_founders() == ()
