@@ -219,6 +219,8 @@ def test_a_member_that_differs_from_two_that_agree_rejoins_in_place(site, has_al
     if has_alarm:
         site.restart_after(f"echo ETCD_EXPERIMENTAL_CORRUPT_CHECK_TIME=5s >>{SETTINGS}")
     until(lambda: site.etcdctl("put setting GOODVALUE"), 60)
+    third = "$(/usr/sbin/etcdctl member list | grep etcd-3 | cut -d, -f1)"
+    assert any(site.etcdctl(f"move-leader {third}", at=host) for host in site.hosts)
     database = site.hosts[2].root / USUAL.data.lstrip("/") / "member/snap/db"
     until(lambda: b"GOODVALUE" in database.read_bytes(), 60)
     with database.open("r+b") as file:
@@ -240,7 +242,7 @@ def test_a_member_loses_its_data_during_the_alarm_nospace(site):
     assert not all(site.etcdctl("put /large < /root/value") for _ in range(40))
     site.stop(site.hosts[2])
     site.hosts[2].run(WIPE)
-    site.repair("--delete-history")
+    assert "but failed" not in site.repair("--delete-history")
     site.assert_whole(adopted=False)
 
 
@@ -269,6 +271,7 @@ def test_all_members_were_switched_to_https_at_once(site):
     for host in site.hosts:
         until(lambda host=host: "TLS handshake" in host.journal("etcd"), 60)
     assert site.json_output("doctor", *selecting(site.hosts))["findings"][0]["rule"] == "CLU-050"
+    site.stop()  # as systemd does after 90 seconds
     site.repair()
     assert not any("http:" in host.read(SETTINGS) for host in site.hosts)
     site.assert_whole(adopted=False)

@@ -53,7 +53,10 @@ def comparing_sides(sides: Sequence[Sequence[str]]) -> Remedy:
     """Say how to see the keys in which groups of members differ."""
     names = [side[0] for side in sides]
     saves = (Command("backup save {} --member {}", f"{name}.db", name) for name in names)
-    diffs = (Command("backup diff {} {}", f"{names[0]}.db", f"{name}.db") for name in names[1:])
+    diffs = (
+        Command("backup diff {} {}", f"{names[0]}.db", f"{name}.db", selects=False)
+        for name in names[1:]
+    )
     return Remedy("To see which keys differ:", *saves, *diffs)
 
 

@@ -82,16 +82,12 @@ def correction(name: str, listed: str, real: MemberUrl, evidence: ClusterEvidenc
 
 def left_urls(evidence: ClusterEvidence) -> Iterator[str]:
     """Yield the listed peer URLs that members without a leader have left. Schemes do not count."""
+    advertised = {url.partition(":")[2] for x in evidence.starts for url in x.asked.peer_urls}
     for member in failed_members(evidence):
-        own = (x.peer_urls for x in member.data.stored if f"{x.id:x}" == member.data.member_id)
-        stored = next(own, ())
-        advertised = urls_in(*(url for each in evidence.starts for url in each.asked.peer_urls))
-        stays = any(
-            (x.host, x.port) == (y.host, y.port) for x in advertised for y in urls_in(*stored)
-        )
+        has_left = advertised.isdisjoint(url.partition(":")[2] for url in member.stored_urls)
         is_named = set(member.asked.peer_urls) & set(member.first_peers)
-        if member.seen.runs and not member.faults and is_named and urls_in(*stored) and not stays:
-            yield from stored
+        if member.seen.runs and not member.faults and is_named and has_left:
+            yield from member.stored_urls
     awake = [x for x in evidence.members if x.signs.peer_port is Port.RESPONDS and not x.answers]
     hosts = {url.host for each in awake for url in urls_in(each.url)}
     entries = entries_of(evidence)

@@ -7,6 +7,7 @@ from urllib.parse import urlsplit
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, metrics_of, quorum_of, standing
 from etcdpilot.diagnosing.option_edits import restart_with
 from etcdpilot.diagnosing.options import options_of, with_files
+from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_address
 from etcdpilot.model.advice import Command, Remedy
@@ -23,13 +24,9 @@ def other_scheme(evidence: ClusterEvidence) -> Iterator[Finding]:
     """etcd changes its member list only with a quorum, so without one the way leads back first."""
     if evidence.desired is not None and evidence.desired.is_changing:
         return
+    switched = dict(switched_members(evidence))
     for listed_as, real in (("http", "https"), ("https", "http")):
-        urls = {
-            each.name: each.peer.url
-            for each in members_of(evidence)
-            if each.peer and each.peer.has_other_scheme
-            if each.peer.url.startswith(f"{listed_as}:")
-        }
+        urls = {name: url for name, url in switched.items() if url.startswith(f"{listed_as}:")}
         if not urls:
             continue
         updates = (
@@ -49,7 +46,7 @@ def other_scheme(evidence: ClusterEvidence) -> Iterator[Finding]:
             )
         yield Finding(
             "CLU-050",
-            Severity.ERROR,
+            Severity.ERROR if members_of(evidence) else Severity.CRITICAL,
             listed(tuple(urls)),
             f"The member list has peer URLs with {listed_as}, but these ports use {real}: "
             f"{quoted(', '.join(urls.values()))}.",
@@ -58,6 +55,19 @@ def other_scheme(evidence: ClusterEvidence) -> Iterator[Finding]:
             remedy,
             isolates=tuple(urls),
         )
+
+
+def switched_members(evidence: ClusterEvidence) -> Iterator[tuple[str, str]]:
+    """Yield names and listed URLs. If systemd has stopped all members, their data tells."""
+    for member in members_of(evidence):
+        if member.peer and member.peer.has_other_scheme:
+            yield member.name, member.peer.url
+    for failed in () if evidence.managed or members_of(evidence) else failed_members(evidence):
+        for url in failed.stored_urls if failed.data.voters > 1 and not failed.faults else ():
+            scheme, _, address = url.partition(":")
+            listens = failed.asked.options.get("listen-peer-urls", "").startswith("https:")
+            if scheme == "http" and listens and f"https:{address}" in failed.asked.peer_urls:
+                yield failed.name, url
 
 
 def listening_with(scheme: str, name: str, evidence: ClusterEvidence) -> Remedy:

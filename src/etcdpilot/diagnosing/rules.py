@@ -99,6 +99,7 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
     found = with_pod_findings(found, evidence)
     if evidence.desired is None or not evidence.desired.restoring:
         found = with_histories(found, evidence)
+    found.sort(key=lambda each: each.rule != "CLU-050")  # it keeps started members apart
     found.sort(key=lambda each: each.rule != "CLU-014")  # `force-new-cluster` separates histories
     if any(each.files for each in evidence.installed):
         from etcdpilot.diagnosing.views.findings import with_mistakes

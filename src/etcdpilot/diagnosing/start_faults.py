@@ -92,6 +92,12 @@ class FailedMember:
         return any(each.fault.spoils_data for each in self.faults)
 
     @property
+    def stored_urls(self) -> tuple[str, ...]:
+        """Return its own peer URLs in the member list of its data."""
+        own = (x.peer_urls for x in self.data.stored if as_hex(x.id) == self.data.member_id)
+        return next(own, ())
+
+    @property
     def first_peers(self) -> list[str]:
         return re.findall(r"=(\w+://[^,\s]+)", self.asked.options.get("initial-cluster", ""))
 

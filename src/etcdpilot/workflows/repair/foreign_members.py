@@ -14,7 +14,6 @@ from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.diagnosing.starts import service_edits
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.consent import Consent
 from etcdpilot.model.edits import (
     AccessEdit,
     BinaryEdit,
@@ -30,6 +29,7 @@ from etcdpilot.model.repair_picture import Cure, Data, Move, Picture, Seat, Serv
 from etcdpilot.model.reports.certificate_rows import is_blocking
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.sentences import listed
+from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.workflows.change.execute import execute_external
 from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
@@ -164,7 +164,6 @@ class ForeignMembers:
     ) -> Iterator[NextStep]:
         """Remove no member that could not be brought back afterwards."""
         member = picture.member(seen.name)
-        consent = Consent((picture.kept,) if picture.kept else ())
         own = [each for each in self.editable if edits_for(seen, each.remedy)]
         is_decided = member.data is Data.GIVEN_UP or seen.name in self.attempts.treated(Cure.REMOVE)
         if member.may_have_data and member.service is not Service.FAILS and not is_decided:
@@ -177,12 +176,12 @@ class ForeignMembers:
             entry = seen.failed.entry if seen.failed else None
             name = f"{entry.id:x}" if entry and not entry.name else seen.name
             remedy = Remedy(f"Remove {seen.name}, and let it rejoin later:", REPAIR)
-            yield Repair(cause, remedy, Command("member remove {}", name), consent=consent)
+            yield Repair(cause, remedy, Command("member remove {}", name))
         elif is_decided or member.seat is Seat.VOTER:
             edits = [edit for x in own if not is_guess(x) for edit in edits_for(seen, x.remedy)]
             edits.append(Rejoin(target_of(seen.installed)))
             remedy = Remedy(f"Let {seen.name} rejoin:", REPAIR, edits=edits)
-            yield Repair(cause, remedy, consent=consent)
+            yield Repair(cause, remedy)
         else:  # it may have been removed on purpose
             yield from in_place(own)
 
@@ -237,14 +236,14 @@ class ForeignMembers:
             return True
         edits = self.edits_of(repair)
         async with open_repair(repair, edits) as change:
-            plan = await self.trial(replace(change, consent=repair.consent), edits)
+            plan = await self.preview(change, edits, is_trial=True)
         require_no_refusals(plan)
         return bool(plan.steps)
 
-    async def trial(self, change: Change, edits: Sequence[MemberEdit]) -> Plan:
+    async def preview(self, change: Change, edits: Sequence[MemberEdit], *, is_trial: bool) -> Plan:
         config = self.cluster.config
         async with open_installed(config, edits) if edits else open_external(config) as context:
-            return await plan_if_allowed(context, change)
+            return await plan_if_allowed(context, change, is_trial=is_trial)
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
         if is_adoption(repair):
@@ -258,11 +257,21 @@ class ForeignMembers:
         async with open_repair(repair, edits) as plain:
             change = run.as_repair(plain, repair)
             if run.dry_run:
-                dialog.show_plan(await self.trial(change, edits))
+                dialog.show_plan(await self.preview(change, edits, is_trial=False))
             elif edits:
                 await correct_in_place(cluster.config, edits, dialog, change)
             else:
-                await execute_external(cluster.config, cluster.name, cluster.state, change, dialog)
+                await execute_external(
+                    self.without_removed(), cluster.name, cluster.state, change, dialog
+                )
+
+    def without_removed(self) -> ClientConfig:
+        """A change tests all endpoints, and a member that rejoins later would fail that test."""
+        config = self.cluster.config
+        removed = (x.installed for x in self.members if x.installed and x.seat is Seat.OUT)
+        urls = {distinct_url(each, config.installed) for each in removed}
+        endpoints = tuple(each for each in config.endpoints if each not in urls)
+        return replace(config, endpoints=endpoints or config.endpoints)
 
 
 def open_repair(repair: Repair, edits: Sequence[MemberEdit]) -> AbstractAsyncContextManager[Change]:
