@@ -26,7 +26,8 @@ def unanswered(question: Question, given: Collection[Option], again: Command) ->
         if missing == NEW_HOST:
             error = LeftUnhealthy("A lost member needs a new host.", remedy=Remedy(command))
             return error.with_facts(topic=question.topic.value)
-        ways.append(Remedy(answer.label, "If so:" if answer.remedy.edits else "", command))
+        is_yes = answer.remedy.edits and not answer.consent.keeps
+        ways.append(Remedy(answer.label, "If so:" if is_yes else "", command))
     refusal = Refused(question.text, remedy=Remedy(*ways), code=question.code)
     return refusal.with_facts(topic=question.topic.value)
 

@@ -108,7 +108,7 @@ class ForeignMembers:
     def mistakes(self) -> list[Finding]:
         """Return the findings with corrections. Those of a rejoining member wait for that."""
         rejoins = (each for each in self.editable if is_rejoin(each) and not is_guess(each))
-        waiting = {each.where for each in rejoins}
+        waiting = {each.where for each in rejoins} - self.attempts.treated(Cure.REJOIN)
         return [x for x in self.editable if not (is_start(x) or is_rejoin(x) or x.where in waiting)]
 
     def ways(self, move: Move, picture: Picture) -> Iterator[NextStep]:
