@@ -62,9 +62,7 @@ def test_what_evidence_determines_is_healed_in_place(tmp_path, seed, mistake):
 
 
 @only_long
-@pytest.mark.parametrize(
-    ("seed", "answer"), [(60008, "--accept-guess"), (60017, "--ca-key"), (60061, "--ca-key")]
-)
+@pytest.mark.parametrize(("seed", "answer"), [(60035, "--accept-guess"), (60017, "--ca-key")])
 def test_a_missing_unit_or_a_wrong_certificate_is_healed_after_an_answer(tmp_path, seed, answer):
     (record,) = records_of(tmp_path, "--seed", str(seed), "--repair")
     assert answer in record["repair"]["output"]
@@ -73,7 +71,9 @@ def test_a_missing_unit_or_a_wrong_certificate_is_healed_after_an_answer(tmp_pat
 
 @only_long
 def test_nobody_is_asked_to_choose_between_clusters_without_a_write(tmp_path):
-    (record,) = records_of(tmp_path, "--seed", "60042", "--repair")
+    case = "--seed 60042 --mistake data/started-alone --size 3 --no-tls --moment first --on all"
+    (record,) = records_of(tmp_path, *case.split(), "--repair")
+    assert "3 different clusters" in record["repair"]["output"]
     assert record["repair"]["outcome"] == "healed"
 
 

@@ -326,7 +326,8 @@ def test_yes_does_not_start_the_only_copy_beside_a_majority_that_began_again(sit
     until(lambda: site.etcdctl("get a", at=others[0]), 60)
     site.restart_after(f"echo ETCD_ELECTION_TIMEOUT=1 >>{SETTINGS}", only)
     site.wait_for_failure(only)
-    said = site.repair(code=2)
+    assert "What was changed" not in site.repair(code=3)
+    said = site.repair("--member", "etcd-1", code=2)
     assert "What was changed" not in said and "- ETCD_ELECTION_TIMEOUT=1" in said
     site.stop(only)
     only.run(f"sed -i /ELECTION/d {SETTINGS}")

@@ -247,8 +247,10 @@ class ForeignMembers:
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
         if is_adoption(repair):
-            await adopt(self.diagnosis.evidence, repair.cause, run)
+            await adopt(self.diagnosis.evidence, next(iter(self.faults), repair.cause), run)
             return
+        for leaf in self.leaves if repair.move.cure is Cure.RENEW else ():
+            run.user.tell(f"Issues {leaf.path('cert-file')} of {leaf.member.name} again.", "")
         cluster, dialog = self.cluster, run.dialog(saves=True)
         edits = [
             replace(each, folder=run.adoption.etcd_dir) if isinstance(each, BinaryEdit) else each
