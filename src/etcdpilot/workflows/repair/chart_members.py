@@ -10,16 +10,13 @@ from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.diagnosing.pod_faults import (
     PodAdviser,
     advisers_of,
-    chart_advice,
     is_under_repair,
     needs_volumes,
 )
 from etcdpilot.etcd.client import CoreClient
-from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.findings import Finding
+from etcdpilot.model.advice import Command
 from etcdpilot.model.next_step import (
     REPAIR,
-    ManualTask,
     NextStep,
     Repair,
 )
@@ -40,7 +37,7 @@ from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.context.over_pods import FoundPods
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.pods import ChartRejoin, ChartRepair
-from etcdpilot.workflows.repair.symptoms import FULL, INTERRUPTED, NO_LOGIN, picture_with
+from etcdpilot.workflows.repair.symptoms import INTERRUPTED, NO_LOGIN, picture_with
 from etcdpilot.workflows.repair.volume_members import VolumeMembers
 
 
@@ -131,11 +128,6 @@ class ChartMembers(VolumeMembers):
         assert self.volumes is not None
         chart, is_since_11 = self.volumes.chart, self.volumes.is_since_11
         return ChartRejoin(self.rebuild.members[name], client, chart, is_since_11=is_since_11)
-
-    def task(self, fault: Finding) -> ManualTask:
-        task = super().task(fault)
-        advice = chart_advice(self.diagnosis.evidence, is_full=fault.rule in FULL)
-        return replace(task, remedy=Remedy(task.remedy, advice))
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
         if self.needs_reading:  # in a dry run

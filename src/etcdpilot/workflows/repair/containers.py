@@ -12,11 +12,9 @@ from etcdpilot.etcd.client import CoreClient
 from etcdpilot.hosts.foreign_member import ForeignMember
 from etcdpilot.hosts.member_data import BLOCKER, MemberData
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import (
     ACCEPT_GUESS,
     ACCEPT_LOSS,
-    ManualTask,
     NextStep,
     Question,
     Repair,
@@ -35,7 +33,6 @@ from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.repair.foreign_members import is_start
 from etcdpilot.workflows.repair.rebuild import Rebuild
 from etcdpilot.workflows.repair.rejoin import VolumeRejoin
-from etcdpilot.workflows.repair.symptoms import FULL
 from etcdpilot.workflows.repair.volume_members import VolumeMembers
 
 
@@ -115,11 +112,6 @@ class ContainerMembers(VolumeMembers):
         return VolumeRejoin(
             self.rebuild.members[failed.asked.name], client, self.rebuild.supervisor
         )
-
-    def task(self, fault: Finding) -> ManualTask:
-        task = super().task(fault)
-        quota = larger_quota(self.diagnosis.evidence) if fault.rule in FULL else None
-        return replace(task, remedy=Remedy(task.remedy, quota))
 
 
 def can_begin_empty(member: MemberData) -> bool:

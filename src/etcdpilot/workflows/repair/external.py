@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from etcdpilot.diagnosing.pod_faults import chart_advice
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.next_step import (
     REPAIR,
@@ -14,12 +15,12 @@ from etcdpilot.model.next_step import (
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.workflows.repair.adoption import ADOPT, MORE_ACCESS, is_adoption
-from etcdpilot.workflows.repair.containers import ContainerMembers, rebuild_of
+from etcdpilot.workflows.repair.containers import ContainerMembers, larger_quota, rebuild_of
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.lost_hosts import probed_external
 from etcdpilot.workflows.repair.next_step import answers_in, next_step
-from etcdpilot.workflows.repair.symptoms import INTERRUPTED, NO_LOGIN, unmounted_under_member
+from etcdpilot.workflows.repair.symptoms import FULL, INTERRUPTED, NO_LOGIN, unmounted_under_member
 from etcdpilot.workflows.repair.volume_members import VolumeMembers
 
 VOLUME_CODES = {Topic.HISTORY: "CLU-002", Topic.DATA_LOSS: "REF-043"}
@@ -47,11 +48,20 @@ async def foreign_step(
         return others, await step_on(others)
     if run is not None:
         platform.honour_choice(run)
-    step = await step_on(platform)
+    return platform, worded_for_volumes(await step_on(platform), diagnosis)
+
+
+def worded_for_volumes(step: NextStep | None, diagnosis: Diagnosis) -> NextStep | None:
+    """Give questions their own error codes, and tasks the settings that only the user changes."""
     if isinstance(step, Question) and step.topic in VOLUME_CODES:
         is_difference = step.cause.rule == "DATA-002"
-        step = replace(step, code=step.cause.rule if is_difference else VOLUME_CODES[step.topic])
-    return platform, step
+        return replace(step, code=step.cause.rule if is_difference else VOLUME_CODES[step.topic])
+    if isinstance(step, ManualTask):
+        evidence, is_full = diagnosis.evidence, step.cause.rule in FULL
+        quota = larger_quota(evidence) if is_full and not evidence.pods else None
+        advice = chart_advice(evidence, is_full=is_full)
+        return replace(step, remedy=Remedy(step.remedy, quota, advice))
+    return step
 
 
 async def step_on(platform: ForeignMembers) -> NextStep | None:

@@ -81,17 +81,12 @@ class VolumeMembers(ForeignMembers, ABC):
 
     def honour_choice(self, run: RepairRun) -> None:
         """Never discard the member that --member names, unless the others have its writes."""
-        unproven = {
-            x.name for x in self.diagnosis.evidence.copies if x.fate is not Relation.CONTAINS
-        }
-        for name in self.picture.names(lambda each: each.must_rejoin and each.name in unproven):
-            if (
-                ("--member", name) in run.options
-                and self.picture.has_quorum
-                and not self.picture.histories
-            ):
-                others = {each.name for each in self.picture.members} - {name}
-                self.picture = replace(self.picture.giving_up(others), kept=name)
+        picture, copies = self.picture, (*self.diagnosis.evidence.copies, *self.volume_copies)
+        unproven = {each.name for each in copies if each.fate is not Relation.CONTAINS}
+        for name in picture.names(lambda each: each.must_rejoin and each.name in unproven):
+            if ("--member", name) in run.options and picture.has_quorum and not picture.histories:
+                others = {each.name for each in picture.members} - {name}
+                self.picture = replace(picture.giving_up(others), kept=name)
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
         if not is_adoption(repair):

@@ -1,0 +1,72 @@
+"""What the volume of a crashing pod shows decides the next step of `repair --pods`."""
+
+from contextlib import nullcontext
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from etcdpilot.diagnosing.cluster_state import quorum_of
+from etcdpilot.diagnosing.histories import answering_copies
+from etcdpilot.diagnosing.pod_faults import with_pod_faults
+from etcdpilot.etcd.cluster_connection import ClientConfig
+from etcdpilot.model.next_step import ACCEPT_LOSS, REPAIR
+from etcdpilot.model.repair_picture import Cure, Move
+from etcdpilot.model.reports.copies import DataCopy, judged
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.workflows.repair import chart_members
+from etcdpilot.workflows.repair.external import foreign_step
+from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
+from tests.unit.pod_evidence import CRASHED, failing
+
+REJOIN = Move(Cure.REJOIN, ("m2",))
+EVIDENCE = failing(CRASHED)
+SERVING = answering_copies(EVIDENCE)[0]
+
+
+@pytest.fixture
+def volumes(monkeypatch):
+    volumes = Mock(helping=nullcontext, unusable_data=AsyncMock(return_value={"m2": None}))
+    volumes.rebuild.members = dict.fromkeys(("m1", "m2", "m3"), Mock(**{"place.peer_urls": ()}))
+    platform = chart_members.ChartMembers
+    monkeypatch.setattr(chart_members, "ChartRepair", lambda *_: volumes)
+    monkeypatch.setattr(platform, "lock", nullcontext)
+    monkeypatch.setattr(platform, "open_quorum", lambda _: nullcontext((None, None)))
+    monkeypatch.setattr(platform, "serving", SERVING, raising=False)
+    return volumes
+
+
+async def step_with(volumes, copy, *options, dry_run=False):
+    volumes.judged_copies = AsyncMock(return_value=judged((SERVING, copy)))
+    findings = tuple(with_pod_faults([], EVIDENCE, EVIDENCE.pods))
+    diagnosis = Diagnosis(EVIDENCE, quorum_of(EVIDENCE), findings)
+    cluster = ForeignCluster(ClientConfig(()), pods=Mock(**{"group.repair_note": ""}))
+    run = RepairRun(Mock(), [*options], None, dry_run=dry_run)
+    return (await foreign_step(cluster, diagnosis, run.attempts, run))[1]
+
+
+async def test_a_dry_run_reads_no_volume(volumes):
+    assert (await step_with(volumes, DataCopy("m2", ""), dry_run=True)).command == REPAIR
+    volumes.unusable_data.assert_not_called()
+
+
+async def test_an_empty_member_rejoins_without_a_question(volumes):
+    assert (await step_with(volumes, DataCopy("m2", "", has_no_write=True))).move == REJOIN
+
+
+async def test_data_of_unknown_origin_needs_consent(volumes):
+    question = await step_with(volumes, DataCopy("m2", ""))
+    assert question.code == "REF-043"
+    assert question.answered_by([ACCEPT_LOSS]).move == REJOIN
+
+
+async def test_the_member_that_the_user_names_is_not_discarded(volumes):
+    repair = await step_with(volumes, DataCopy("m2", ""), ("--member", "m2"), ACCEPT_LOSS)
+    assert repair.move.cure is Cure.REBUILD
+
+
+async def test_only_a_name_chooses_between_the_only_copy_and_a_quorum(volumes):
+    question = await step_with(volumes, DataCopy("m2", "another", revision=9))
+    assert question.code == "CLU-002"
+    assert question.answered_by([ACCEPT_LOSS]) is None
+    assert question.answered_by([("--member", "m2")]).move.cure is Cure.REBUILD
+    assert question.answered_by([("--member", "m3")]).move == REJOIN
