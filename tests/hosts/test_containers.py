@@ -54,15 +54,15 @@ def kill_repair(site, program, word):
     assert site.run(f"PATH={APP}:$PATH sh -c '{repair}'; echo $?").stdout.split()[-1] == "137"
 
 
-def fill_up(site, key):
-    put = f"head -c 700000 /dev/zero | docker exec -i etcd etcdctl put {key}"
+def fill_up(site, key, size):
+    put = f"head -c {size} /dev/zero | docker exec -i etcd etcdctl put {key}"
     assert "space exceeded" in site.run(f"for n in $(seq 30); do {put} || break; done").stderr
 
 
-def fill_until_unhealed(site, key, repair):
+def fill_until_unhealed(site, key, repair, size=700_000):
     """Large values leave free pages, so a defragmentation may be enough at first."""
     for _ in range(6):
-        fill_up(site, key)
+        fill_up(site, key, size)
         if (done := site.pilot(repair, code=None)).returncode:
             break
     return done.stderr
@@ -110,7 +110,8 @@ def test_a_database_full_of_history_is_healed_and_one_full_of_keys_gets_a_diff(s
     site.pilot(repair)
     down_and_up(site, "etcd")
     site.run("docker exec etcd etcdctl put works again")
-    assert "+       - ETCD_QUOTA_BACKEND_BYTES=" in fill_until_unhealed(site, "$$-$n", repair)
+    advice = fill_until_unhealed(site, "$$-$n", repair, size=200_000)  # larger ones leave room
+    assert "+       - ETCD_QUOTA_BACKEND_BYTES=" in advice
     assert site.host.read(f"{APP}/docker-compose.yml") == CLOSED.strip()
 
 
