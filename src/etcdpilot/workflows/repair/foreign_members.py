@@ -63,8 +63,8 @@ from etcdpilot.workflows.repair.symptoms import (
     ways_to_free_space,
 )
 
-OF_CERTIFICATES = ("TLS-", "CLU-036")
-WITH_CA_KEY = Remedy("Or let etcdpilot issue the certificates:", Command("repair --ca-key FILE"))
+OF_CERTIFICATES = ("TLS-", "CLU-003", "CLU-026", "CLU-036")  # also members without a leader
+WITH_CA_KEY = Remedy("To have them issued again:", Command("repair --ca-key FILE"))
 STUCK_LEARNER = "CLU-007"
 UNKNOWN_CRASH = "CLU-038"
 OWN_FILE = Remedy("If etcdpilot manages it, name its cluster file:", Command("repair -f FILE"))
@@ -220,7 +220,9 @@ class ForeignMembers:
         lacks_hosts = len(config.installed) < max(diagnosis.quorum.voters, 1)
         access = MORE_ACCESS if lacks_hosts and diagnosis.evidence.manager.allows_repair else None
         follow = f"Follow the finding {fault.rule} of {fault.where}."
-        signing = WITH_CA_KEY if self.leaves and not self.cluster.ca_key else None
+        files = ", ".join(f"{x.path('cert-file')} of {x.member.name}" for x in self.leaves)
+        unusable = Remedy(f"These certificates cannot be used: {files}.", WITH_CA_KEY)
+        signing = unusable if self.leaves and not self.cluster.ca_key else None
         return ManualTask(fault, Remedy(follow, signing, OWN_FILE if is_ours(config) else access))
 
     def edits_of(self, repair: Repair) -> Sequence[MemberEdit]:
