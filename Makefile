@@ -94,6 +94,7 @@ $(VENV)/.browser-test: $(STAMP) requirements/browser-test.txt
 # Each part is also a target, so that several machines can share the work (.github/workflows/long.yml). SEED selects the random
 # moments and sequences. With SHARE=2/3, faults-changes runs the second third of its runs.
 FAULTS := faults-tests faults-tests-hosts faults-kubernetes faults-changes faults-locks faults-simulation faults-sequences faults-sequences-hosts
+FAULTS += faults-table
 FAULTS += faults-parsers faults-salvage faults-stores faults-defects faults-power faults-installations faults-release
 SEED   ?= 1
 SHARE  ?= 1/1
@@ -138,6 +139,10 @@ faults-release: lab
 
 faults-defects: $(STAMP) lab-releases
 	@$(BIN)/python lab/defects
+
+faults-table: $(STAMP)
+	@$(BIN)/python -m tests.repair_model 3 99
+	@$(BIN)/python -m tests.repair_model 5 4
 
 faults-simulation: $(STAMP)
 	@$(BIN)/python lab/simulate --seed $(SEED) --runs 20000

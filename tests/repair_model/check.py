@@ -6,7 +6,14 @@ with every answer. Its first moves must lead to health.
 
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.planning.repair import table
-from tests.repair_model.cluster import OF_THIS_HISTORY, Cluster, Member, common_faults, picture_of, rare_faults
+from tests.repair_model.cluster import (
+    OF_THIS_HISTORY,
+    Cluster,
+    Member,
+    common_faults,
+    picture_of,
+    rare_faults,
+)
 from tests.repair_model.effects import Violation, after_person, phases, require
 
 
@@ -82,7 +89,9 @@ class Check:
             ends = []
             for kept in picture.histories:
                 others = [name for each in picture.histories if each != kept for name in each]
-                ends += self.ends(choosing(cluster, int(kept[0])), picture.keeping(kept), others, passed)
+                ends += self.ends(
+                    choosing(cluster, int(kept[0])), picture.keeping(kept), others, passed
+                )
             return ends
         states = phases(cluster, move, given_up)
         passed += states

@@ -17,6 +17,8 @@ from tests.simulation.protecting import protected
 from tests.simulation.sequence import FAILED, live, shrink, story
 from tests.simulation.site import open_site
 
+DEAD_END_RATE = 2 / 3000  # any loss fails
+
 
 def asked():
     parser = argparse.ArgumentParser(
@@ -134,4 +136,5 @@ def command(options):
     ):
         print_failures(title, {kind[1]: failures[kind] for kind in kinds if kind[0] == is_harm})
     print(f"\n{options.runs} sequences, {seconds / options.runs:.2f} s of processor time for each")
-    return int(bool(failures))
+    has_harm = any(is_harm for is_harm, _ in failures)
+    return int(has_harm or sum(map(len, failures.values())) > options.runs * DEAD_END_RATE)

@@ -2,6 +2,7 @@
 
 from tests.simulation.actions import fault
 from tests.simulation.editing import edit_as_advised
+from tests.simulation.sequence import followable
 from tests.simulation.variants import HOSTS
 
 
@@ -14,10 +15,11 @@ def test_a_member_gets_its_old_host_back(begin):
     assert user.site.read() == before
 
 
-def test_a_change_that_keeps_a_lost_member_from_being_replaced_is_taken_back(begin):
+def test_a_change_that_waits_for_a_lost_member_need_not_be_taken_back(begin):
     user = begin(tls="off")
     fault(user, "lose", 0)
     with user.site.editing() as document:
         document["tls"]["mode"] = "mutual"
-    assert edit_as_advised(user, [user.type("apply")]), user.transcript[-1]
-    assert user.site.read()["tls"]["mode"] == "off"
+    assert user.type_literally(followable(user, user.type("apply"))[0]).code == 0
+    assert user.site.read()["tls"]["mode"] == "mutual"
+    assert user.type("apply").code == 0

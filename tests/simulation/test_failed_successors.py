@@ -40,6 +40,8 @@ def test_a_new_member_that_loses_its_data_joins_anew(begin, step, kind, command)
     assert done.code == 0
     before_start = done.text.rpartition("] start etcd-0 as a learner")[0]
     assert "] record the ID" in before_start or "] configure" in before_start  # its data directory
+    if command.startswith("repair"):  # it removes no member that works
+        assert user.type_literally(followable(user, done)[-1]).code == 0
     assert_healthy_on(user, NEW_HOST)
 
 

@@ -234,7 +234,7 @@ def test_adopted_members_are_not_restarted_with_expired_certificates(begin):
     edit(user, "option", 0)
     user.type("apply", killed_at="install etcd")
     user.world.pass_time(400 * DAY)
-    assert followable(user, user.type("member remove etcd-0"))[0][:2] == ("pki", "rescue")
+    assert followable(user, user.type("member remove etcd-0"))[0][0] == "repair"
     settle(user)
     assert why_unhealthy(user) == ""
 

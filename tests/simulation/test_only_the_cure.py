@@ -5,8 +5,7 @@ import pytest
 from tests.extent import only_long
 from tests.simulation.actions import edit, fault
 from tests.simulation.health import why_unhealthy
-from tests.simulation.variants import HOSTS
-from tests.simulation.variants import NEW
+from tests.simulation.variants import HOSTS, NEW
 
 
 def has_option(user):

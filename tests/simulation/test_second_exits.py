@@ -210,8 +210,6 @@ def test_a_restore_that_has_started_is_not_repeated_in_another_directory(begin, 
         for number in range(3):
             fault(user, "stop", number)
         refused = user.type("restore")
-        assert refused.code == 3 and "paths.data" in refused.text
-        with user.site.editing() as document:
-            del document["hosts"]["paths"]
-    assert "unpack" not in must(user, "restore")
+        assert refused.code == 3 and "etcdpilot repair" in refused.text
+    assert "unpack" not in must(user, "repair --yes" if is_stopped else "restore")
     settle(user)

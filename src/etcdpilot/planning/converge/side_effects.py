@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.next_step import REPAIR, Topic
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
@@ -34,14 +35,15 @@ def configures(plan: Plan) -> bool:
 def unfinished_change(plan: Plan, inputs: PlanningInput, move: Move) -> Refusal | None:
     """Refuse to go on with an upgrade, or with the removal of a member that works."""
     running = {name: str(release) for name, release in running_releases(inputs.observed).items()}
-    staying = set(voting(inputs.observed)) - set(move.members)
+    others = set(voting(inputs.observed)) - set(move.members)
+    staying = {as_hex(entry.id) for name, entry in inputs.entries.items() if name in others}
     for step in (each.step for each in plan.steps if move.cure is not Cure.REBUILD):
         upgrades = isinstance(step, InstallBinaries) and any(
             running.get(name, step.version) != step.version
             for name in step.members
             if name not in move.members
         )
-        if upgrades or (isinstance(step, RemoveMember) and step.member in staying):
+        if upgrades or (isinstance(step, RemoveMember) and step.member_id in staying):
             what = "This repair would also finish another change."
             remedy = Remedy("To do both:", Command("apply"))
             facts = {"topic": Topic.CONSENT.value}

@@ -38,11 +38,14 @@ def goal_settings(
     last_change = {each.key for x in applied.changes[-1:] for each in x}
     has_failed = inputs.recorded.rollout is not None or bool(crashing_members(inputs))
     is_in_force = not has_other_settings(inputs)  # earlier releases did not record a restore
+    is_adopted_again = any(each.key.startswith("adopted.") for each in differences(ran, file))
     listed = inputs.observed.membership.names
 
     def counts(edit: SettingChange) -> bool:
         key = edit.key
         if is_in_force and IN_MEMBER_FILES.match(key):
+            return True
+        if is_adopted_again and key.startswith("tls.") and key != "tls.mode":
             return True
         if RELEASE.match(key) and ran.get(VERSION) != file.get(VERSION):
             return inputs.wanted.version in releases(inputs).values()

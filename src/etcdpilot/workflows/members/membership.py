@@ -168,7 +168,7 @@ def replace(name: str, host: str | None, waived: frozenset[str]) -> Change:
         give_up_waiting(status, name, file)
         old = id_to_replace(name, host, context.wanted, status)
         if not file.wanted.abilities.retires_in_file:
-            assume_replacement(name, old, file)
+            assume_replacement(name, old or NO_MEMBER, file)
             return file.text
         text = file.text
         if name in file.wanted.names:
@@ -187,7 +187,7 @@ def replace(name: str, host: str | None, waived: frozenset[str]) -> Change:
 
 def assume_replacement(name: str, old: str, file: CurrentFile) -> None:
     """In place of `retire` in the cluster file. It is recorded when the user has agreed."""
-    if not old or name not in file.wanted.names:
+    if name not in file.wanted.names:
         return
     before = file.state.operation(OperationKind.REPLACEMENT)
     others = tuple(each for each in before.members if each.name != name) if before else ()
@@ -311,6 +311,7 @@ def move(name: str, place: str) -> Change:
 
 
 DEFAULT_PEER_PORT = 2380
+NO_MEMBER = "0"  # is replaced if only the pod is left, which may be on a lost node
 
 
 def name_of(name: str, cluster: SelectedCluster | None) -> str:

@@ -14,7 +14,6 @@ from etcdpilot.model.consent import Consent, ShownCopy
 from etcdpilot.model.edits import member_edits
 from etcdpilot.model.errors import (
     Busy,
-    ClusterFailed,
     EtcdpilotError,
     HostFailed,
     LeftUnhealthy,
@@ -34,10 +33,9 @@ from etcdpilot.model.next_step import (
     Repair,
     Topic,
 )
-from etcdpilot.model.repair_picture import Cure, Reach
+from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import RECOVERIES
-from etcdpilot.planning.repair.table import is_healthy
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster, diagnose_external_cluster
 from etcdpilot.workflows.doctor.unopened import diagnose_unopened
@@ -46,7 +44,7 @@ from etcdpilot.workflows.repair.external import foreign_step
 from etcdpilot.workflows.repair.guesses import question_about_guess, wording_of
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.next_step import ABOUT_HISTORIES
-from etcdpilot.workflows.repair.own_step import own_platform, own_step
+from etcdpilot.workflows.repair.own_step import own_platform, own_step, without_ca_key
 from etcdpilot.workflows.repair.report import MadeMove
 from etcdpilot.workflows.repair.symptoms import task_for
 
@@ -131,6 +129,8 @@ class RepairLoop:
                     return platform, await own_step(platform, run)
         except EtcdpilotError as error:  # give the advice of `doctor`: the site may be lost
             diagnosis = await diagnose_unopened(cluster.wanted, cluster.state, error)
+            if error.facts.get("setting") == "adopted.ca-key" and error.advice.edits:
+                return await self.look(without_ca_key(cluster, diagnosis.findings[0], error, run))
             error.advice = Remedy(diagnosis.findings[0].remedy)
             raise
 
@@ -217,7 +217,7 @@ class RepairLoop:
         has_fallback &= repair.command != REPAIR  # that has considered the backup
         has_fallback |= bool(error.facts.get("no_data"))
         is_final = repair.move.cure in (Cure.REBUILD, Cure.FINISH_REBUILD) and not has_fallback
-        has_failed = isinstance(error, HostFailed | ClusterFailed)
+        has_failed = isinstance(error, HostFailed) or "not_started" in error.facts
         if is_final and not (has_failed and self.has_changed(platform)):
             raise error
         self.run.attempts.note(
@@ -230,17 +230,8 @@ class RepairLoop:
             self.attempt(self.run.answer(question), platform)
 
     def has_changed(self, before: RepairPlatform) -> bool:
-        """Tell whether a host has gone silent during a rebuild, or its new cluster serves."""
         with self.run.user.select(self.run.report.cluster_file) as cluster:
-            now = asyncio.run(self.look(cluster))[0].picture
-        reached = before.picture.names(lambda each: each.host is Reach.UP)
-        has_lost = now.names(lambda each: each.host is Reach.SILENT and each.name in reached)
-        return bool(has_lost) or (
-            now.has_quorum
-            and not now.is_rebuilding
-            and not before.picture.has_quorum
-            and not is_healthy(now)
-        )
+            return asyncio.run(self.look(cluster))[0].picture != before.picture
 
     def ask_late(self, refusal: Refused, repair: Repair, platform: RepairPlatform) -> None:
         """Ask what only the copies of the data have shown: a loss, or separate histories."""

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from etcdpilot.diagnosing.start_faults import failed_members
-from etcdpilot.model.member_refs import MemberRole, retired, role_of
+from etcdpilot.model.member_refs import MemberRole, plain_name, retired, role_of
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.repair_picture import Data, MemberPicture, Picture, Reach, Seat, Service
 from etcdpilot.model.reports.diagnosis import Diagnosis
@@ -14,6 +14,7 @@ from etcdpilot.model.state.rollout import ChangedMember
 from etcdpilot.observing.starts.log_endings import log_report
 from etcdpilot.planning.checks import data
 from etcdpilot.planning.checks.scattered import moved_members, new_address_refusals
+from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.converge.returned import returned_names
 from etcdpilot.rendering.pods import STATEFUL_SET_FILE, placement
 from etcdpilot.workflows.repair.interface import Attempts
@@ -31,9 +32,14 @@ def own_picture(
     operations: Sequence[OpenOperation],
     attempts: Attempts,
 ) -> Picture:
-    """A successor counts only once the member that it replaces has left, or it has joined."""
+    """A successor counts only once the member that it replaces has left, or if it has joined,
+    or its host is silent."""
     listed = inputs.observed.membership.names
     names = listed | {name for name in inputs.wanted.names if retired(name) not in listed}
+    moving = {
+        plain_name(each) for each in inputs.wanted.former_names if each in voting(inputs.observed)
+    }
+    names |= inputs.wanted.names & moving & silent_hosts(inputs)
     members = {name: own_member(name, diagnosis, inputs, attempts) for name in sorted(names)}
     voters = inputs.observed.membership.voters
     for name in (*returned_names(inputs), *(each.name for each in diagnosis.evidence.returned)):

@@ -7,8 +7,14 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 
+from etcdpilot.clusterfile.edit import with_edit
+from etcdpilot.clusterfile.loaded import FilePlace
+from etcdpilot.files.user_files import folder_of, read_text
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.edits import spec_edits
+from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import NEW_HOST, ManualTask, NextStep, Question, Repair, Topic
 from etcdpilot.model.plans.plans import PlanningInput
@@ -24,9 +30,11 @@ from etcdpilot.planning.repair.table import is_healthy
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.state.restores import unfinished
 from etcdpilot.state.shared_problems import not_shared_yet
+from etcdpilot.workflows.change.edited_file import replace_text
 from etcdpilot.workflows.change.open_operations import binding_operations
 from etcdpilot.workflows.change.planning_input import look
 from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.context.cluster_file import read_file
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 from etcdpilot.workflows.repair.backups import recovery_on_old_host, with_best_backup
@@ -36,7 +44,7 @@ from etcdpilot.workflows.repair.lost_hosts import probed
 from etcdpilot.workflows.repair.next_step import next_step
 from etcdpilot.workflows.repair.own_members import OwnMembers
 from etcdpilot.workflows.repair.own_picture import own_picture
-from etcdpilot.workflows.repair.own_ways import OwnWays
+from etcdpilot.workflows.repair.own_ways import NEW_CA, OwnWays
 from etcdpilot.workflows.repair.symptoms import (
     INTERRUPTED,
     cause_of,
@@ -127,6 +135,7 @@ def obstacle_before_goal(context: ClusterContext, diagnosis: Diagnosis) -> Manua
         return ManualTask(cause, Remedy(refusal.what, refusal.remedy))
     if desired.state_problem:
         what, _, advice = desired.state_problem
+        cause = next((each for each in diagnosis.findings if each.rule == "TOOL-006"), cause)
         return ManualTask(cause, Remedy(what, advice))
     if (shared := context.wanted.state) and not shared.signed_by:
         return task_for(cause, not_shared_yet(shared.place.store))
@@ -187,3 +196,21 @@ def stops_of_returned(inputs: PlanningInput) -> Remedy:
             lines.append(f"{name} runs with the data {BEFORE}. Stop it on {machine.host}:")
             lines.append(platform_of(inputs.wanted).stop_command(machine, host))
     return Remedy(*lines)
+
+
+def without_ca_key(
+    cluster: SelectedCluster, cause: Finding, error: EtcdpilotError, run: RepairRun
+) -> SelectedCluster:
+    """Ask whether the key of an adopted cluster is lost, and write that into its file."""
+    edits = spec_edits(error.advice)
+    elsewhere = Remedy("No: Start the host that has it, or set adopted.ca-key-file to a copy.")
+    lost = Repair(cause, Remedy(f"Yes: {NEW_CA}", *edits), options=(("--new-ca",),))
+    text = f"{error.what} Is it lost?"
+    run.answer(Question(cause, Topic.STATE, text, (ManualTask(cause, elsewhere), lost)))
+    if run.dry_run:
+        raise error
+    before = after = read_text(cluster.file)
+    for edit in edits:
+        after = with_edit(after, edit, FilePlace(str(cluster.file), str(folder_of(cluster.file))))
+    replace_text(cluster.file, before, after)
+    return replace(cluster, wanted=read_file(cluster.file)[0])

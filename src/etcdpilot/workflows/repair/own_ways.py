@@ -237,8 +237,8 @@ class OwnWays:
             if operation.restore is None:
                 yield Remedy(f"The {operation.kind.value} is not finished:", operation.command)
         if desired and not self.operations and not desired.plan.changes_nothing:
-            what = "A change is not finished, or the hosts have drifted from it. To see the rest:"
-            yield Remedy(what, Command("plan"))
+            what = "A change is not finished, or the hosts have drifted from it. To finish it:"
+            yield Remedy(what, APPLY)
 
     def tasks(self, cause: Finding, idle: tuple[str, ...]) -> Iterator[ManualTask]:
         """Yield nothing if only a maintenance is left, or the work of other commands."""

@@ -26,6 +26,7 @@ NO_LOGIN = "AUTH-004"
 DISK_FAULT = "DATA-021"
 # These say that a member fails, and not why.
 WITHOUT_CAUSE = ("CLU-004", "CLU-006", "CLU-007", "CLU-026", "CLU-038", "HOST-003", "POD-004")
+CAUSES = {Cure.FREE_SPACE: FULL, Cure.DISARM: (CORRUPT,), Cure.SET_ASIDE: ("CLU-027",)}
 INTERRUPTED = Finding("TOOL-001", Severity.ERROR, "cluster", "A repair was interrupted.")
 
 
@@ -82,7 +83,7 @@ def unmounted_under_member(diagnosis: Diagnosis) -> Finding | None:
 def cause_of(diagnosis: Diagnosis, move: Move) -> Finding:
     """Return the finding that a move answers. Some members that do not vote have none."""
     faults = faults_in(diagnosis)
-    rules = {Cure.FREE_SPACE: FULL, Cure.DISARM: (CORRUPT,)}.get(move.cure, ())
+    rules = CAUSES.get(move.cure, ())
     causes = [x for x in faults if x.rule in rules or (move.cure is Cure.RENEW and is_blocking(x))]
     causes += (each for each in faults if each.where in move.members)
     if not diagnosis.quorum.holds or not move.members:

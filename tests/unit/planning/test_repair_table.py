@@ -1,0 +1,83 @@
+"""The rule table of `repair` keeps its promises in every state, and needs each of its rules."""
+
+import inspect
+from dataclasses import replace
+
+import pytest
+
+from etcdpilot.model.repair_picture import Cure, Move
+from etcdpilot.planning.repair import table
+from tests.repair_model.check import Check
+from tests.repair_model.cluster import Cluster, Member, picture_of
+from tests.repair_model.effects import Violation
+from tests.repair_model.traces import deviation
+
+WELL, EMPTY = Member(), Member(unit="down", data="none")
+
+
+@pytest.mark.parametrize(("members", "faults"), [(1, 9), (2, 3), (5, 2), (3, 4)])
+def test_every_state_leads_to_health_without_harm(members, faults):
+    steps = Check().run(members, faults).steps
+    assert len(steps) > 100 and max(steps.values()) < 20
+
+
+@pytest.mark.parametrize(
+    ("rule", "without", "violation"),
+    [
+        ("if cluster.is_rebuilding:", "if False:", "between two clusters|dead end"),
+        ("if cluster.histories:", "if False:", "history|dead end|differ"),
+        ("elif not cluster.can_have_quorum:", "elif not cluster.has_quorum:", "could start"),
+        ("elif superseded:", "elif False:", "beside the cluster from before"),
+        (" if cluster.has_quorum else ()", "", "without a quorum|etcd refuses"),
+        ("x.can_start", "not x.works and x.host is Reach.UP", "without its data|history"),
+        ("member.host is Reach.LOST", "member.host is not Reach.UP", "silent host"),
+        ("Move(Cure.ASK_LOSS, name)", "Move(Cure.REJOIN, name)", "without consent"),
+        (" and ailing in ((), name)", "", "etcd refuses|wrong data|costs the quorum"),
+        ("(learners or has_alarm)", "learners", "during an alarm"),
+        ("(learners or has_alarm)", "has_alarm", "etcd refuses"),
+        ("if not ailing:", "if True:", "an alarm is cleared"),
+        ("if silent := cluster", "if silent := () and cluster", "unseen"),
+        ("if not is_healthy(cluster):", "if False:", "false success"),
+    ],
+)
+def test_the_check_fails_without_a_rule(rule, without, violation):
+    source, names = inspect.getsource(table), {}
+    assert rule in source
+    exec(source.replace(rule, without, 1), names)
+    with pytest.raises(Violation, match=violation):
+        Check(names["moves"]).run(3, 4)
+
+
+@pytest.mark.parametrize(
+    ("member", "stays", "cure"),
+    [
+        (EMPTY, True, Cure.REJOIN),
+        (EMPTY, False, Cure.REMOVE),
+        (Member(seat="learner"), True, Cure.PROMOTE),
+        (Member(seat="learner"), False, Cure.REMOVE),
+        (Member(unit="down"), False, Cure.START),
+    ],
+)
+def test_a_member_that_was_leaving_does_not_join_again(member, stays, cure):
+    picture = picture_of(Cluster((member, WELL, WELL)))
+    first, *others = picture.members
+    picture = replace(picture, members=(first._replace(stays=stays), *others))
+    assert next(table.moves(picture)) == Move(cure, ("0",))
+
+
+@pytest.mark.parametrize(("third", "mends"), [(WELL, True), (EMPTY, False)])
+def test_other_faults_wait_until_all_members_work(third, mends):
+    picture = replace(picture_of(Cluster((WELL, WELL, third))), has_other_faults=True)
+    assert (Move(Cure.MEND) in table.moves(picture)) is mends
+
+
+def test_a_real_move_with_another_effect_than_in_the_model_is_noticed():
+    def picture(**third):
+        well = {"host": "up", "service": "works", "data": "sound", "seat": "voter"}
+        return {"quorum": True, "alarms": [], "members": {"a": well, "b": well, "c": well | third}}
+
+    move = {"cure": "rejoin", "members": ["c"], "before": picture(service="down", data="unusable")}
+    assert deviation(move | {"after": picture()}) == ""
+    assert (
+        deviation(move | {"after": picture(seat="learner")}) == "c is learner, works after rejoin"
+    )
