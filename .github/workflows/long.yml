@@ -27,6 +27,7 @@ jobs:
           - faults-release
           - faults-stores
           - faults-simulation
+          - faults-table
           - faults-sequences
           - faults-sequences-hosts
     runs-on: ubuntu-24.04

@@ -2,14 +2,21 @@
 
 from typing import NamedTuple
 
-from etcdpilot.model.repair_picture import Data, MemberPicture, Picture, Reach, Seat, Service
+from etcdpilot.model.repair_picture import (
+    Data,
+    HostState,
+    MemberPicture,
+    Picture,
+    Seat,
+    ServiceState,
+)
 
 # What a data directory holds. Besides these: "none", "new" (added, but never started), "rival"
 # (another history), "unproven" (the same, but nobody can tell) and "old" (before a rebuild).
 STARTABLE = ("current", "behind", "wrong")  # "wrong" has every write, and one bad value
 HAS_ALL_WRITES = ("current", "damaged current", "wrong")
 OF_THIS_HISTORY = (*STARTABLE, "damaged current", "damaged behind")
-SERVICES = {"hung": Service.HUNG, "fails": Service.FAILS, "stuck": Service.STUCK}
+SERVICES = {"hung": ServiceState.HUNG, "fails": ServiceState.FAILS, "stuck": ServiceState.STUCK}
 
 
 class Member(NamedTuple):
@@ -144,9 +151,9 @@ def picture_of(cluster):
 def seen(name, member, has_quorum, is_split):
     seat = Seat[member.seat.upper()]
     if member.host != "up":
-        return MemberPicture(name, Reach.SILENT, Service.DOWN, Data.UNKNOWN, seat)
+        return MemberPicture(name, HostState.SILENT, ServiceState.DOWN, Data.UNKNOWN, seat)
     works = member.serves and has_quorum
-    service = Service.WORKS if works else SERVICES.get(member.unit, Service.DOWN)
+    service = ServiceState.WORKS if works else SERVICES.get(member.unit, ServiceState.DOWN)
     data = Data.UNUSABLE
     if member.data in STARTABLE:
         data = Data.SOUND if has_quorum else Data.UNKNOWN
@@ -154,4 +161,4 @@ def seen(name, member, has_quorum, is_split):
         data = Data.UNKNOWN
     elif member.data == "old":
         data = Data.SUPERSEDED
-    return MemberPicture(name, Reach.UP, service, data, seat)
+    return MemberPicture(name, HostState.UP, service, data, seat)

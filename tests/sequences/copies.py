@@ -23,6 +23,7 @@ from dataclasses import dataclass
 
 from lab.etcd_binaries import etcd_folder
 from lab.probes import until
+from tests.repair_model.traces import deviation
 from tests.sequences.ledger import Copies, Ledger
 from tests.sequences.machines import machines_of, writes_in
 from tests.sequences.places import AUTH, BOOT, WRITER, Place
@@ -109,7 +110,7 @@ class CopiesRunner(Runner):
         if words[0] in ("restore", "recover"):
             words = (*words, *self.place.confirmed)
         before, settings = self.copies(), words[0] == "repair" and self.settings()
-        self.output = self.type(words)[1]
+        self.output = self.repair(words) if settings else self.type(words)[1]
         harm = self.ledger.harm(words, before, self.copies())
         if settings:
             harm = harm or self.harm_beside_the_cure(settings, self.settings())
@@ -117,6 +118,18 @@ class CopiesRunner(Runner):
             self.has_drafts &= words[0] == "backup"
         if harm:
             raise Violation(f"Without consent, `{' '.join(words)}` {harm}.\n{self.output[-1500:]}")
+
+    def repair(self, words: Words) -> str:
+        """Compare each move with the model of the table. Return the output, with its advice."""
+        output = self.type(words if "json" in words else (*words, "-o", "json"))[1]
+        start = re.search(r"(?m)^\{", output)
+        if start is None:
+            raise Violation(f"`repair` has printed no JSON.\n{output[-1500:]}")
+        report = json.JSONDecoder().raw_decode(output, start.start())[0]
+        for why in filter(None, map(deviation, report.get("moves", ()))):
+            raise Violation(f"`repair` deviates from its model: {why}.\n{output[: start.start()]}")
+        error = report.get("error") or {}
+        return "\n".join((output[: start.start()], error.get("what", ""), error.get("remedy", "")))
 
     def harm_beside_the_cure(self, before: Settings, after: Settings) -> str:
         are_known = before.users is not None and after.users is not None
@@ -135,7 +148,8 @@ class CopiesRunner(Runner):
     def answer(self, choice: int) -> None:
         for _ in range(MOST_ANSWERS):
             offered = [tuple(each.split()) for each in ADVISED_REPAIR.findall(self.output)]
-            if not offered or "--host" in offered[0] or set(offered[0]) <= {"repair", "--yes"}:
+            offered = [words for words in offered if "HOST" not in words]
+            if not offered or set(offered[0]) <= {"repair", "--yes", "-o", "json"}:
                 return  # no option answers it
             histories = [words for words in offered if "--member" in words]
             words = histories[choice % len(histories)] if offered[0] in histories else offered[0]

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from etcdpilot.diagnosing.cluster_state import counted_members, standing
 from etcdpilot.diagnosing.option_edits import installed_as
 from etcdpilot.diagnosing.start_faults import FailedMember, failed_members, is_outsider
-from etcdpilot.model.repair_picture import Data, MemberPicture, Reach, Seat, Service
+from etcdpilot.model.repair_picture import Data, HostState, MemberPicture, Seat, ServiceState
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.state.installed import InstalledMember
@@ -23,9 +23,9 @@ class SeenMember(NamedTuple):
     @property
     def picture(self) -> MemberPicture:
         """Assume that a member whose host was not read can start."""
-        service = Service.WORKS if self.standing.works else Service.DOWN
+        service = ServiceState.WORKS if self.standing.works else ServiceState.DOWN
         data = Data.UNUSABLE if self.failed and self.failed.is_spoiled else Data.UNKNOWN
-        return MemberPicture(self.name, Reach.UP, service, data, self.seat)
+        return MemberPicture(self.name, HostState.UP, service, data, self.seat)
 
 
 def seen_members(evidence: ClusterEvidence) -> list[SeenMember]:

@@ -8,7 +8,7 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 
-class Reach(Enum):
+class HostState(Enum):
     """Describes the host of a member."""
 
     UP = auto()
@@ -16,7 +16,7 @@ class Reach(Enum):
     LOST = auto()  # a person has said that it is gone for good
 
 
-class Service(Enum):
+class ServiceState(Enum):
     WORKS = auto()
     DOWN = auto()  # stopped, or waiting for a quorum
     HUNG = auto()
@@ -42,15 +42,15 @@ class Seat(Enum):
 
 class MemberPicture(NamedTuple):
     name: str
-    host: Reach
-    service: Service
+    host: HostState
+    service: ServiceState
     data: Data
     seat: Seat
     stays: bool = True  # False if a command has begun to remove it
 
     @property
     def works(self) -> bool:
-        return self.service is Service.WORKS
+        return self.service is ServiceState.WORKS
 
     @property
     def is_well(self) -> bool:
@@ -58,19 +58,21 @@ class MemberPicture(NamedTuple):
 
     @property
     def may_have_data(self) -> bool:
-        return self.host is Reach.UP and self.data in (Data.SOUND, Data.UNKNOWN)
+        return self.host is HostState.UP and self.data in (Data.SOUND, Data.UNKNOWN)
 
     @property
     def can_start(self) -> bool:
-        is_idle = self.service in (Service.DOWN, Service.HUNG)
+        is_idle = self.service in (ServiceState.DOWN, ServiceState.HUNG)
         return is_idle and self.may_have_data and self.seat is Seat.VOTER
 
     @property
     def must_rejoin(self) -> bool:
-        if self.host is not Reach.UP or self.service is Service.STUCK or self.is_well:
+        if self.host is not HostState.UP or self.service is ServiceState.STUCK or self.is_well:
             return False
         return (
-            self.seat is not Seat.VOTER or self.service is Service.FAILS or not self.may_have_data
+            self.seat is not Seat.VOTER
+            or self.service is ServiceState.FAILS
+            or not self.may_have_data
         )
 
     @property
@@ -112,7 +114,7 @@ class Picture:
         return self.has_quorum or (not has_rival and self.has_majority(lambda x: x.may_have_data))
 
     def with_lost(self, names: Collection[str]) -> Picture:
-        members = (x._replace(host=Reach.LOST) if x.name in names else x for x in self.members)
+        members = (x._replace(host=HostState.LOST) if x.name in names else x for x in self.members)
         return replace(self, members=tuple(members))
 
     def giving_up(self, names: Collection[str]) -> Picture:

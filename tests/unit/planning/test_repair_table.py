@@ -29,8 +29,8 @@ def test_every_state_leads_to_health_without_harm(members, faults):
         ("elif not cluster.can_have_quorum:", "elif not cluster.has_quorum:", "could start"),
         ("elif superseded:", "elif False:", "beside the cluster from before"),
         (" if cluster.has_quorum else ()", "", "without a quorum|etcd refuses"),
-        ("x.can_start", "not x.works and x.host is Reach.UP", "without its data|history"),
-        ("member.host is Reach.LOST", "member.host is not Reach.UP", "silent host"),
+        ("x.can_start", "not x.works and x.host is HostState.UP", "without its data|history"),
+        ("member.host is HostState.LOST", "member.host is not HostState.UP", "silent host"),
         ("Move(Cure.ASK_LOSS, name)", "Move(Cure.REJOIN, name)", "without consent"),
         (" and ailing in ((), name)", "", "etcd refuses|wrong data|costs the quorum"),
         ("(learners or has_alarm)", "learners", "during an alarm"),
@@ -43,7 +43,7 @@ def test_every_state_leads_to_health_without_harm(members, faults):
 def test_the_check_fails_without_a_rule(rule, without, violation):
     source, names = inspect.getsource(table), {}
     assert rule in source
-    exec(source.replace(rule, without, 1), names)
+    exec(source.replace(rule, without, 1), names)  # noqa: S102
     with pytest.raises(Violation, match=violation):
         Check(names["moves"]).run(3, 4)
 

@@ -21,7 +21,7 @@ from etcdpilot.planning.checks.ownership import unreachable_refusals
 from etcdpilot.planning.checks.versions import version_refusals
 from etcdpilot.planning.commands.apply import converging_plan, preliminary_plan, with_differences
 from etcdpilot.planning.commands.up import opt_outs_of_a_move
-from etcdpilot.planning.converge.encryption import needs_tls_migration, tls_migration_refusals
+from etcdpilot.planning.converge.encryption import tls_migration_refusals
 from etcdpilot.planning.converge.existing_cluster import change_steps
 from etcdpilot.planning.converge.members import (
     clear,
@@ -133,5 +133,4 @@ def tls_migration_plan(inputs: PlanningInput, name: str) -> Plan:
     wanted = replace(
         inputs.wanted, members=tuple(x for x in inputs.wanted.members if x.name in listed)
     )
-    inputs = replace(inputs, wanted=wanted)
-    return converging_plan(inputs, frozenset()) if needs_tls_migration(inputs) else plan_of(inputs)
+    return converging_plan(replace(inputs, wanted=wanted), frozenset())

@@ -8,6 +8,7 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 
 from etcdpilot.model.etcd.answers import AlarmType
+from etcdpilot.model.member_refs import plain_name, retired
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.state.generations import AppliedFile, SettingChange, Settings
 from etcdpilot.planning.checks.applied_files import applied_settings, differences
@@ -52,7 +53,7 @@ def goal_settings(
         if (entry := ENTRY.match(key)) and (entry[0] in file) != (entry[0] in ran):
             return (entry[0] in file) == (entry[1] in listed)
         if address := ADDRESS.fullmatch(key):
-            return address[1] in displaced
+            return address[1] in displaced and retired(address[1]) not in needed_leavers(inputs)
         if MEANS.match(key) or (PLACES.match(key) and None not in (edit.before, edit.after)):
             return True
         is_correction = key in last_change and edit.after != applied.settings.get(key)
@@ -70,7 +71,23 @@ def last_run_settings(applied: AppliedFile, inputs: PlanningInput) -> Settings:
     former = next((x for x in applied_settings(applied) if x.get(VERSION) in running), None)
     edits = differences(applied.settings, former) if former else ()
     values |= {each.key: each.after for each in edits if RELEASE.match(each.key)}
-    return with_values(applied.settings, values)
+    settings = with_values(applied.settings, values)
+    for name in needed_leavers(inputs):
+        entry, host = f"members[{plain_name(name)}]", inputs.wanted.machine(name).host
+        before = next(
+            (x for x in applied_settings(applied) if x.get(f"{entry}.host") == host), settings
+        )
+        edits = differences(settings, before)
+        settings = with_values(settings, {x.key: x.after for x in edits if x.key.startswith(entry)})
+    return settings
+
+
+def needed_leavers(inputs: PlanningInput) -> list[str]:
+    """Name the voters whose removal or move cannot even begin, because there is no quorum."""
+    members, hosts = inputs.observed.membership, inputs.observed.reachable
+    leaving = () if members.quorum.holds else sorted(members.voters & inputs.wanted.former_names)
+    with_data = (name for name in leaving if name in hosts and hosts[name].data.has_member)
+    return [x for x in with_data if plain_name(x) not in members.names - {x}]
 
 
 def with_values(settings: Settings, values: Mapping[str, str | None]) -> Settings:

@@ -6,7 +6,7 @@ is safe by its own condition. `tests/repair_model/` checks both in every state.
 
 from collections.abc import Iterator
 
-from etcdpilot.model.repair_picture import Cure, Data, Move, Picture, Reach, Seat
+from etcdpilot.model.repair_picture import Cure, Data, HostState, Move, Picture, Seat
 
 
 def moves(cluster: Picture) -> Iterator[Move]:
@@ -46,11 +46,11 @@ def with_quorum(cluster: Picture) -> Iterator[Move]:
     learners = cluster.names(lambda x: x.seat is Seat.LEARNER and x.is_well)
     spent = cluster.names(lambda x: x.is_spent)
     has_alarm = cluster.is_full or cluster.is_corrupt
-    for member in sorted(cluster.members, key=lambda x: (x.host is Reach.SILENT, x.works)):
+    for member in sorted(cluster.members, key=lambda x: (x.host is HostState.SILENT, x.works)):
         name = (member.name,)
-        if member.host is Reach.LOST:
+        if member.host is HostState.LOST:
             yield Move(Cure.REPLACE_HOST, name)
-        elif member.host is Reach.SILENT:
+        elif member.host is HostState.SILENT:
             yield Move(Cure.ASK_HOST, name)
         elif member.must_rejoin and not member.is_spent:
             yield Move(Cure.ASK_LOSS, name)
@@ -76,10 +76,10 @@ def with_all_working(cluster: Picture, learners: tuple[str, ...]) -> Iterator[Mo
 
 def rebuilding(cluster: Picture) -> Iterator[Move]:
     """A silent host may have a quorum, or the newest data."""
-    if silent := cluster.names(lambda x: x.host is Reach.SILENT):
+    if silent := cluster.names(lambda x: x.host is HostState.SILENT):
         yield Move(Cure.ASK_HOST, silent)
         return
-    lost = cluster.names(lambda x: x.host is Reach.LOST)
+    lost = cluster.names(lambda x: x.host is HostState.LOST)
     if cluster.is_rebuilding:
         yield Move(Cure.FINISH_REBUILD, lost)
     yield Move(Cure.REBUILD, lost)

@@ -141,6 +141,8 @@ def supersede(state: LockedState, on_hosts: HostGenerations, now: datetime) -> G
     """Make this state the newest one."""
     parent = latest(state, on_hosts)
     made, file = authorship(state.command, parent, now), parent.file if parent else None
+    if file is None and (of_hosts := on_hosts.newest_of(set(cluster_ids_of(state)))):
+        file = of_hosts.file  # a copy from the backups has none
     generation = successor(state, parent, made, file, is_finished=True)
     state.write(GENERATION, generation)
     return generation

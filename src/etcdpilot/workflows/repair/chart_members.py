@@ -23,12 +23,12 @@ from etcdpilot.model.next_step import (
 from etcdpilot.model.repair_picture import (
     Cure,
     Data,
+    HostState,
     MemberPicture,
     Move,
     Picture,
-    Reach,
     Seat,
-    Service,
+    ServiceState,
 )
 from etcdpilot.model.reports.copies import may_set_aside
 from etcdpilot.model.reports.histories import contested
@@ -79,7 +79,11 @@ class ChartMembers(VolumeMembers):
         for number in range(len(members), self.diagnosis.quorum.voters):  # they have no pod
             members.append(
                 MemberPicture(
-                    f"member {number + 1}", Reach.UP, Service.STUCK, Data.UNUSABLE, Seat.VOTER
+                    f"member {number + 1}",
+                    HostState.UP,
+                    ServiceState.STUCK,
+                    Data.UNUSABLE,
+                    Seat.VOTER,
                 )
             )
         picture = picture_with(self.diagnosis, members)
@@ -103,15 +107,15 @@ class ChartMembers(VolumeMembers):
             if entry.name == name or entry.is_at(self.rebuild.members[name].place.peer_urls):
                 seat = Seat.LEARNER if entry.is_learner else Seat.VOTER
         if name not in self.unusable:  # Kubernetes starts it, or a person must help
-            service = Service.WORKS if pod.works else Service.STUCK
-            return MemberPicture(name, Reach.UP, service, Data.UNKNOWN, seat)
+            service = ServiceState.WORKS if pod.works else ServiceState.STUCK
+            return MemberPicture(name, HostState.UP, service, Data.UNKNOWN, seat)
         copies = (each for each in self.volume_copies if each.name == name)
         data = (
             Data.UNUSABLE
             if all(may_set_aside(x, evidence.copies) for x in copies)
             else Data.UNKNOWN
         )
-        return MemberPicture(name, Reach.UP, Service.FAILS, data, seat)
+        return MemberPicture(name, HostState.UP, ServiceState.FAILS, data, seat)
 
     def ways(self, move: Move, picture: Picture) -> Iterator[NextStep]:
         if move.cure is Cure.PROMOTE and INTERRUPTED in self.faults:

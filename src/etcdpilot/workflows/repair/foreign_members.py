@@ -25,7 +25,7 @@ from etcdpilot.model.edits import (
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import REPAIR, ManualTask, NextStep, Repair
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.repair_picture import Cure, Data, Move, Picture, Seat, Service
+from etcdpilot.model.repair_picture import Cure, Data, Move, Picture, Seat, ServiceState
 from etcdpilot.model.reports.certificate_rows import is_blocking
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.sentences import listed
@@ -166,7 +166,7 @@ class ForeignMembers:
         member = picture.member(seen.name)
         own = [each for each in self.editable if edits_for(seen, each.remedy)]
         is_decided = member.data is Data.GIVEN_UP or seen.name in self.attempts.treated(Cure.REMOVE)
-        if member.may_have_data and member.service is not Service.FAILS and not is_decided:
+        if member.may_have_data and member.service is not ServiceState.FAILS and not is_decided:
             yield from in_place(self.starts([seen]))  # such as a learner that was stopped
         elif not (self.has_files and seen.installed) or is_split_widely(picture):
             return

@@ -8,7 +8,14 @@ from etcdpilot.diagnosing.data_remedies import is_dispensable
 from etcdpilot.diagnosing.member_pictures import SeenMember
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.edits import MemberEdit, Rejoin, member_edits
-from etcdpilot.model.repair_picture import Data, MemberPicture, Picture, Reach, Seat, Service
+from etcdpilot.model.repair_picture import (
+    Data,
+    HostState,
+    MemberPicture,
+    Picture,
+    Seat,
+    ServiceState,
+)
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.symptoms import (
@@ -28,7 +35,7 @@ def foreign_picture(
     picture = picture_with(diagnosis, (foreign_member(x, diagnosis, attempts) for x in seen))
     unlisted = {name for each in picture.histories for name in each} - {x.name for x in seen}
     rivals = (
-        MemberPicture(name, Reach.UP, Service.WORKS, Data.UNKNOWN, Seat.OUT)
+        MemberPicture(name, HostState.UP, ServiceState.WORKS, Data.UNKNOWN, Seat.OUT)
         for name in sorted(unlisted)
     )
     return replace(picture, members=(*picture.members, *rivals))
@@ -46,19 +53,19 @@ def foreign_member(seen: SeenMember, diagnosis: Diagnosis, attempts: Attempts) -
         # Without a quorum, only an adoption looks for the hosts that the user has not named.
         is_gone = diagnosis.quorum.holds and seen.standing.is_gone and not seen.installed
         is_silent = is_gone and evidence.manager.allows_repair
-        return member._replace(host=Reach.SILENT if is_silent else Reach.UP)
+        return member._replace(host=HostState.SILENT if is_silent else HostState.UP)
     if failed.seen.unmounted:
-        return member._replace(service=Service.STUCK)
+        return member._replace(service=ServiceState.STUCK)
     # A move can name members whose start was only a guess, and was left out.
     was_edited = any(edits_for(seen, repair.remedy) for *_, repair in attempts.made)
     own_attempts = attempts if was_edited else Attempts()
     service = idle_service(seen.name, seen.standing, diagnosis, own_attempts)
     if not (must_rejoin or failed.is_spoiled):
         return member._replace(service=service, data=compared_data(seen.name, evidence))
-    if service is Service.STUCK or blocks_rejoin(failed):
-        return member._replace(service=Service.STUCK, data=Data.UNUSABLE)
+    if service is ServiceState.STUCK or blocks_rejoin(failed):
+        return member._replace(service=ServiceState.STUCK, data=Data.UNUSABLE)
     if diagnosis.quorum.holds and seen.seat is Seat.VOTER and not is_dispensable(failed, evidence):
-        return member._replace(service=Service.FAILS, data=Data.UNKNOWN)
+        return member._replace(service=ServiceState.FAILS, data=Data.UNKNOWN)
     return member._replace(service=service, data=Data.UNUSABLE)
 
 

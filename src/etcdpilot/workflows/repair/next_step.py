@@ -1,5 +1,6 @@
 """Turns the first move of the table that a platform can make into the next step."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from etcdpilot.diagnosing.data import comparing_sides
@@ -55,7 +56,7 @@ class StepFinder:
             for way in self.platform.ways(move, picture):
                 try:
                     if step := await self.accepted(way, move):
-                        return step
+                        return after_obstacles(step, obstacles)
                 except EtcdpilotError as error:
                     obstacles.append(task_for(way.cause, error))
         return None
@@ -118,6 +119,16 @@ class StepFinder:
             answers.append(needing(step, ("--member", kept[0].name)))
         text = "\n".join(("Which data is the right one?", *map(summary_of, histories)))
         return Question(cause, Topic.HISTORY, text, tuple(answers))
+
+
+def after_obstacles(step: NextStep, obstacles: Sequence[ManualTask]) -> NextStep:
+    """Before a loss is offered, say what keeps the repair that loses less from working."""
+    if not (obstacles and isinstance(step, Question) and step.topic is Topic.DATA_LOSS):
+        return step
+    why = Remedy(*obstacles[0].remedy.lines()[:1])
+    return replace(
+        step, answers=tuple(replace(x, remedy=Remedy(why, x.remedy)) for x in step.answers)
+    )
 
 
 def answers_in(*steps: NextStep | None) -> list[Repair | ManualTask]:

@@ -95,11 +95,12 @@ class CurePlanner:
             return cures.start_plan(inputs, tuple(x for x in names if x not in started))
         joins = cure is not Cure.REMOVE and command.verb != "member remove"
         joins &= not (command.placeholders or any(isinstance(x, PromoteLearner) for x in done))
-        if cure is Cure.REPLACE_HOST and needs_tls_migration(inputs):
+        leaving = self.leaving_id(inputs)
+        if joins and needs_tls_migration(inputs):
             joins = False
-        if command == REPAIR and cure is not Cure.REMOVE:
-            return cures.tls_migration_plan(inputs, names[0])
-        return cures.rejoin_plan(inputs, self.leaving_id(inputs), names[0] if joins else "")
+            if cure is not Cure.REPLACE_HOST:
+                return cures.tls_migration_plan(inputs, names[0])
+        return cures.rejoin_plan(inputs, leaving, names[0] if joins else "")
 
     def leaving_id(self, inputs: PlanningInput) -> str:
         """A member that works again stays. So does a learner whose data is sound, which goes on."""

@@ -20,7 +20,7 @@ from etcdpilot.model.next_step import (
     Repair,
 )
 from etcdpilot.model.plans.plans import Plan, PlanningInput
-from etcdpilot.model.repair_picture import Cure, Move, Picture, Reach, Seat
+from etcdpilot.model.repair_picture import Cure, HostState, Move, Picture, Seat
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.reports.survivors import RECOVERIES
@@ -104,7 +104,7 @@ class OwnMembers:
         if command.verb in RESTORES:
             return True
         if (
-            picture.names(lambda x: x.host is not Reach.UP and x.seat is Seat.OUT)
+            picture.names(lambda x: x.host is not HostState.UP and x.seat is Seat.OUT)
             and not command.placeholders
         ):
             return False  # they would count for its lock
@@ -165,7 +165,8 @@ class OwnMembers:
     def is_in_vain(self, plan: Plan) -> bool:
         """Tell whether a plan only starts members that are known to fail, or to find no quorum."""
         steps = [each.step for each in plan.steps]
-        if not all(isinstance(each, StartMembers | EnableServices) for each in steps):
+        others = (each for each in steps if not isinstance(each, StartMembers))
+        if not all(isinstance(each, EnableServices) for each in others):
             return False
         failed = failed_members(self.diagnosis.evidence)
         failing = {x.name for x in failed if x.faults and x.faults[0].fault not in PASSING}
@@ -177,7 +178,7 @@ class OwnMembers:
 
     def limited(self, change: Change, repair: Repair) -> Change:
         """Aim a change at the goal. Hosts without a member do not count for the lock."""
-        absent = self.picture.names(lambda x: x.seat is Seat.OUT and x.host is not Reach.UP)
+        absent = self.picture.names(lambda x: x.seat is Seat.OUT and x.host is not HostState.UP)
         moving = repair.move.members if repair.move.cure is Cure.REPLACE_HOST else ()
         lost = change.lost if change.command in RESTORES else frozenset(absent).difference(moving)
         edits = spec_edits(repair.remedy)

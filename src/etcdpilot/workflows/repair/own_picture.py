@@ -6,7 +6,14 @@ from dataclasses import replace
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.model.member_refs import MemberRole, plain_name, retired, role_of
 from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.repair_picture import Data, MemberPicture, Picture, Reach, Seat, Service
+from etcdpilot.model.repair_picture import (
+    Data,
+    HostState,
+    MemberPicture,
+    Picture,
+    Seat,
+    ServiceState,
+)
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
@@ -44,11 +51,15 @@ def own_picture(
     voters = inputs.observed.membership.voters
     for name in (*returned_names(inputs), *(each.name for each in diagnosis.evidence.returned)):
         if name not in voters and retired(name) not in voters:
-            members[name] = MemberPicture(name, Reach.UP, Service.DOWN, Data.SUPERSEDED, Seat.OUT)
+            members[name] = MemberPicture(
+                name, HostState.UP, ServiceState.DOWN, Data.SUPERSEDED, Seat.OUT
+            )
     has_quorum = inputs.observed.membership.quorum.holds
     if not has_quorum:  # a rebuild must know of every host that may run an old member
         for name in sorted(silent_hosts(inputs) - members.keys()):
-            members[name] = MemberPicture(name, Reach.SILENT, Service.DOWN, Data.UNKNOWN, Seat.OUT)
+            members[name] = MemberPicture(
+                name, HostState.SILENT, ServiceState.DOWN, Data.UNKNOWN, Seat.OUT
+            )
     picture = picture_with(diagnosis, members.values())
     restore = next((each.restore for each in operations if each.restore), None)
     is_rescuing = any(each.kind is OperationKind.RESCUE for each in operations)
@@ -67,7 +78,9 @@ def own_member(
     wanted, members = inputs.wanted, inputs.observed.membership
     seat = Seat.LEARNER if name in members.learners else Seat.OUT
     seat = Seat.VOTER if name in members.voters else seat
-    member = MemberPicture(name, Reach.UP, Service.WORKS, Data.SOUND, seat, name in wanted.names)
+    member = MemberPicture(
+        name, HostState.UP, ServiceState.WORKS, Data.SOUND, seat, name in wanted.names
+    )
     place, standing = data.host_name(name, inputs.observed), members.standing_of(name)
     failed = next((x for x in failed_members(diagnosis.evidence) if x.name == place), None)
     if seat is not Seat.OUT and standing.works:
@@ -77,18 +90,18 @@ def own_member(
     is_held = name in dict(diagnosis.evidence.stops)
     is_silent = place in silent_hosts(inputs) or place not in inputs.observed.reachable
     if members.quorum.holds and role_of(name) is MemberRole.RETIRED:  # the user has given it up
-        return member._replace(service=Service.FAILS)
+        return member._replace(service=ServiceState.FAILS)
     if is_silent and not (is_held and members.quorum.holds):
-        return member._replace(host=Reach.SILENT, service=Service.DOWN, data=Data.UNKNOWN)
+        return member._replace(host=HostState.SILENT, service=ServiceState.DOWN, data=Data.UNKNOWN)
     if failed and failed.seen.unmounted:
-        return member._replace(service=Service.STUCK, data=Data.UNKNOWN)
+        return member._replace(service=ServiceState.STUCK, data=Data.UNKNOWN)
     service = idle_service(name, standing, diagnosis, attempts)
     if not is_silent and (is_unusable(name, inputs) or (failed and failed.is_spoiled)):
         is_held |= failed is not None and blocks_rejoin(failed)
         member = member._replace(data=Data.UNUSABLE)
     elif member.stays and seat is Seat.VOTER:  # the gate compares what a former member has left
         member = member._replace(data=compared_data(name, diagnosis.evidence))
-    return member._replace(service=Service.STUCK if is_held else service)
+    return member._replace(service=ServiceState.STUCK if is_held else service)
 
 
 def is_unusable(name: str, inputs: PlanningInput) -> bool:

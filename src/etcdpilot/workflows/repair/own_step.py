@@ -18,7 +18,7 @@ from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import NEW_HOST, ManualTask, NextStep, Question, Repair, Topic
 from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.repair_picture import Cure, Move, Reach
+from etcdpilot.model.repair_picture import Cure, HostState, Move
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.returned import BEFORE
@@ -62,8 +62,8 @@ async def own_platform(
     effort: Effort | None = None,
 ) -> AsyncIterator[OwnMembers]:
     """Look again if the goal differs from the cluster file, which `diagnosis` is of."""
-    of_file, state = diagnosis.inputs, context.state
-    assert of_file is not None
+    inputs = of_file = await input_for_plans(context, diagnosis)
+    state = context.state
     goal = RepairGoal(cluster)
     async with AsyncExitStack() as stack:
         for _ in range(0 if obstacle_before_goal(context, diagnosis) else 2):
@@ -77,7 +77,7 @@ async def own_platform(
             if run is not None:
                 run.user.log_in(context.connection)
             diagnosis = await diagnose_cluster(context, effort=effort, reads_volumes=bool(effort))
-        inputs = await input_for_plans(context, diagnosis)
+            inputs = await input_for_plans(context, diagnosis)
         operations = tuple(binding_operations(context.state, inputs.observed.membership))
         if not diagnosis.is_bad and (rest := unfinished(context.state)) and rest.started:
             operations += (OpenOperation.of_restore(rest),)  # interrupted in its last checks
@@ -108,7 +108,7 @@ async def own_step(platform: OwnMembers, run: RepairRun | None = None) -> NextSt
     step = await next_step(platform, run.attempts if run else Attempts())
     if step is None or isinstance(step, Repair):
         return step
-    gone = platform.picture.names(lambda each: each.host is Reach.SILENT)
+    gone = platform.picture.names(lambda each: each.host is HostState.SILENT)
     if (
         isinstance(step, Question)
         and not platform.picture.has_quorum

@@ -22,7 +22,7 @@ from etcdpilot.model.next_step import (
     first_repair,
 )
 from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Move, Picture, Reach, Seat
+from etcdpilot.model.repair_picture import Cure, Data, HostState, MemberPicture, Move, Picture, Seat
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.state.membership import Quorum
@@ -32,7 +32,6 @@ from etcdpilot.planning.checks.data import lost_data
 from etcdpilot.planning.checks.scattered import moved_members
 from etcdpilot.planning.commands.rescue import no_authority_to_sign, rescue_steps
 from etcdpilot.planning.commands.space import disarm_steps
-from etcdpilot.planning.converge.encryption import needs_tls_migration
 from etcdpilot.planning.converge.members import voting
 from etcdpilot.workflows.repair.symptoms import (
     DISK_FAULT,
@@ -105,8 +104,6 @@ class OwnWays:
             yield Repair.by(cause, Command("member replace {}", name))
         else:
             yield Repair.by(cause, APPLY, f"Let {name} join")
-        if needs_tls_migration(self.inputs):
-            yield Repair.by(cause, REPAIR, "Finish the change of TLS, during which no member joins")
 
     def without_host(self, cause: Finding, name: str, picture: Picture) -> Iterator[NextStep]:
         wanted, old = self.inputs.wanted, retired(name)
@@ -127,7 +124,7 @@ class OwnWays:
             )
             # After a rebuild, `--lost` must not shrink the cluster to its survivors.
             others = picture.names(lambda x: x.name != name or x.seat is Seat.VOTER)
-            reached = [x for x in others if picture.member(x).host is Reach.UP]
+            reached = [x for x in others if picture.member(x).host is HostState.UP]
             can_leave = len(wanted.members) > 1 and Quorum(len(others), len(reached)).holds
             yield Question(cause, Topic.LOST_HOST, "", (move, remove) if can_leave else (move,))
 
@@ -166,9 +163,9 @@ class OwnWays:
         recover = Command("recover quorum").option("--member", picture.kept)
         if not picture.kept and damaged_members(picture, self.inputs):
             recover = Command("recover data")
-        ways = {REBUILD: recover} | (
-            {} if picture.kept else {ACCEPT_LOSS: Command("restore latest")}
-        )
+        ways = {} if picture.is_rebuilding else {REBUILD: recover}  # it would only continue
+        if not picture.kept:
+            ways[ACCEPT_LOSS] = Command("restore latest")
         text = "Too few members have sound data for a quorum. Do you accept a loss of writes?"
         for option, command in ways.items():
             repair = Repair.by(cause, command.option("--lost", *lost), loses=LOSSES[command.verb])

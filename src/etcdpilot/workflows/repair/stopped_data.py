@@ -13,7 +13,15 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import LeftUnhealthy, Refused
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import REBUILD, Repair
-from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Picture, Reach, Seat, Service
+from etcdpilot.model.repair_picture import (
+    Cure,
+    Data,
+    HostState,
+    MemberPicture,
+    Picture,
+    Seat,
+    ServiceState,
+)
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.backup.salvage import not_in_use
@@ -77,7 +85,9 @@ async def repair_stopped(user: StoppedByUser, run: RepairRun, home: Path | None)
     async def needs_rebuild(remains: Remains) -> bool:
         is_sound = any(not each.source.alarms for each in remains.found) and not remains.damage
         data = Data.SOUND if is_sound else Data.UNUSABLE
-        picture = Picture((MemberPicture(name, Reach.UP, Service.DOWN, data, Seat.VOTER),), False)
+        picture = Picture(
+            (MemberPicture(name, HostState.UP, ServiceState.DOWN, data, Seat.VOTER),), False
+        )
         if run.backup or REBUILD in run.options:
             picture = picture.giving_up([name])
         return next(moves(picture)).cure is Cure.REBUILD

@@ -10,7 +10,7 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.next_step import ManualTask, Question, Repair, Topic
-from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Move, Picture, Service
+from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Move, Picture, ServiceState
 from etcdpilot.model.reports.certificate_rows import is_blocking
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -49,16 +49,16 @@ def picture_with(diagnosis: Diagnosis, members: Iterable[MemberPicture]) -> Pict
 
 def idle_service(
     name: str, standing: Standing, diagnosis: Diagnosis, attempts: Attempts
-) -> Service:
+) -> ServiceState:
     """Judge a member that does not work. If it runs without a leader, the network is suspect."""
     if name in attempts.treated(Cure.REJOIN):
-        return Service.STUCK
+        return ServiceState.STUCK
     faults = faults_in(diagnosis)
     has_cause = any(name in x.where.split() and x.rule not in WITHOUT_CAUSE for x in faults)
     has_cause |= any(map(is_blocking, faults)) or standing not in (Standing.DOWN, Standing.STALLED)
     if name in attempts.treated(Cure.START) and diagnosis.quorum.holds and not has_cause:
-        return Service.FAILS
-    return Service.HUNG if standing.may_hang else Service.DOWN
+        return ServiceState.FAILS
+    return ServiceState.HUNG if standing.may_hang else ServiceState.DOWN
 
 
 def blocks_rejoin(member: FailedMember) -> bool:

@@ -118,7 +118,7 @@ class VolumeMembers(ForeignMembers, ABC):
 
     @asynccontextmanager
     async def open_quorum(self) -> AsyncIterator[tuple[ClusterContext, CoreClient]]:
-        """Reach the cluster that was diagnosed, and a member that worked in it."""
+        """HostState the cluster that was diagnosed, and a member that worked in it."""
         async with open_external(self.cluster.config) as context:
             connection = context.connection
             for copy in answering_copies(self.diagnosis.evidence):

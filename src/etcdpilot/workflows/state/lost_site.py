@@ -142,7 +142,8 @@ async def find_site_state(
         request.tell(f"! {error.what}")
     except SpecError as error:
         wanted = cluster.wanted
-        is_only_for_team = wanted.state is not None and not wanted.issues_certificates
+        has_own_cas = wanted.issues_certificates and wanted.adopted is None
+        is_only_for_team = wanted.state is not None and not has_own_cas
         if is_only_for_team or not (wanted.backup and wanted.backup.recovery_key):
             request.tell(f"! {error.what}")  # the plan refuses if that would cost the CAs
             return site

@@ -1,0 +1,111 @@
+"""Sequences in which a fault meets an unfinished change, and a search among commands gets stuck."""
+
+import pytest
+
+from tests.simulation.drawing import Action, Sequence
+from tests.simulation.sequence import FAILED, live
+from tests.simulation.variants import Variant
+
+SEQUENCES = {
+    "a host is lost during a change of TLS": Sequence(
+        Variant(
+            origin="built",
+            tls="off",
+            auth=True,
+            consumers=True,
+            members=3,
+            release="3.5.35",
+            selection="--state",
+        ),
+        (
+            Action("restart", pick=27),
+            Action("lose", pick=58),
+            Action("member replace", pick=40),
+            Action("state take-over", pick=32, killed_at=12),
+            Action("stop", pick=39),
+            Action("return", pick=27),
+            Action("edit tls", pick=11, killed_at=18, then="advice", meanwhile=("reboot", 4)),
+            Action("lose", pick=15),
+            Action("repair", pick=37, then="repeat"),
+        ),
+        hosts_return=False,
+    ),
+    "the only member is leaving when its CA is replaced": Sequence(
+        Variant(
+            origin="adopted",
+            tls="own",
+            consumers=True,
+            members=1,
+            release="3.5.35",
+            selection="directory",
+        ),
+        (
+            Action("grow", pick=17),
+            Action("lose", pick=52),
+            Action("recover quorum", pick=31, killed_at=8),
+            Action("return", pick=57),
+            Action("member replace", pick=59, killed_at=15, then="advice"),
+            Action("wait", pick=3),
+            Action("pki rescue", pick=26),
+            Action("member replace", pick=56, killed_at=20, then="advice", outdated="both"),
+        ),
+        hosts_return=True,
+    ),
+    "the quorum needs a leaving member with an expired certificate": Sequence(
+        Variant(
+            origin="adopted", tls="own", consumers=True, members=3, release="3.5.35", selection="-f"
+        ),
+        (
+            Action("return", pick=8),
+            Action("edit tls", pick=48),
+            Action("member remove", pick=31, killed_at=9),
+            Action("copy", pick=0),
+            Action("edit option", pick=7, killed_at=5, then="advice", outdated="file"),
+            Action("wipe", pick=23),
+            Action("wait", pick=35),
+            Action("repair", pick=7),
+        ),
+        hosts_return=True,
+    ),
+    "a second machine lacks the snapshot of a recovery": Sequence(
+        Variant(origin="built", tls="off", members=5, release="3.5.35", selection="directory"),
+        (
+            Action("damage", pick=2),
+            Action("lose", pick=3),
+            Action("damage", pick=4),
+            Action("recover data", pick=9, then="advice", meanwhile=("lose", 5)),
+            Action("apply", pick=41, then="advice", outdated="state"),
+            Action("apply", pick=52, killed_at=28, then="advice"),
+            Action("apply", pick=22, outdated="both"),
+            Action("wait", pick=40),
+            Action("repair", pick=24, killed_at=7),
+        ),
+        hosts_return=True,
+    ),
+    "the database fills while data moves": Sequence(
+        Variant(origin="built", tls="own", members=5, release="3.5.35", selection="directory"),
+        (
+            Action("edit data", pick=36, killed_at=25),
+            Action("fill", pick=36),
+            Action("repair", pick=0, then="advice"),
+        ),
+        hosts_return=False,
+    ),
+    "a member is damaged during a recovery": Sequence(
+        Variant(origin="built", tls="off", members=3, release="3.6.16", selection="--state"),
+        (
+            Action("lose", pick=31),
+            Action("wipe", pick=32),
+            Action("recover quorum", pick=49, killed_at=51),
+            Action("damage", pick=20),
+            Action("repair", pick=0, then="advice"),
+        ),
+        hosts_return=False,
+    ),
+}
+
+
+@pytest.mark.parametrize("name", SEQUENCES)
+def test_it_ends_healthy_or_at_a_question(site, name):
+    run = live(site, SEQUENCES[name])
+    assert run.ending != FAILED, f"{run.transcript}\n{run.problem}"
