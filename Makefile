@@ -27,8 +27,9 @@ PYTEST := $(BIN)/python -m pytest -q --dist loadfile --no-loadscope-reorder --re
 WITHOUT_HOSTS := --ignore tests/hosts --ignore tests/kubernetes
 WITHOUT_ETCD  := tests/scenarios tests/simulation tests/unit
 
+# The third process works while a test waits for etcd. Each further one would have to import all tests, too.
 test: $(STAMP)          ## test the most important things within 3 minutes; needs no root
-	@ETCDPILOT_QUICK=1 $(PYTEST) -n 2 -m quick $(WITHOUT_HOSTS)
+	@ETCDPILOT_QUICK=1 $(PYTEST) -n 3 -m quick $(WITHOUT_HOSTS)
 
 test-unit: $(STAMP)     ## test without etcd, also the conventions
 	@ETCDPILOT_QUICK=1 $(PYTEST) -n 2 tests/unit tests/scenarios

@@ -53,18 +53,19 @@ QUICK_TESTS = (
     "tests/unit/",
     "tests/scenarios/",
     "tests/simulation/test_fatal_changes.py",
-    "tests/simulation/test_random_sequences.py",
 )
 # These read the whole source, fuzz, or run many commands. `make test-all` runs them.
 SLOW_UNIT_TESTS = (
     "tests/unit/project/test_architecture.py",
     "tests/unit/project/test_benchmarks.py",
     "tests/unit/cli/test_conventions.py",
+    "tests/unit/files/test_one_reader.py",
     "tests/unit/project/test_fuzzing.py",
     "tests/unit/project/test_platform_seam.py",
     "tests/unit/project/test_suggested_commands.py",
     "tests/unit/project/test_terms.py",
     "tests/unit/workflows/test_command_table.py",
+    "tests/unit/workflows/test_thousand_days.py",
 )
 WITH_REAL_MEMBERS = ("tests/local/", "tests/hosts/", "tests/kubernetes/")
 # These show that the deadlines which users get are long enough on a busy machine.
@@ -93,6 +94,20 @@ def pytest_configure(config: pytest.Config) -> None:
         config.pluginmanager.register(FileTimes())
 
 
+def is_listed_as_quick(test_id: str) -> bool:
+    return test_id.startswith(QUICK_TESTS) and not test_id.startswith(SLOW_UNIT_TESTS)
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """With `-m quick`, leave out the files without a quick test: each worker would compile them."""
+    if config.getoption("markexpr") != "quick" or not collection_path.match("test_*.py"):
+        return None
+    file = collection_path.relative_to(config.rootpath).as_posix()
+    if is_listed_as_quick(file) or b"mark.quick" in collection_path.read_bytes():
+        return None  # False would overrule `--ignore`
+    return True
+
+
 def pytest_collection_finish() -> None:
     # Otherwise each full collection of garbage would visit all modules and all tests.
     gc.freeze()
@@ -103,7 +118,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if is_worker(config):
         put_slowest_first(items)
     for item in items:
-        if item.nodeid.startswith(QUICK_TESTS) and not item.nodeid.startswith(SLOW_UNIT_TESTS):
+        if is_listed_as_quick(item.nodeid):
             item.add_marker(pytest.mark.quick)
     if os.environ.get("ETCDPILOT_LAB") != "no":
         return

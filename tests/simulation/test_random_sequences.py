@@ -7,9 +7,10 @@ from tests.simulation import advice, commands
 from tests.simulation.drawing import draw, draw_half_done
 from tests.simulation.sequence import FAILED, HEALTHY, live, shrink, story
 
-SEEDS = range(1, 16 if QUICK else 61)
+SEEDS = range(1, 11 if QUICK else 61)
 
 
+@pytest.mark.quick
 @pytest.mark.timeout(900)  # half a minute of processor time, but much more on a busy machine
 def test_after_random_commands_and_faults_the_advice_leads_to_a_healthy_cluster(site):
     for seed in SEEDS:
@@ -115,6 +116,7 @@ def test_the_advice_heals_a_fault_beside_an_unfinished_change(site, situation):
     assert run.ending == HEALTHY, f"{run.problem}\n{run.transcript}"
 
 
+@pytest.mark.quick
 def test_every_command_is_drawn_or_left_out_for_a_reason():
     left_out = [name for names in commands.LEFT_OUT.values() for name in names]
     left_out += (*commands.PROTECTING, *commands.REPAIRING)

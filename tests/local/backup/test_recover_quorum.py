@@ -32,7 +32,6 @@ def cluster(tmp_path: Path):
     here.destroy()
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("etcd", RUN if LONG else RUN[:1], ids=str)
 def test_a_running_survivor_gives_its_snapshot_and_the_cluster_is_whole_again(
     cluster: Restoring, etcd: Etcd

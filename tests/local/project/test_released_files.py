@@ -14,9 +14,19 @@ import pytest
 from cryptography import x509
 
 from etcdpilot.state.sealed_copy import open_copy
+from tests.extent import QUICK
 from tests.local.commands import Folder
 from tests.released.facts import breaks, read_facts
-from tests.released.program import ETCD, HERE, NO_ETCD, PROJECT, RELEASES, Program, releases_with
+from tests.released.program import (
+    ETCD,
+    FIRST,
+    HERE,
+    NO_ETCD,
+    PROJECT,
+    RELEASES,
+    Program,
+    releases_with,
+)
 from tests.released.record import PLACE, PORTS
 from tests.released.session import KEYS, Session, free_ports
 from tests.released.team_session import RECORDED_KEY, RECORDED_VALUE, TeamSession
@@ -76,8 +86,8 @@ def test_all_json_fields_and_routes_of_all_releases_still_exist(folder):
     assert found == {each: [] for each in RELEASES}
 
 
-@each_release
 @pytest.mark.quick
+@pytest.mark.parametrize("release", [FIRST] if QUICK else RELEASES)
 def test_a_cluster_is_restored_from_the_state_and_the_backup_of_a_release(folder, release):
     session = session_in(folder, free_ports())
     copy_record(HERE / release / "built", session)
