@@ -219,9 +219,14 @@ $(PYTHON) $(NEW_ENOUGH) || { \
 } >&2
 endef
 
-# An environment of an older Python, or one whose creation has failed, is made again.
+# An environment contains absolute paths. In a checkout that was moved or copied, they lead to the former one.
+MOVED := $(shell origin=$$(sed -n 's|^command = .* -m venv [^/]*||p' $(VENV)/pyvenv.cfg 2>/dev/null); \
+  test -z "$$origin" || test "$$origin" -ef $(VENV) || echo yes)
+.PHONY: $(if $(MOVED),$(PROGRAM))
+
+# An environment is made again if it was moved, if its Python is too old, or if its creation has failed.
 $(PROGRAM): pyproject.toml requirements/run.txt
-	@$(BIN)/python $(NEW_ENOUGH) && test -x $(BIN)/pip || { \
+	@test -z "$(MOVED)" && $(BIN)/python $(NEW_ENOUGH) && test -x $(BIN)/pip || { \
 	  $(REQUIRE_PYTHON); \
 	  $(PYTHON) -m venv $(if $(wildcard $(VENV)/pyvenv.cfg),--clear) $(VENV); \
 	}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import shutil
 import subprocess
+import venv
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -37,7 +38,7 @@ def clone(tmp_path) -> Path:
     for name in ("Makefile", "pyproject.toml", "requirements"):
         (tmp_path / name).symlink_to(PROJECT / name)
     write_program(tmp_path / "bin/python3", OLD)
-    for name in ("make", "rm", "mkdir", "cp", "touch", "echo"):
+    for name in ("make", "rm", "mkdir", "cp", "touch", "echo", "sed"):
         (tmp_path / "bin" / name).symlink_to(shutil.which(name))
     return tmp_path
 
@@ -63,6 +64,23 @@ def test_the_suggested_command_replaces_an_environment_of_the_old_python(clone):
     suggested = run(clone, "make test").stderr.partition("Run: ")[2].splitlines()[0]
     assert run(clone, suggested).returncode == 0
     assert (clone / ".venv/bin/python").read_text() == NEW
+
+
+@pytest.mark.parametrize("transfer", [shutil.move, shutil.copytree])
+def test_the_environment_of_a_moved_or_copied_checkout_is_made_again(clone, transfer):
+    original = clone / "former checkout/.venv"
+    venv.create(original, symlinks=True)
+    (original / "bin/python").unlink()  # a link to the real Python
+    for name in ("bin/python", "bin/pip", ".program", ".installed"):
+        write_program(original / name, NEW)
+    write_program(clone / "bin/python3", NEW)
+    (clone / ".venv").symlink_to(original)
+    assert run(clone, "make --question .venv/.installed").returncode == 0
+    (clone / ".venv").unlink()
+    transfer(original, clone / ".venv")
+    assert run(clone, "make test").returncode == 0
+    assert not (clone / ".venv/bin/activate").exists()
+    assert run(clone, "make --question .venv/.installed").returncode == 0
 
 
 @pytest.mark.parametrize(
