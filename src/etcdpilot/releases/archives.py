@@ -92,8 +92,8 @@ def wanted_digest(
             remedy=f"Add it:\n    sha256: {{{version}/{architecture}: …}}",
         )
     remembered = remembered_digest(address)
-    is_of_release = str(version) in address  # otherwise another release may be there by now
-    if remembered and (is_of_release or cached_programs(version, architecture, remembered)):
+    # A new download needs today's digest: the mirror may have replaced the archive.
+    if remembered and cached_programs(version, architecture, remembered):
         return remembered
     return published_digest(without_query(address), patience)
 
@@ -103,7 +103,7 @@ def record_path(address: str) -> Path:
 
 
 def remember_published(address: str, digest: str) -> None:
-    """A release never changes: what was downloaded once can be used again without a network."""
+    """Record the digest, so that the cached programs are found again without a network."""
     make_private_directory(record_path(address).parent, WHAT)
     write_private(record_path(address), digest.encode())
 

@@ -16,12 +16,14 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.file_locks import try_lock, wait_for_lock
 from etcdpilot.files.permissions import make_private_directory, require_trusted
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.reports.progress import DownloadProgress, report
+from etcdpilot.releases import local_binaries
 from etcdpilot.releases.local_binaries import BINARIES, HERE, PROGRAMS, cache_root, version_of
 
 WHAT = "The cache of binaries"
@@ -67,7 +69,7 @@ def cached_programs(version: Version | None, architecture: str, origin: str) -> 
     it. If the version is None, only the origin counts."""
     pattern = f"{version or '*'}-{architecture}-{origin}"
     for place in (cache_root() / BINARIES).glob(pattern):
-        if (place / "etcd").is_file() and (place / "etcdctl").is_file():
+        if local_binaries.is_complete(place) and (place / "etcdctl").is_file():
             require_trusted(place, WHAT, there=True)
             return place
     return None
@@ -110,6 +112,7 @@ def keep_programs(folder: Path, version: Version | None, architecture: str, orig
         place = place_of(found, architecture, origin)
         if cached_programs(found, architecture, origin) is None:
             shutil.rmtree(place, ignore_errors=True)
+            write_private(local_binaries.sizes_record(place), local_binaries.program_sizes(scratch))
             scratch.rename(place)
     finally:
         shutil.rmtree(scratch, ignore_errors=True)

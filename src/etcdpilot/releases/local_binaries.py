@@ -83,11 +83,28 @@ def cache_root() -> Path:
     return Path(home) / "etcdpilot"
 
 
+def sizes_record(directory: Path) -> Path:
+    return directory.with_name(f".sizes-{directory.name}")
+
+
+def program_sizes(directory: Path) -> bytes:
+    programs = filter(Path.is_file, (directory / name for name in PROGRAMS))
+    return "".join(f"{each.name} {each.stat().st_size}\n" for each in programs).encode()
+
+
+def is_complete(directory: Path) -> bool:
+    """Tell whether cached programs still have their sizes. Earlier releases recorded none."""
+    record = sizes_record(directory)
+    if record.is_file():
+        return record.read_bytes() == program_sizes(directory)
+    return (directory / "etcd").is_file()
+
+
 def cached(architecture: str = HERE) -> Iterator[LocalBinary]:
     """The programs in the cache: `<cache>/binaries/3.5.30-amd64-…/etcd`. The version in the name
     was checked when they were stored."""
     for directory in sorted((cache_root() / BINARIES).glob(f"*-{architecture}-*")):
-        if (directory / "etcd").is_file() and is_trusted(directory / "etcd"):
+        if is_complete(directory) and is_trusted(directory / "etcd"):
             try:
                 version = Version.parse(directory.name.partition("-")[0])
             except ValueError:

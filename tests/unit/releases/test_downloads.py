@@ -1,6 +1,7 @@
 """A download survives what servers and proxies do now and then, and names the host that fails."""
 
 import errno
+import shutil
 import socket
 import ssl
 import threading
@@ -14,13 +15,14 @@ from zipfile import ZipFile
 import pytest
 
 from etcdpilot.applying.versions import may_be_packaged
+from etcdpilot.files.user_files import digest_of
 from etcdpilot.model.edits import BinaryEdit
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import Archive
 from etcdpilot.releases import archives, automatic, downloads
 from etcdpilot.releases.binaries import replacement_for
-from etcdpilot.releases.local_binaries import HERE, LocalBinary
+from etcdpilot.releases.local_binaries import HERE, PROGRAMS, LocalBinary, cached
 from etcdpilot.releases.timeouts import Patience
 
 CONTENT = b"archive" * 1000
@@ -130,6 +132,44 @@ def test_a_wrong_digest_leaves_nothing_in_the_cache(server, tmp_path, monkeypatc
     with pytest.raises(SpecError, match="does not have the expected SHA-256"):
         archives.unpacked(Archive(server.url, (("", "1" * 64),)), Version(3, 5, 30), "amd64")
     assert not [each for each in tmp_path.rglob("*") if each.is_file() and each.stat().st_size]
+
+
+@pytest.fixture
+def mirrored(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    archive = tmp_path / "etcd-v3.5.30.zip"
+    publish(archive, CONTENT)
+    return archive
+
+
+def publish(archive, content):
+    with ZipFile(archive, "w") as files:
+        for name in PROGRAMS:
+            files.writestr(name, content)
+    archive.chmod(0o644)
+    archive.with_name("SHA256SUMS").write_text(f"{digest_of(archive)}  {archive.name}\n")
+
+
+def programs_of(archive, *digests):
+    return archives.unpacked(Archive(str(archive), digests), Version(3, 5, 30), "another")
+
+
+@pytest.mark.parametrize("name", PROGRAMS)
+def test_a_truncated_program_in_the_cache_is_not_chosen_but_downloaded_again(mirrored, name):
+    place = programs_of(mirrored)
+    (place / name).write_bytes(CONTENT[:-1])
+    assert not list(cached("another"))
+    assert (programs_of(mirrored) / name).read_bytes() == CONTENT
+    assert [each.directory for each in cached("another")] == [place]
+
+
+def test_a_republished_archive_is_accepted_unless_its_former_digest_is_configured(mirrored):
+    former = digest_of(mirrored)
+    shutil.rmtree(programs_of(mirrored))
+    publish(mirrored, b"rebuilt")
+    assert (programs_of(mirrored) / "etcd").read_bytes() == b"rebuilt"
+    with pytest.raises(SpecError, match="does not have the expected SHA-256"):
+        programs_of(mirrored, ("", former))
 
 
 def test_a_release_without_a_published_digest_says_how_to_give_one(tmp_path):
