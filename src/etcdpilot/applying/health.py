@@ -14,7 +14,7 @@ from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.etcd.comparison import Effort, HashOfPresentKeys, differences
 from etcdpilot.model.knowledge import Known, Unknown, known_values
 from etcdpilot.model.reports.health import Health, Proof, ProofOf
-from etcdpilot.model.state.member_state import DoesNotRead
+from etcdpilot.model.state.member_state import DoesNotRead, majority
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.members.digests import AnsweringMember, digests_of
 from etcdpilot.observing.members.member_status import DECIDING_SECONDS, ELECTION_LOOKS, ask
@@ -42,7 +42,7 @@ async def prove(
         connection.without_quorum = False  # which would shorten the wait for an election
         observed = await ask(connection, DECIDING_SECONDS)
         waiting = sum(isinstance(each, DoesNotRead) for _, each in observed.statuses)
-        if observed.answers or waiting <= len(observed.statuses) // 2:
+        if observed.answers or waiting < majority(len(observed.statuses)):
             break
     members = (
         {entry.name for entry in observed.members.value}

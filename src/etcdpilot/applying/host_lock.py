@@ -48,6 +48,7 @@ from etcdpilot.model.state.locks import (
     Superseded,
     duration,
 )
+from etcdpilot.model.state.member_state import majority
 from etcdpilot.observing.clock import Clock
 
 RECOVER = Command("recover quorum", again=True)
@@ -132,7 +133,7 @@ class ClusterLock(HeldLock):
 
     @property
     def majority(self) -> int:
-        return len(self.names) // 2 + 1
+        return majority(len(self.names))
 
     async def acquire(self, now: Moment) -> None:
         """Take the lock on all hosts that can be reached. Refused if another command holds it, or
@@ -314,7 +315,7 @@ class ClusterLock(HeldLock):
                 Command("member replace {} HOST", missing[0]),
                 edits=[SpecEdit("", None, name, is_guess=True) for name in missing],
             )
-        if not self._voters or len(self._voters - gone) > len(self._voters) // 2:
+        if not self._voters or len(self._voters - gone) >= majority(len(self._voters)):
             return ""
         return Remedy(
             "\nIf their machines are gone for good, rebuild the cluster without them:",

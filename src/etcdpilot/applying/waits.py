@@ -14,7 +14,7 @@ from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.next_step import USE_REPAIR
-from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.membership import MemberState, Quorum
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.members.member_status import ask, ask_only, require_login
 from etcdpilot.observing.members.membership import membership
@@ -212,8 +212,7 @@ def explains(lasting: list[str], silent: list[str], context: StepContext) -> boo
     """Tell whether waiting is useless, because all silent members have a lasting cause, or so many
     that there can be no quorum."""
     voters = len(context.wanted.members)
-    quorum = voters // 2 + 1
-    return len(lasting) == len(silent) or voters - len(lasting) < quorum
+    return len(lasting) == len(silent) or not Quorum(voters, voters - len(lasting)).holds
 
 
 def waiting_for(

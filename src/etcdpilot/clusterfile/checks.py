@@ -18,6 +18,7 @@ from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.clusterfile.upkeep import check_upkeep
 from etcdpilot.model.etcd.releases import NEWEST
 from etcdpilot.model.spec.cluster import CERTIFICATE_ROLES, HostKind, Profile
+from etcdpilot.model.state.member_state import majority
 
 
 def check(
@@ -278,7 +279,7 @@ def check_count(draft: ClusterDraft, report: Report) -> None:
     if draft.kind is HostKind.KUBEADM:
         return  # its file need not list all members
     count = len(draft.members)
-    tolerated = (count - 1) // 2
+    tolerated = count - majority(count)
     if count == 2:
         report.warn(
             ("members",),

@@ -31,6 +31,7 @@ from etcdpilot.model.spec.pods import (
     peer_service,
     secret_name,
 )
+from etcdpilot.model.state.member_state import majority
 from etcdpilot.rendering.options import Options, flag, variable
 
 Document = dict[str, Any]
@@ -292,5 +293,5 @@ def services(wanted: ClusterSpec) -> tuple[Document, Document]:
 def budget(wanted: ClusterSpec, members: int) -> Document:
     """`members`: all that are configured, so it is tighter while one joins or leaves. A pod that is
     not ready may go only while the quorum holds, which is the default of Kubernetes."""
-    spec = {"minAvailable": members // 2 + 1, "selector": {"matchLabels": voters_of(wanted.name)}}
+    spec = {"minAvailable": majority(members), "selector": {"matchLabels": voters_of(wanted.name)}}
     return head(wanted, "PodDisruptionBudget", wanted.name, api="policy/v1") | {"spec": spec}

@@ -13,6 +13,7 @@ from etcdpilot.features.monitor.rules import COMMIT, FSYNC, QUOTA, ROUND_TRIP, S
 from etcdpilot.features.monitor.targets import MonitoredCluster
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command
+from etcdpilot.model.state.member_state import majority
 
 SCHEMA_VERSION = 36
 COLUMNS, TILE_HEIGHT, GRAPH_HEIGHT = 24, 4, 8
@@ -137,7 +138,7 @@ def member_tiles(cluster: MonitoredCluster) -> Iterator[Panel]:
     learners = f"sum({of('etcd_server_is_learner')})"
     voters = f"(count({of('up')}) - {learners})"
     working = f"(sum({of('etcd_server_has_leader')}) - {learners})"
-    usual = (len(cluster.targets) - 1) // 2
+    usual = len(cluster.targets) - majority(len(cluster.targets))
     yield Panel(
         "Failures tolerated",
         "How many more members may fail before the cluster refuses writes.",

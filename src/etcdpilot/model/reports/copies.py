@@ -16,6 +16,7 @@ from etcdpilot.model.consent import Consent, ShownCopy
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog, Relation, compare_logs
 from etcdpilot.model.reports.starts import DataReport, StartQuestion
+from etcdpilot.model.state.member_state import majority
 
 
 class CopyKind(Enum):
@@ -175,11 +176,11 @@ def before_election(copy: DataCopy, copies: Sequence[DataCopy]) -> DataCopy:
     voters = len(copy.voter_ids) or len(others) + 1
     related = with_relations(copy, peers)
     lacking = [each for each in peers if each.name in related.missing_in]
-    if len(lacking) > voters // 2 or any(x.log.could_outvote(copy.log) for x in lacking):
+    if len(lacking) >= majority(voters) or any(x.log.could_outvote(copy.log) for x in lacking):
         return replace(related, fate=Relation.DIFFERS)
     doubtful_voters = voters - 1 - len(related.found_in) - len(unable)
     are_all_compared = len(related.found_in) + len(lacking) == len(peers)
-    is_safe = are_all_compared and (copy.runs or doubtful_voters <= voters // 2)
+    is_safe = are_all_compared and (copy.runs or doubtful_voters < majority(voters))
     fate = Relation.CONTAINS if is_safe else Relation.UNKNOWN
     salvageable = with_relations(copy, [x for x in unable if x.may_share_lineage(copy)])
     return replace(copy, found_in=related.found_in | salvageable.found_in, fate=fate)

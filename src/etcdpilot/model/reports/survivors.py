@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.state.member_state import majority
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.model.units import plural
@@ -79,7 +80,7 @@ def losses(
 def has_majority(logs: Mapping[str, LogEnd], voters: Collection[str]) -> bool:
     """Every acknowledged write is in one log of any majority. If so many can be read to their end,
     the others hide none."""
-    return 2 * sum(log.is_certain for name, log in logs.items() if name in voters) > len(voters)
+    return sum(logs[name].is_certain for name in logs if name in voters) >= majority(len(voters))
 
 
 def loses_least(survivors: Iterable[Survivor]) -> Survivor:

@@ -18,6 +18,10 @@ if TYPE_CHECKING:
     from etcdpilot.model.etcd.answers import MemberStatus
 
 
+def majority(voters: int) -> int:
+    return voters // 2 + 1
+
+
 class Standing(Enum):
     """Three of them are called `unreachable`. They differ in what the quorum can count on."""
 
@@ -187,7 +191,7 @@ def standings(members: Mapping[str, Signs], *, is_indirect: bool = False) -> dic
     view = Viewpoint(
         has_quorum,
         lacks_quorum=not has_quorum and any(each.lacks_leader for each in voters),
-        is_partial=is_indirect or (has_quorum and answering <= len(voters) // 2),
+        is_partial=is_indirect or (has_quorum and answering < majority(len(voters))),
     )
     return {name: standing_of(signs, view) for name, signs in members.items()}
 

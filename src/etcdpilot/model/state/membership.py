@@ -7,7 +7,7 @@ from dataclasses import field, replace
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.state.member_state import Standing
+from etcdpilot.model.state.member_state import Standing, majority
 
 LAGGING = 1000  # log entries behind the most recent member
 
@@ -46,7 +46,7 @@ class Quorum:
         working = sum(each.works is True for each in voters)
         gone = sum(each in (Standing.DOWN, Standing.NEVER_STARTED) for each in voters)
         if proven:
-            working = max(working, min(len(voters) // 2 + 1, len(voters) - gone))
+            working = max(working, min(majority(len(voters)), len(voters) - gone))
         return cls(
             len(voters),
             working,
@@ -59,7 +59,7 @@ class Quorum:
 
     @property
     def needed(self) -> int:
-        return self.voters // 2 + 1
+        return majority(self.voters)
 
     @property
     def tolerance(self) -> int:

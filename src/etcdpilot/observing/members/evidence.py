@@ -33,7 +33,7 @@ from etcdpilot.model.reports.evidence import (
 )
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.model.spec.cluster import Roster
-from etcdpilot.model.state.member_state import Port
+from etcdpilot.model.state.member_state import Port, majority
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.returned import OfFormerCluster
 from etcdpilot.model.unreachable import NoAnswer
@@ -109,7 +109,7 @@ def is_electing(members: Sequence[MemberEvidence]) -> bool:
     pages = [each.metrics.value for each in voters if isinstance(each.metrics, Known)]
     awake = {each.member_id for each in pages}
     linked = (sum(is_on and x in awake for x, is_on in each.connected) + 1 for each in pages)
-    has_majority = max(linked, default=0) > len(voters) // 2
+    has_majority = max(linked, default=0) >= majority(len(voters))
     return has_majority and not any(each.signs.proves_quorum for each in voters)
 
 
@@ -283,7 +283,7 @@ def slow_members(members: Sequence[MemberEvidence]) -> frozenset[str]:
     slow = {member.name for member in members if hangs(member) and not member.denied}
     voters = [member for member in members if member.is_voter]
     answering = [member for member in voters if member.answers]
-    if len(answering) > len(voters) // 2:
+    if len(answering) >= majority(len(voters)):
         slow |= {member.name for member in answering if isinstance(member.read, Unknown)}
     return frozenset(slow - {member.name for member in members if member.is_indirect})
 

@@ -25,7 +25,8 @@ from etcdpilot.model.reports.histories import (
 )
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.member_state import majority
+from etcdpilot.model.state.membership import MemberState, Quorum
 from etcdpilot.model.state.returned import BEFORE, ReturnedMember
 from etcdpilot.model.steps.correction_steps import EmptyMembers
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember, StartLearner
@@ -123,7 +124,7 @@ def newer_than_quorum(stored: Sequence[DataCopy], copies: Sequence[DataCopy]) ->
     for backup in stored:
         own = (x for x in copies if x.cluster_id == backup.cluster_id and x.log.last)
         behind = [x for x in own if 0 < (x.highest_revision or 0) < (backup.revision or 0)]
-        if any(2 * len(behind) > len(each.voter_ids) > 0 for each in behind):
+        if any(Quorum(len(each.voter_ids), len(behind)).holds for each in behind):
             return backup
     return None
 
@@ -170,7 +171,7 @@ def until_old_cluster_stops(plan: Plan, copies: Sequence[DataCopy], *, serves: b
         if isinstance(each.step, DisableService) and each.step.member in returned
     ]
     voters = max((len(each.voter_ids) for each in returned.values()), default=0)
-    if not stops or not (serves or 2 * len(stops) > voters):
+    if not stops or not (serves or len(stops) >= majority(voters)):
         return None
     note = "When the old members have stopped, their data is compared again. Then a second plan follows."
     return replace(cut_after(plan, stops[-1]), warnings=(*plan.warnings, note))

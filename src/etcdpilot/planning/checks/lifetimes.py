@@ -36,9 +36,8 @@ def renewals_first(changes: Files, inputs: PlanningInput) -> tuple[Files, Files]
     observed = inputs.observed
     renewed, rest = {}, {}
     for name, files in changes.items():
-        hot = renewals(files, name, inputs) if is_voting(name, observed) else ()
-        renewed[name] = hot
-        rest[name] = without(files, hot)
+        renewed[name] = renewals(files, name, inputs) if is_voting(name, observed) else ()
+        rest[name] = without(files, renewed[name])
     return with_files(renewed), with_files(rest)
 
 
@@ -229,8 +228,7 @@ def late_clock_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterato
 def late_clock_warnings(observed: Observation) -> Iterator[str]:
     """Hosts whose own certificates are not valid by their clock."""
     for name, clock in clocks(observed):
-        host = observed.reachable[name]
-        for path in invalid_at(host, clock):
+        for path in invalid_at(observed.reachable[name], clock):
             yield (
                 f"The clock of {name}'s host shows {time_text(clock)}. At this time its certificate {path} "
                 "is not valid."

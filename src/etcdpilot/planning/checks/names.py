@@ -82,13 +82,11 @@ def name_findings(wanted: ClusterSpec, observed: NamesObservation) -> tuple[Find
         *surplus(wanted, observed),
         *unresolvable(observed),
         *uneven(observed),
-    )
-    effects = (
         *reverse_effects(wanted, observed),
         *pinned_effects(wanted, observed),
         *unasked(observed),
     )
-    return tuple(sorted((*found, *effects), key=lambda each: each.severity.rank))
+    return tuple(sorted(found, key=lambda each: each.severity.rank))
 
 
 def missing(wanted: ClusterSpec, observed: NamesObservation) -> Iterator[Finding]:
@@ -124,9 +122,7 @@ def surplus(wanted: ClusterSpec, observed: NamesObservation) -> Iterator[Finding
     for target in observed.targets:
         if target.url in used:
             used.remove(target.url)
-        elif any(shares(target, member, observed) for member in wanted.members):
-            continue  # already reported as a wrong port or scheme
-        else:
+        elif not any(shares(target, x, observed) for x in wanted.members):  # `near` reports those
             yield error(
                 target.name,
                 f"the record for {target.url} does not belong to a member in the cluster file",

@@ -107,8 +107,6 @@ def of_another_cluster(
                 "I24",
                 members=(member.name,),
             )
-        case _:
-            return
 
 
 def is_of_another_state(name: str, inputs: PlanningInput) -> bool:

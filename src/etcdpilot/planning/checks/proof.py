@@ -12,7 +12,7 @@ from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.certificates import Purpose
-from etcdpilot.model.state.member_state import described
+from etcdpilot.model.state.member_state import described, majority
 from etcdpilot.model.state.membership import Membership, MemberState, Quorum
 from etcdpilot.model.state.restore_record import MiB
 from etcdpilot.model.steps.member_steps import PromoteLearner, RemoveMember
@@ -107,7 +107,7 @@ def stopped_majority_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) ->
     for step in steps:
         if Trait.MAY_COST_QUORUM not in step.traits:
             continue
-        if len(running) > len(voters) // 2 >= len(running - set(step.hosts)):
+        if len(running) >= majority(len(voters)) > len(running - set(step.hosts)):
             expired = expired_originals(inputs, Purpose.SERVER, Purpose.PEER)
             yield Refusal(
                 f"Cannot {step.title}: they run, and the cluster may need them for its quorum.",

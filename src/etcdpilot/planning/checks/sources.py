@@ -47,10 +47,7 @@ def unnamed_sources(inputs: PlanningInput) -> Iterator[tuple[MemberSpec, str, bo
     if not wanted.encrypted:
         return
     for member, host in inputs.observed.with_hosts(wanted.members):
-        named_source = named(wanted, member, inputs.recorded)
-        if named_source is None:
-            continue
-        names, addresses = named_source
+        names, addresses = named(wanted, member, inputs.recorded)
         for source in host.sources:
             if source not in addresses and addresses:
                 yield member, source, bool(names)
@@ -58,15 +55,15 @@ def unnamed_sources(inputs: PlanningInput) -> Iterator[tuple[MemberSpec, str, bo
 
 def named(
     wanted: ClusterSpec, member: MemberSpec, recorded: RecordedState
-) -> tuple[tuple[str, ...], tuple[str, ...]] | None:
-    """The names and the addresses in its peer certificate, or None."""
+) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """The names and the addresses in its peer certificate, as far as they are known."""
     if wanted.tls.issuer.issues_here:
         spec = peer_certificate(wanted, member)
         return spec.dns_names, spec.ip_addresses
     for pair in recorded.given.pairs:
         if pair.owner == member.name and pair.purpose is Purpose.PEER and pair.facts is not None:
             return pair.facts.dns_names, pair.facts.ip_addresses
-    return None
+    return (), ()
 
 
 def remedy(wanted: ClusterSpec, missing: str) -> str:

@@ -162,9 +162,7 @@ def processor_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterat
     changing = (step for step in steps if step.traits & (Trait.INSTALLS | Trait.RESTARTS))
     touched = {name for step in changing for name in step.hosts}
     for member, host in inputs.observed.with_hosts(wanted.members):
-        if member.name not in touched:
-            continue
-        if refusal := processor_refusal(wanted.version, member, host):
+        if member.name in touched and (refusal := processor_refusal(wanted.version, member, host)):
             yield refusal
             return
 

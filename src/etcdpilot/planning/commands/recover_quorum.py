@@ -10,6 +10,7 @@ from etcdpilot.model.next_step import ON_NEW_MEMBERS, USE_REPAIR
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.reports.survivors import RECOVER_DATA
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.member_state import majority
 from etcdpilot.planning.checks.data import lost_data
 from etcdpilot.planning.checks.scattered import moved_members
 
@@ -146,7 +147,7 @@ def majority_refusal(
         for name in find_survivors(inputs, lost).members
         if name in able and (hosts[name].runs or hosts[name].data.cluster_id)
     ]
-    if not voters or len(have) <= len(voters) // 2:
+    if not voters or len(have) < majority(len(voters)):
         return None
     # An interrupted change may have removed these already.
     leaving = [name for name in have if name not in inputs.wanted.names]
@@ -162,7 +163,7 @@ def majority_refusal(
         f"{listed(tuple(have))} still have their data, and they are a quorum."
         if len(have) > 1
         else f"{have[0]} still has its data, and no damage was found in it.",
-        f"{len(have)} of {len(voters)} voters; {len(voters) // 2 + 1} are needed. Their data is compared before they start.",
+        f"{len(have)} of {len(voters)} voters; {majority(len(voters))} are needed. Their data is compared before they start.",
         remedy,
         "I2",
     )

@@ -13,6 +13,7 @@ from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import AuthorityBundle, Files
+from etcdpilot.model.state.member_state import majority
 from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.rotation import RotationPhase
@@ -215,8 +216,7 @@ def no_rescue_now(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Ref
 def too_few_hosts(wanted: ClusterSpec, observed: Observation) -> Iterator[Refusal]:
     """A majority must start now. The others get their files from the next `apply`."""
     there = sum(name in observed.reachable for name in wanted.names)
-    needed = len(wanted.members) // 2 + 1
-    if there < needed:
+    if there < (needed := majority(len(wanted.members))):
         who, why = next(iter(observed.unreachable.items()))
         yield Refusal(
             f"{there} of {len(wanted.members)} hosts can be reached, and {needed} are needed.",

@@ -11,7 +11,7 @@ from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import Files, FileSpec, Text
 from etcdpilot.model.state.last_run import LastRun
-from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.membership import MemberState, Quorum
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
 from etcdpilot.model.steps.step_facts import Trait
@@ -79,9 +79,8 @@ def would_not_meet(inputs: PlanningInput) -> bool:
     not exist any more."""
     wanted, observed = inputs.wanted, inputs.observed.membership
     moving = {x.name for x in with_old_peer_urls(wanted) if x.host == wanted.member(x.name).host}
-    staying = observed.voters - moving
-    are_too_few = len(staying) <= len(observed.voters) // 2
-    return len(observed.voters) > 1 and not observed.quorum.holds and are_too_few
+    staying = Quorum(len(observed.voters), len(observed.voters - moving))
+    return len(observed.voters) > 1 and not observed.quorum.holds and not staying.holds
 
 
 def with_old_peer_urls(wanted: ClusterSpec) -> Iterator[MemberSpec]:

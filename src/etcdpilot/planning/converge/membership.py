@@ -12,7 +12,7 @@ from etcdpilot.model.member_refs import retired
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import MemberSpec
-from etcdpilot.model.state.member_state import described
+from etcdpilot.model.state.member_state import described, majority
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import RemoveMember, StartLearner
 from etcdpilot.model.steps.steps import Step
@@ -309,7 +309,7 @@ def same_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             yield Refusal(
                 f"{member.name} is running. Replacing it {in_place(inputs)} lowers the fault tolerance for a while.",
                 f"It must leave before the new one can start there. The other {len(observed.voters) - 1} voters tolerate "
-                f"{max(0, (len(observed.voters) - 2) // 2)} failures meanwhile.",
+                f"{max(0, len(observed.voters) - 1 - majority(len(observed.voters) - 1))} failures meanwhile.",
                 Remedy(
                     elsewhere + " the lower fault tolerance:",
                     Command(

@@ -21,6 +21,7 @@ from etcdpilot.model.reports.sources import best_source
 from etcdpilot.model.reports.survivors import Survivor, losses
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.member_state import majority
 from etcdpilot.model.state.old_logs import OldLogs
 from etcdpilot.model.state.operations import OpenOperation
 from etcdpilot.model.state.recorded_state import RecordedState
@@ -134,7 +135,7 @@ async def is_beyond_repair(context: ClusterContext, restore: Restore) -> bool:
             spoiled += bool(await damage_of(driver.run_script, driver.start_question()))
         elif restore.started:  # before that, it may only wait for its data
             spoiled += 1
-    return 2 * spoiled >= len(restore.members)
+    return len(restore.members) - spoiled < majority(len(restore.members))
 
 
 async def assume_started_if_changed(context: ClusterContext) -> None:
@@ -225,7 +226,7 @@ def has_same_hosts(context: ClusterContext) -> bool:
     declares lost. A state from the store knows no addresses."""
     present = {each.advertise_peer_urls for each in context.wanted.members}
     recorded = machines_in(MACHINES, context.state)
-    return 2 * sum(each.advertise_peer_urls in present for each in recorded) > len(recorded)
+    return sum(each.advertise_peer_urls in present for each in recorded) >= majority(len(recorded))
 
 
 def staying(wanted: ClusterSpec, lost: tuple[str, ...]) -> dict[str, tuple[str, ...]]:
