@@ -61,8 +61,7 @@ def init(
     write --namespace in place of hosts.
     """
     from etcdpilot.clusterfile.write import init_file, pods_file
-    from etcdpilot.model.etcd.releases import NEWEST
-    from etcdpilot.model.etcd.typed_releases import completed
+    from etcdpilot.model.etcd.releases import NEWEST, completed
 
     if namespace is not None:
         if hosts or etcd_dir or any(login.values()):

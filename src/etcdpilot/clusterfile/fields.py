@@ -322,7 +322,7 @@ def version(text: str) -> str:
     """A release, canonical: `3.5.30`. 3.10 is neither 3.1 nor 3.10.0."""
     example = "3.5.30"
     if not RELEASE.fullmatch(text):
-        from etcdpilot.model.etcd.typed_releases import completed
+        from etcdpilot.model.etcd.releases import completed
 
         example = completed(text) if RELEASE.fullmatch(completed(text)) else example
     matched(RELEASE, text, "a release of etcd", f"write all three numbers, such as {example}")

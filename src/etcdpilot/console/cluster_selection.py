@@ -266,7 +266,7 @@ def read(path: Path) -> tuple[ClusterSpec, tuple[Problem, ...]]:
         ctx = get_current_context(silent=True)
         if not (error.problems and ctx and ctx.command_path.endswith(ONLY_LOOK)):
             raise
-        from etcdpilot.workflows.context.lenient_cluster_file import read_without_wrong_options
+        from etcdpilot.workflows.context.cluster_file import read_without_wrong_options
 
         try:
             found = read_without_wrong_options(path)

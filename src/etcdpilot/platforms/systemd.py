@@ -9,6 +9,7 @@ from etcdpilot.libs.systemd_files import ServiceUnit, file_variables
 from etcdpilot.model.advice import Command
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import LIBRARIES, MemberSpec
 from etcdpilot.model.spec.files import FileSpec, Text
 from etcdpilot.model.state.last_run import LastRun
@@ -18,13 +19,16 @@ from etcdpilot.platforms.interface import BackupTimer
 from etcdpilot.platforms.on_hosts import HostPlatform
 from etcdpilot.platforms.other_etcds import of_other_etcds, others_in_the_way, renamed_service
 from etcdpilot.platforms.ownership import belongs_to, has_adopted_data
-from etcdpilot.platforms.units import environment_refusals, needs_restart
-from etcdpilot.rendering.env_file import env_file
+from etcdpilot.rendering.env_file import HEADER, env_file
 from etcdpilot.rendering.marker import controller_path
-from etcdpilot.rendering.options import Options, split
+from etcdpilot.rendering.options import Options, split, variable
 from etcdpilot.rendering.process_options import environment_options, flag_options, options_in_force
 from etcdpilot.rendering.schedule import enabled_timer, member_schedule, on_members, timer_unit
 from etcdpilot.rendering.unit import is_unit_of, unit, unit_path
+from etcdpilot.rendering.unit_quoting import glob_path
+
+# They are never flags. The cluster file refuses them too.
+UNSUPPORTED = ("ETCD_WAL_DIR", "ETCD_CONFIG_FILE", "ETCD_FORCE_NEW_CLUSTER")
 
 
 def options_in_files(member: MemberSpec, host: HostObservation) -> dict[str, str]:
@@ -207,3 +211,53 @@ class SystemdServices(SystemdHosts):
 
 def executable_of(host: HostObservation) -> str:
     return host.process.executable if host.process else ""
+
+
+def needs_restart(unit: FileSpec, member: MemberSpec, host: HostObservation) -> bool:
+    """Whether a changed unit would run etcd differently. Options for a first start make no
+    difference, and neither does an environment file of the user that sets nothing."""
+    there = host.file(unit.path)
+    if there is None or not isinstance(unit.content, Text):
+        return there is not None
+    before, after = without_initial(there.text), without_initial(unit.content.text)
+    if path := member.service.users_env_file:
+        theirs, line = host.file(path), f"EnvironmentFile=-{glob_path(path)}"
+        if (theirs is None or not file_variables(theirs.text)) and line not in before:
+            after = [each for each in after if each != line]
+    return before != after
+
+
+def without_initial(unit: str) -> list[str]:
+    return [
+        line for line in unit.splitlines() if "--initial-" not in line and "--discovery" not in line
+    ]
+
+
+def environment_refusals(
+    member: MemberSpec, host: HostObservation, options: Options
+) -> Iterator[Refusal]:
+    """The user's environment file sets options that only etcdpilot may set. etcd does not start if
+    an option is set there and as a flag."""
+    path = member.service.users_env_file
+    there = host.file(path) if path else None
+    if there is None:
+        return
+    flags = {variable(option) for option in options}
+    assigned = file_variables(there.text)
+    twice = tuple(name for name in assigned if name in flags)
+    unsupported = tuple(name for name in assigned if name in UNSUPPORTED)
+    reasons = []
+    if twice:
+        reasons.append("etcd does not start when the new unit sets the same option as a flag.")
+    if unsupported:
+        reasons.append(f"etcdpilot does not support {listed(unsupported)}.")
+    if reasons:
+        # The unit may still read a file that etcdpilot has written for another `style`.
+        remove = "" if there.text.startswith(HEADER) else f"Remove these lines from {path}, or: "
+        yield Refusal(
+            f"{path} on the host of {member.name} sets {listed(twice + unsupported)}, which is not allowed there.",
+            " ".join(reasons),
+            f"{remove}Remove `env-file` from the cluster file, and run this again.",
+            "REF-019",
+            members=(member.name,),
+        )

@@ -10,8 +10,7 @@ from etcdpilot.clusterfile import fields
 from etcdpilot.clusterfile.edit import add_member
 from etcdpilot.clusterfile.load import load, load_file
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.etcd.releases import RECOMMENDED
-from etcdpilot.model.etcd.typed_releases import completed
+from etcdpilot.model.etcd.releases import RECOMMENDED, completed
 from etcdpilot.model.spec.backups import plain_schedule
 from etcdpilot.workflows.change.edited_file import replace_text
 from tests.saved_forms import TEXTS

@@ -17,7 +17,7 @@ from etcdpilot.model.codec import decode
 from etcdpilot.model.spec.files import FileObservation, FileSpec, Text
 from etcdpilot.model.steps.certificate_steps import CreateAuthorities
 from etcdpilot.observing.starts.causes import cause_in
-from etcdpilot.platforms.units import needs_restart
+from etcdpilot.platforms.systemd import needs_restart
 from etcdpilot.releases import archives
 from etcdpilot.rendering import first_release
 from etcdpilot.rendering.guard import GUARD

@@ -120,7 +120,7 @@ def at_most(seconds: float) -> Iterator[None]:
 def wanted_releases(text: str | None) -> Releases:
     """The release that was named, or one of every line. `3.5` means its newest one."""
     from etcdpilot.lint.releases import EVERY_LINE
-    from etcdpilot.model.etcd.typed_releases import completed
+    from etcdpilot.model.etcd.releases import completed
     from etcdpilot.model.etcd.versions import Version
 
     if text is None:

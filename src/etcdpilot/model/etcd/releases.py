@@ -241,3 +241,11 @@ def _what_was_fixed(version: Version) -> str:
     named = "; ".join(flaw.what for flaw in known[:3])
     more = f"; and {len(known) - 3} more" if len(known) > 3 else ""
     return f"etcd {version} has known defects that are fixed in {RECOMMENDED[version.line]}: {named}{more}."
+
+
+def completed(text: str) -> str:
+    """With three numbers and without `v`. `v3.6` and `3.6.x` are the newest 3.6 that is known. What
+    is no release stays as it is."""
+    plain = text.strip().lower().removeprefix("v").removesuffix(".x")
+    lines = {f"{major}.{minor}": str(newest) for (major, minor), newest in RECOMMENDED.items()}
+    return lines.get(plain) or (plain if plain[:1].isdigit() else text)

@@ -11,6 +11,7 @@ import posixpath
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -24,7 +25,6 @@ from etcdpilot.model.state.installed import (
     MachineAccess,
     StartFile,
 )
-from etcdpilot.observing.installed.rancher_flags import with_flags
 
 if TYPE_CHECKING:
     from etcdpilot.libs.systemd_files import ServiceUnit
@@ -52,6 +52,17 @@ USUAL_FILES = (
     *(f"/etc/rancher/{each}/config.yaml{end}" for each in ("k3s", "rke2") for end in ("", ".d/")),
     *("/etc/default/etcd", "/etc/etcd/etcd.conf", "/etc/etcd/etcd.env", "/etc/etcd.env"),
 )
+
+# Of a server of k3s or RKE2, advice prints only these values. Any other may be a secret, also that
+# of a future flag.
+PUBLIC_FLAGS = frozenset(
+    {"config", "node-ip", "node-external-ip", "node-name", "with-node-id", "flannel-iface"}
+    | {"advertise-address", "bind-address", "https-listen-port", "token-file", "cluster-domain"}
+    | {"secrets-encryption", "secrets-encryption-provider", "cluster-cidr", "service-cidr"}
+)
+# A reset refuses `server`, and reads the token in the data directory.
+OMITTED_FLAGS = frozenset({"server", "token", "cluster-init", "data-dir", "etcd-s3"})
+LONG_NAMES = {"c": "config", "d": "data-dir", "i": "node-ip", "s": "server", "t": "token"}
 
 
 def find_etcds(machine: MachineAccess) -> tuple[InstalledMember, ...]:
@@ -355,3 +366,21 @@ def of_k0s(machine: MachineAccess, units: Mapping[str, ServiceUnit]) -> Iterator
     )
     options |= {str(key): written(value) for each in sections for key, value in each.items()}
     yield InstalledMember(f"{unit}.service" if unit else data, options, manager, log, machine)
+
+
+def with_flags(manager: K3s, flags: Mapping[str, str], host: str) -> K3s:
+    """Add what the unit on this host says. A URL may have a password in it."""
+    given = {LONG_NAMES.get(name, name): value for name, value in flags.items()}
+    public = {
+        name: value for name, value in given.items() if name in PUBLIC_FLAGS and "://" not in value
+    }
+    return replace(
+        manager,
+        config=public.get("config", ""),
+        host=host,
+        flags=tuple(f"--{name}={value}" for name, value in public.items()),
+        other_flags=tuple(
+            f"--{name}" for name in sorted(given.keys() - public.keys() - OMITTED_FLAGS)
+        ),
+        port=public.get("https-listen-port", ""),
+    )

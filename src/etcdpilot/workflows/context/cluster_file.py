@@ -81,3 +81,12 @@ def require_own_places(wanted: ClusterSpec) -> None:
         require_trusted(Path(member.paths.config), "The member's directory")
         require_trusted(Path(member.paths.data), "The data directory")
         require_trusted(Path(member.paths.tls), "The directory of certificates")
+
+
+def read_without_wrong_options(path: Path) -> tuple[ClusterSpec, tuple[Problem, ...]]:
+    """Read it for a command that only looks. In an outage, a misspelled option of etcd must not
+    stop that. SpecError for every other problem. The result is never cached."""
+    from etcdpilot.clusterfile.load import load
+
+    loaded = load(read_text(path), str(path), str(folder_of(path)), skips_options=True)
+    return with_local_binaries(loaded.spec), loaded.warnings

@@ -199,12 +199,6 @@ async def ask_members(
     return found
 
 
-async def look_deeper(evidence: ClusterEvidence, connection: ClusterConnection) -> ClusterEvidence:
-    from etcdpilot.workflows.doctor.deep_checks import with_keys
-
-    return await with_keys(evidence, connection)
-
-
 def manager_shown_by_members(members: Iterable[MemberEvidence]) -> Manager | None:
     lines = (each.arguments.value for each in members if isinstance(each.arguments, Known))
     return next(filter(None, (manager_shown_by(command_line_options(x)) for x in lines)), None)
@@ -555,3 +549,17 @@ async def certificate_findings(
     silent = {name for name, host in await hosts if isinstance(host, Unknown)}
     unseen = tuple(each for each in report.unseen if each[0] not in silent)
     return report.findings, replace(report, unseen=unseen).gaps
+
+
+async def look_deeper(evidence: ClusterEvidence, connection: ClusterConnection) -> ClusterEvidence:
+    """Add the evidence of `doctor --deep`: a test write, and a scan of all keys."""
+    import secrets
+
+    from etcdpilot.applying.health import PREFIX, write_proof
+    from etcdpilot.observing.keys.contents import look_at_contents
+
+    if not any(isinstance(member.read, Known) for member in evidence.members):
+        return replace(evidence, contents=Unknown("no member answers reads"))
+    write = await write_proof(connection, PREFIX + secrets.token_hex(8))
+    contents = await look_at_contents(connection.client(), only_sizes=False)
+    return replace(evidence, write=write, contents=contents)
