@@ -19,6 +19,7 @@ from etcdpilot.libs.snapshot.differences import ChangeKind, KeyChange
 from etcdpilot.libs.snapshot.table_values import Tables
 from etcdpilot.libs.snapshot.values import V2_ENDING, KeysCompared, Manifest, V2Copy, Verdict
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.sentences import text_or_none
 from etcdpilot.model.units import plural, size, time_text
 
 if TYPE_CHECKING:
@@ -516,8 +517,4 @@ def pruned_document(pruned: Pruned, *, done: bool) -> dict[str, Any]:
 
 def _bytes_fields(name: str, raw: bytes) -> dict[str, str | None]:
     """Bytes as fields of a document: as text if they are valid UTF-8, and always in base64."""
-    try:
-        decoded: str | None = raw.decode("utf-8")
-    except UnicodeDecodeError:
-        decoded = None
-    return {name: decoded, f"{name}_base64": base64.b64encode(raw).decode()}
+    return {name: text_or_none(raw), f"{name}_base64": base64.b64encode(raw).decode()}

@@ -8,7 +8,7 @@ from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
+from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, logged_in
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
@@ -38,12 +38,10 @@ async def look_at_status(
     chosen: SelectedCluster | ExternalCluster, external: ExternalCluster
 ) -> Status:
     from etcdpilot.workflows.change.status import status_of_cluster, status_of_external_cluster
-    from etcdpilot.workflows.context import cluster_context
 
     if isinstance(chosen, ExternalCluster):
         return await status_of_external_cluster(chosen.config(), chosen.name)
-    async with cluster_context.open_cluster(chosen.wanted, chosen.state) as context:
-        external.log_in(context.connection)
+    async with logged_in(chosen, external) as context:
         return await status_of_cluster(context, with_hosts=True)
 
 
@@ -52,7 +50,6 @@ async def judge_status(
     external: ExternalCluster,
     meanwhile: Callable[[Status], None],
 ) -> Status:
-    from etcdpilot.workflows.context import cluster_context
     from etcdpilot.workflows.doctor import status_verdict
     from etcdpilot.workflows.repair.advice import advised_status, with_external_step
 
@@ -61,8 +58,7 @@ async def judge_status(
         status = await status_verdict.judged_external_cluster(config, chosen.name, meanwhile)
         diagnosis = status.diagnosis and await with_external_step(config, status.diagnosis)
         return replace(status, next_step=diagnosis.next_step) if diagnosis else status
-    async with cluster_context.open_cluster(chosen.wanted, chosen.state) as context:
-        external.log_in(context.connection)
+    async with logged_in(chosen, external) as context:
         return await advised_status(chosen, context, meanwhile)
 
 
@@ -70,12 +66,10 @@ async def look_at_health(
     chosen: SelectedCluster | ExternalCluster, external: ExternalCluster
 ) -> Health:
     from etcdpilot.workflows.change.status import health_of_cluster, health_of_external_cluster
-    from etcdpilot.workflows.context import cluster_context
 
     if isinstance(chosen, ExternalCluster):
         return await health_of_external_cluster(chosen.config())
-    async with cluster_context.open_cluster(chosen.wanted, chosen.state) as context:
-        external.log_in(context.connection)
+    async with logged_in(chosen, external) as context:
         return await health_of_cluster(context)
 
 
@@ -105,13 +99,11 @@ def find_diagnosis(
         return from_outside
 
     async def with_hosts(earlier: Diagnosis | None) -> Diagnosis:
-        from etcdpilot.workflows.context import cluster_context
         from etcdpilot.workflows.doctor import diagnose
         from etcdpilot.workflows.repair.advice import with_next_step
 
         try:
-            async with cluster_context.open_cluster(chosen.wanted, chosen.state) as context:
-                external.log_in(context.connection)
+            async with logged_in(chosen, external) as context:
                 found = await diagnose.diagnose_cluster(context, earlier, effort=effort, deep=deep)
                 return await with_next_step(chosen, context, found)
         except (EtcdpilotError, OSError) as error:

@@ -372,6 +372,18 @@ def print_note(what: str) -> None:
 
 
 @asynccontextmanager
+async def logged_in(
+    cluster: SelectedCluster, external: ExternalCluster
+) -> AsyncIterator[ClusterContext]:
+    """Open a managed cluster as --user. Unlike `opened`, leave out the warnings about its file."""
+    from etcdpilot.workflows.context.cluster_context import open_cluster
+
+    async with open_cluster(cluster.wanted, cluster.state) as context:
+        external.log_in(context.connection)
+        yield context
+
+
+@asynccontextmanager
 async def opened(
     chosen: SelectedCluster | ExternalCluster, external: ExternalCluster
 ) -> AsyncIterator[ClusterContext]:

@@ -68,3 +68,11 @@ class Endpoint:
 
     def __str__(self) -> str:
         return self.behind or f"{'https' if self.secure else 'http'}://{self.address}"
+
+
+def is_endpoint(url: str | Endpoint) -> bool:
+    try:
+        Endpoint.parse(url)
+    except SpecError:
+        return False
+    return True

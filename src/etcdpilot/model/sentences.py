@@ -30,3 +30,10 @@ def quoted(name: str) -> str:
     one plain word, so that it cannot look like advice or a command in our messages."""
     is_plain = name != "" and name.isprintable() and " " not in name
     return name if is_plain else repr(name if len(name) <= 100 else f"{name[:97]}...")
+
+
+def text_or_none(raw: bytes) -> str | None:
+    try:
+        return raw.decode()
+    except UnicodeDecodeError:
+        return None

@@ -180,6 +180,7 @@ def hosts_in(urls: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def is_wildcard(host: str) -> bool:
+    """Tell whether it is 0.0.0.0 or ::, which no certificate can name."""
     return is_address(host) and ipaddress.ip_address(host).is_unspecified
 
 

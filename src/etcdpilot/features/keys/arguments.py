@@ -14,7 +14,7 @@ import click
 from etcdpilot.console.backup_stores import Finder
 from etcdpilot.console.cluster_selection import Callback
 from etcdpilot.console.completion import complete_backups
-from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
+from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, logged_in
 from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import printable
 from etcdpilot.etcd.errors import Denied
@@ -59,7 +59,6 @@ class KeyCluster:
     @asynccontextmanager
     async def connection(self) -> AsyncIterator[ClusterConnection]:
         from etcdpilot.observing.members.member_status import reconsider_avoided
-        from etcdpilot.workflows.context import cluster_context
 
         chosen = choose_cluster(self.file, self.state, self.external)
         if isinstance(chosen, ExternalCluster):
@@ -68,8 +67,7 @@ class KeyCluster:
             async with open_endpoints(chosen.config()) as connection:
                 yield connection
         else:
-            async with cluster_context.open_cluster(chosen.wanted, chosen.state) as context:
-                self.external.log_in(context.connection)
+            async with logged_in(chosen, self.external) as context:
                 await reconsider_avoided(context.connection)
                 yield context.connection
 

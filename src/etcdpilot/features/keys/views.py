@@ -18,6 +18,7 @@ from etcdpilot.console.values import HIDDEN, read, value_lines
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.kubernetes import KubernetesObject
 from etcdpilot.model.etcd.answers import EventType, Header, WatchEvent
+from etcdpilot.model.sentences import text_or_none
 from etcdpilot.model.units import plural, size
 
 if TYPE_CHECKING:
@@ -58,9 +59,9 @@ def key_document(kv: KeyValue, *, secrets: bool, keys_only: bool = False) -> dic
         document["value"] = None if hidden else _base64(kv.value)
     if kv.lease:
         document["lease"] = kv.lease
-    document["key_text"] = _text(kv.key)
+    document["key_text"] = text_or_none(kv.key)
     if not keys_only:
-        document["value_text"] = None if hidden else _text(kv.value)
+        document["value_text"] = None if hidden else text_or_none(kv.value)
     if hidden:
         document["errors"] = {"value": HIDDEN}
     if found is not None:
@@ -169,7 +170,7 @@ def difference_document(found: KeyDifference) -> dict[str, Any]:
     return {
         "change": found.change.value,
         "key": _base64(found.key),
-        "key_text": _text(found.key),
+        "key_text": text_or_none(found.key),
         **{name: None if value is None else {"size": len(value)} for name, value in values.items()},
     }
 
@@ -202,10 +203,3 @@ class Counter:
 
 def _base64(raw: bytes) -> str:
     return base64.b64encode(raw).decode()
-
-
-def _text(raw: bytes) -> str | None:
-    try:
-        return raw.decode()
-    except UnicodeDecodeError:
-        return None

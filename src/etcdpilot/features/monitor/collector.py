@@ -16,7 +16,7 @@ from typing import Generic, TypeVar
 from etcdpilot.backups.verification import backups
 from etcdpilot.console.backup_stores import find_where
 from etcdpilot.console.cluster_selection import select_cluster
-from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
+from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, logged_in
 from etcdpilot.console.text import clean
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.data import digests_in, quota_of
@@ -101,8 +101,7 @@ class RepeatedLook:
         """Compare the data whatever its size, for the following looks. Whether it is the same."""
         if isinstance(self._chosen, SelectedCluster):
             chosen = select_cluster(str(self._chosen.file), str(self._chosen.state))
-            async with cluster_context.open_cluster(chosen.wanted, chosen.state) as context:
-                self._options.log_in(context.connection)
+            async with logged_in(chosen, self._options) as context:
                 found = await diagnose_members(context, effort=Effort.COMPLETE)
         else:
             found = await diagnose_external_cluster(
@@ -113,8 +112,7 @@ class RepeatedLook:
 
     async def _with_hosts(self, chosen: SelectedCluster, now: datetime) -> Diagnosis:
         chosen = select_cluster(str(chosen.file), str(chosen.state))  # the file may have changed
-        async with cluster_context.open_cluster(chosen.wanted, chosen.state) as context:
-            self._options.log_in(context.connection)
+        async with logged_in(chosen, self._options) as context:
             if self._full is None or now - self._full.evidence.now >= HOSTS_EVERY:
                 self._full = found = await diagnose_cluster(context)
             else:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import ipaddress
 import stat
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -34,7 +33,7 @@ from etcdpilot.model.spec.given import (
     source_name,
 )
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.rendering.certificate_files import client_authority, peer_authority
+from etcdpilot.rendering.certificate_files import client_authority, is_wildcard, peer_authority
 from etcdpilot.rendering.security import tls_options
 from etcdpilot.state.passphrases import is_sealed
 
@@ -135,7 +134,7 @@ class PairUse:
         bound = (host_part(url) for url in listening if url.startswith("https://"))
         self.nearby = tuple(
             dict.fromkeys(
-                host for host in bound if host not in self.addresses and not is_wild(host)
+                host for host in bound if host not in self.addresses and not is_wildcard(host)
             )
         )
         if peer:
@@ -278,11 +277,6 @@ def mode_of(path: Path) -> int | None:
         return stat.S_IMODE(path.stat().st_mode)
     except OSError:
         return None
-
-
-def is_wild(host: str) -> bool:
-    """0.0.0.0 and ::, which no certificate can name."""
-    return is_address(host) and ipaddress.ip_address(host.strip("[]")).is_unspecified
 
 
 def look_at_signers(

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from etcdpilot.etcd import dialer
 from etcdpilot.etcd.cluster_connection import client_hello
-from etcdpilot.etcd.endpoints import DEFAULT_PORT, HTTP2_GREETING, Endpoint
+from etcdpilot.etcd.endpoints import DEFAULT_PORT, HTTP2_GREETING, Endpoint, is_endpoint
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.addresses import is_own_machine
@@ -187,11 +187,7 @@ def web_urls(etcd: InstalledMember, option: str) -> list[str]:
 
 
 def is_web_url(url: str) -> bool:
-    try:
-        Endpoint.parse(url)
-    except SpecError:
-        return False
-    return "://" in url
+    return is_endpoint(url) and "://" in url
 
 
 def is_loopback(url: str) -> bool:

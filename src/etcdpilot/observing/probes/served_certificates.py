@@ -8,10 +8,9 @@ from collections.abc import Iterator, Sequence
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.dialer import certified_name, opening_seconds
-from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.etcd.endpoints import Endpoint, is_endpoint
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.errors import SpecError
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import MemberEvidence
 from etcdpilot.model.spec.certificates import Purpose
@@ -45,19 +44,11 @@ class MemberPort:
 def port_at(member: str, purpose: Purpose, urls: Sequence[str | Endpoint]) -> Iterator[MemberPort]:
     """The first of the URLs with TLS, if there is one."""
     secure = [
-        Endpoint.parse(url) for url in urls if str(url).startswith("https://") and is_valid(url)
+        Endpoint.parse(url) for url in urls if str(url).startswith("https://") and is_endpoint(url)
     ]
     if secure:
         hosts = dict.fromkeys(map(certified_name, secure))
         yield MemberPort(member, purpose, secure[0], tuple(hosts))
-
-
-def is_valid(url: str | Endpoint) -> bool:
-    try:
-        Endpoint.parse(url)
-    except SpecError:
-        return False
-    return True
 
 
 def ports_of(members: Sequence[MemberEvidence]) -> Iterator[MemberPort]:
