@@ -1,7 +1,6 @@
 """Loads a cluster file, or reports all its problems with their lines. This is slow,
 so `cache.py` keeps the result."""
 
-from dataclasses import replace
 from pathlib import Path as FilePath
 
 from pydantic import ValidationError
@@ -23,11 +22,9 @@ from etcdpilot.clusterfile.pods import with_counted_members
 from etcdpilot.clusterfile.report import Path, Report, path_text
 from etcdpilot.clusterfile.schema import ClusterFile
 from etcdpilot.clusterfile.yamltree import NotYaml, YamlTree, read_tree
-from etcdpilot.files.user_files import folder_of, read_text
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.etcd.releases import warnings_when_building
-from etcdpilot.model.inputs import CLUSTER_FILE
 from etcdpilot.model.spec.cluster import ClusterSpec, HostKind
 
 SCHEMA_HINT = (
@@ -41,12 +38,6 @@ WITHOUT_KEYS = {
     "recovery-key": "backups contain no copy of the state directory",
     "signed-by": "it names no trusted signer",
 }
-
-
-def load_file(path: str | FilePath) -> Loaded:
-    """Load the file at `path`. Raises SpecError if it cannot be read, or with all its problems."""
-    text = read_text(FilePath(path), replace(CLUSTER_FILE, trusted_as=""))
-    return load(text, FilePath(path).name, str(folder_of(FilePath(path))))
 
 
 def load(
@@ -139,6 +130,3 @@ def _check_release(draft: ClusterDraft, report: Report) -> None:
 
 def _problem(file_name: str, tree: YamlTree, path: Path, what: str) -> Problem:
     return Problem(file_name, *tree.mark(path), path_text(path), what)
-
-
-__all__ = ["Loaded", "load", "load_file"]

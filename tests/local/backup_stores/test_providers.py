@@ -18,7 +18,6 @@ from etcdpilot.backups.catalogue import list_backups
 from etcdpilot.backups.interface import AlreadyThere, NoBucket, StoreFailed, read_all
 from etcdpilot.backups.store_urls import open_store
 from etcdpilot.cli.main import main
-from etcdpilot.clusterfile.load import load_file
 from etcdpilot.console.backups import pruned_text
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.errors import SpecError
@@ -26,6 +25,7 @@ from etcdpilot.model.store_errors import StoreSilent
 from etcdpilot.rendering.schedule import Job
 from etcdpilot.workflows.backup.prune import prune
 from etcdpilot.workflows.timers import systemd_timer
+from tests.cluster_files import load_file
 from tests.local.backup_stores.saving import manifest_of, needs_s3, save, store_on
 from tests.local.cloud_mocks import ROLE_TOKEN, CloudMock, cloud_mock, error
 from tests.local.s3_server import S3Server

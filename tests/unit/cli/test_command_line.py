@@ -14,12 +14,12 @@ from click.testing import CliRunner
 import etcdpilot
 from etcdpilot.cli.apply import apply
 from etcdpilot.cli.main import main
-from etcdpilot.clusterfile.load import load_file
 from etcdpilot.console.cluster_selection import default_state
 from etcdpilot.console.errors import show
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.plans.plans import Refusal
+from tests.cluster_files import load_file
 from tests.paths import ROOT
 
 SOURCE = Path(etcdpilot.__file__).parent

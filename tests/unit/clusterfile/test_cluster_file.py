@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from etcdpilot.clusterfile import cache, yamltree
-from etcdpilot.clusterfile.load import load, load_file
+from etcdpilot.clusterfile.load import load
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import (
     Archive,
@@ -26,6 +26,7 @@ from etcdpilot.model.spec.cluster import (
     ServiceStyle,
     TlsMode,
 )
+from tests.cluster_files import load_file
 
 HEAD = "name: prod\netcd: {version: 3.5.30, source: {directory: /opt/etcd}}\n"
 THREE = """\

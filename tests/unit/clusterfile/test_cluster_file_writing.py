@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from etcdpilot.clusterfile.load import Loaded, load, load_file
+from etcdpilot.clusterfile.load import Loaded, load
 from etcdpilot.clusterfile.schema_document import json_schema
 from etcdpilot.clusterfile.write import LocalMember, init_file, local_file
 from etcdpilot.libs.identifiers import cluster_id, member_id
@@ -26,6 +26,7 @@ from etcdpilot.model.spec.cluster import (
     ServiceStyle,
     TlsMode,
 )
+from tests.cluster_files import load_file
 from tests.extent import examples
 from tests.paths import ROOT
 

@@ -8,11 +8,12 @@ import pytest
 
 from etcdpilot.clusterfile import fields
 from etcdpilot.clusterfile.edit import add_member
-from etcdpilot.clusterfile.load import load, load_file
+from etcdpilot.clusterfile.load import load
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.releases import RECOMMENDED, completed
 from etcdpilot.model.spec.backups import plain_schedule
 from etcdpilot.workflows.change.edited_file import replace_text
+from tests.cluster_files import load_file
 from tests.saved_forms import TEXTS
 
 MEMBERS = "members:\n" + "".join(f"  - {{name: m{n}, host: 10.0.0.{n}}}\n" for n in (1, 2, 3))

@@ -241,11 +241,9 @@ class ConfdTemplate:
         known = {*BUILTINS, *confd_functions(KeyTree({}), TemplateEnvironment()), "include"}
         return cls(parse(name, text, known))
 
-    def render(
-        self, tree: KeyTree, world: TemplateEnvironment, limits: Limits | None = None
-    ) -> str:
+    def render(self, tree: KeyTree, world: TemplateEnvironment) -> str:
         """Raises ExecutionError; a template that ends in an error has written nothing."""
-        limits = limits or Limits()
+        limits = Limits()
         known = {**BUILTINS, **confd_functions(tree, world)}
         known["include"] = self._include(known, limits)
         return execute(self.parsed, None, known, limits)

@@ -33,12 +33,10 @@ class KeySource(Protocol):
 
     async def state(self, paths: Sequence[str]) -> State:
         """Raises EtcdpilotError when it cannot be had."""
-        ...
 
     def changes(self, path: str, after: int) -> AsyncGenerator[KeyUpdate, None]:
         """Every change after a revision, none left out or doubled, for as long as it is listened
         to; HistoryLost."""
-        ...
 
 
 def covers(path: str, key: bytes) -> bool:
