@@ -6,6 +6,7 @@ import errno
 import socket
 from collections.abc import Iterator
 from dataclasses import dataclass
+from ipaddress import ip_address
 from itertools import islice
 from pathlib import Path
 
@@ -102,8 +103,6 @@ def bind_error(address: str, port: int) -> int | None:
 
 
 def require_loopback(address: str) -> None:
-    from ipaddress import ip_address
-
     if not is_address(address) or not ip_address(address).is_loopback:
         raise SpecError(
             f"{address} is not a loopback address.",

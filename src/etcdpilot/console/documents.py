@@ -16,18 +16,16 @@ from etcdpilot.model.advice import Remedy, remedy_fields, rendered
 from etcdpilot.model.codec import FORMER_NAMES, encode
 from etcdpilot.model.selection import Selection
 
-if TYPE_CHECKING:
-    from etcdpilot.model.next_step import NextStep
-    from etcdpilot.model.state.membership import Membership, Quorum
-
 if TYPE_CHECKING:  # most commands that import this module need neither plans nor steps
     from etcdpilot.model.findings import Finding
+    from etcdpilot.model.next_step import NextStep
     from etcdpilot.model.plans.events import Event
     from etcdpilot.model.plans.plans import Plan, Refusal
     from etcdpilot.model.reports.backups import Backups
     from etcdpilot.model.reports.health import Health
     from etcdpilot.model.reports.status import MemberRow, Status
     from etcdpilot.model.state.entrances import Entrance
+    from etcdpilot.model.state.membership import Membership, Quorum
     from etcdpilot.model.steps.steps import Step
 
 

@@ -18,6 +18,7 @@ from etcdpilot.console.text import clean
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.units import time_text
+from etcdpilot.workflows.context.backup_stores import stores_of
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 FILE_SECONDS = 5.0
@@ -89,8 +90,6 @@ def login_times(wanted: ClusterSpec) -> dict[str, int]:
 
 def has_usable_logins(chosen: SelectedCluster) -> bool:
     """One that is half written must not end the recording."""
-    from etcdpilot.workflows.context.backup_stores import stores_of
-
     try:
         return bool(stores_of(chosen.wanted, chosen.state))
     except EtcdpilotError:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
+from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -91,8 +92,6 @@ def host_row(host: HostCheck) -> tuple[str, ...]:
 
 
 def as_document(report: HostReport) -> dict[str, object]:
-    from dataclasses import asdict
-
     from etcdpilot.console.documents import finding_document
     from etcdpilot.model.reports.host_checks import percentile
 

@@ -14,6 +14,7 @@ from etcdpilot.console.documents import fields_of, finding_document
 from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.invocation import OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
+from etcdpilot.model.spec.certificates import name_text
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.handshakes import Handshake
@@ -115,8 +116,6 @@ def as_text(checked: list[CheckedFile], handshakes: list[Handshake]) -> str:
 
 
 def file_lines(checked: CheckedFile) -> list[str]:
-    from etcdpilot.model.spec.certificates import name_text
-
     lines = []
     for facts in checked.certificates:
         kind = "CA" if facts.is_ca else ", ".join(facts.extended_usages) or "leaf"
@@ -141,8 +140,6 @@ def as_document(checked: list[CheckedFile], handshakes: list[Handshake]) -> dict
 
 
 def file_document(checked: CheckedFile) -> dict[str, Any]:
-    from etcdpilot.model.spec.certificates import name_text
-
     return {
         "file": str(checked.file),
         "certificates": [

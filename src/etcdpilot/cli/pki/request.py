@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -71,8 +72,6 @@ def read_addresses(arguments: tuple[str, ...]) -> dict[str, tuple[str, ...]]:
 
 
 def copy_request(made: SigningRequest, folder: Path) -> SigningRequest:
-    from dataclasses import replace
-
     to = folder / made.path.name
     try:
         make_directory(folder, 0o777)

@@ -4,16 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from typing import TYPE_CHECKING
 
 import click
 
+from etcdpilot.console.certificates import report_document, report_text
 from etcdpilot.console.endpoints import ExternalCluster, opened
 from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.model.reports.certificate_rows import CertificateReport
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
-
-if TYPE_CHECKING:
-    from etcdpilot.model.reports.certificate_rows import CertificateReport
 
 
 @click.command()
@@ -25,8 +23,6 @@ def status(call: Invocation) -> None:
 
     Exits with 1 if one has a problem or expires within 30 days, or if a rotation is unfinished.
     """
-    from etcdpilot.console.certificates import report_document, report_text
-
     found = asyncio.run(make_report(call.choose_cluster(), call.external))
     click.echo(report_document(found) if call.wants_json else report_text(found))
     sys.exit(1 if found.is_due else 0)

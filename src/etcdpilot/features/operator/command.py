@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import re
+import sys
+from datetime import UTC, datetime
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
@@ -125,7 +128,6 @@ def run(
     keep working while the operator is stopped.
     """
     import asyncio
-    from pathlib import Path
 
     from etcdpilot.features.operator.agenda import RoundOrder
     from etcdpilot.features.operator.metrics import OperatorMetrics, serve_metrics
@@ -155,8 +157,6 @@ def request(call: Invocation, resource: str, words: tuple[str, ...]) -> None:
     COMMAND is `restore NAME`, `restore latest`, `restore --at TIME`, `recover quorum` or `destroy`,
     with its options. Nothing is changed until the plan is approved.
     """
-    from datetime import UTC, datetime
-
     from etcdpilot.features.operator.requests import read_request
     from etcdpilot.model.spec.resources import REQUEST
     from etcdpilot.workflows.context.resources import ETCD_CLUSTER, find_resource
@@ -183,8 +183,6 @@ def approve(call: Invocation, resource: str, digest: str | None) -> None:
 
     With the DIGEST of the plan, nothing is asked.
     """
-    import sys
-
     from etcdpilot.console.dialog import confirm
     from etcdpilot.console.documents import fields_of
     from etcdpilot.features.operator.pending_plan import waiting_plan
