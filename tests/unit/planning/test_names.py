@@ -16,7 +16,12 @@ from etcdpilot.model.spec.bootstrap import with_settled
 from etcdpilot.model.spec.cluster import ClusterSpec, Dns
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, HostObservation, Observation
-from etcdpilot.planning.checks.names import certificate_findings, name_findings, settled_names
+from etcdpilot.planning.checks.names import (
+    certificate_findings,
+    name_findings,
+    settled_names,
+    warnings_of_names,
+)
 from etcdpilot.rendering import dns_records
 from etcdpilot.rendering.certificate_files import peer_certificate, server_certificate
 
@@ -249,3 +254,44 @@ def test_etcd_3_4_without_tls_gets_a_warning_about_srv_records():
     old = cluster(("3.5.30", "3.4.23"), ("members:", "tls: {mode: off}\nmembers:"))
     assert isinstance(old.bootstrap, Dns)
     assert any("cannot read SRV" in each for each in warnings_of_names(old, observation()))
+
+
+@pytest.mark.parametrize(
+    ("change", "hint"),
+    [
+        ({"port": 2379}, "its port differs"),
+        ({"port": 2381}, "its port differs"),
+        ({"scheme": "http"}, "its scheme differs"),
+    ],
+)
+def test_a_record_that_nearly_fits_is_reported_once(change, hint):
+    (finding,) = name_findings(cluster(), observation(replace(RIGHT[0], **change), *RIGHT[1:]))
+    assert finding.where == "infra0" and finding.what.endswith(hint)
+
+
+@pytest.mark.parametrize(
+    ("more", "warned"),
+    [
+        ({}, []),
+        ({"unasked": ("infra1",)}, ["infra1"]),
+        ({"pinned": {"infra1": ("10.0.1.11 infra1",)}}, ["infra1"]),
+        ({"pinned": {"infra1": ("127.0.1.1 infra1",)}}, []),
+        ({"reverse": {"10.0.1.11": ("other",)}}, ["infra1"]),
+        ({"reverse": {"10.0.1.11": ("other", "infra1.example.com")}}, []),
+        ({"reverse": {"10.0.1.10": ("other",)}}, []),
+    ],
+)
+def test_what_may_disturb_a_start_is_a_warning(more, warned):
+    wanted = cluster(("host: 10.0.1.11", "host: infra1.example.com"))
+    warnings = warnings_of_names(wanted, observation(*RIGHT, **more))
+    assert [each.partition(":")[0] for each in warnings] == warned
+
+
+def test_the_first_peer_url_decides_which_record_belongs_to_a_member():
+    urls = ("https://infra0.example.com:2380", "https://other.example.com:9")
+    wanted = replace(cluster(), members=(replace(cluster().members[0], advertise_peer_urls=urls),))
+    observed = observation(replace(RIGHT[0], addresses=("10.9.9.9",)))
+    assert settled_names(wanted, observed).peers == (("infra0", urls[0], urls[0]),)
+    plain = replace(wanted.members[0], advertise_peer_urls=("http://infra0:2380", urls[1]))
+    (finding,) = name_findings(replace(wanted, members=(plain,)), observation(RIGHT[0]))
+    assert "http://infra0:2380" in finding.what and finding.what.endswith("its scheme differs")

@@ -120,3 +120,17 @@ def test_pruning_twice_deletes_nothing_more(
 ) -> None:
     left = [entry.manifest for entry in kept(backups, policy, NOW)]
     assert expendable(left, policy, NOW) == ()
+
+
+def test_of_two_backups_of_the_same_second_the_higher_revision_is_the_last() -> None:
+    (last,) = kept([backup(0, 1), backup(0, 2)], RetentionPolicy(last=1), NOW)
+    assert (last.manifest.revision, last.reasons) == (2, ("last",))
+
+
+def test_a_jump_of_the_clock_costs_no_backup_its_place() -> None:
+    jump = retention.CLOCK_JUMP / timedelta(hours=1)
+    for gap, places in ((jump - 1, 1), (jump, 1), (jump + 1, 2)):
+        backups = [backup(0), *(backup(gap + 24 * days) for days in range(4))]
+        assert len(kept(backups[:2], RetentionPolicy(daily=1), NOW)) == places
+        assert len(kept(backups, RetentionPolicy(daily=2), NOW)) == places + 1
+        assert len(kept(backups, RetentionPolicy(last=1), NOW)) == 1

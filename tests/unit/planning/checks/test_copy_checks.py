@@ -1,0 +1,270 @@
+"""What the gate decides, once it has the inventory of the copies."""
+
+import re
+from dataclasses import replace
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from etcdpilot.model.consent import NO_CONSENT, Consent
+from etcdpilot.model.etcd.answers import MemberEntry
+from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.raft_logs import RaftLog
+from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.spec.cluster import HostKind
+from etcdpilot.model.state.installed import LogSource
+from etcdpilot.model.state.returned import ReturnedMember
+from etcdpilot.model.steps.correction_steps import RecordCorrections
+from etcdpilot.model.steps.member_steps import MoveLeader, RemoveMember
+from etcdpilot.model.steps.steps import (
+    DisableService,
+    EnableServices,
+    KeepCopy,
+    MoveDataAside,
+    StartMembers,
+    StopMembers,
+)
+from etcdpilot.planning.checks import copies, proof
+from etcdpilot.planning.checks.copies import Stakes
+from etcdpilot.workflows.change import gate
+from tests.unit.clusters import cluster
+from tests.unit.doctor_evidence import cluster_evidence
+from tests.unit.planning.checks.inputs import NAMES, RECORDED, RESTART, A, B, C, as_read, inputs
+
+VOTERS = tuple(MemberEntry(number, "", (), (), False) for number in range(1, 5))
+PLAN = Plan("prod", inputs().observed.membership, ())
+
+
+def copy(name=A, cluster_id="c5", voters=3, **more):
+    return as_read(
+        DataCopy(name, cluster_id, members=VOTERS[:voters], log=RaftLog(1, 9, 9), **more)
+    )
+
+
+def plan_with(*steps, states="ddd"):
+    start = inputs(states=states).observed.membership
+    return Plan("prod", start, tuple(proof.planned_steps(steps, start)))
+
+
+@pytest.mark.parametrize(
+    ("revisions", "cluster_id", "backed_up", "is_newer"),
+    [
+        ((4, 4, 9), "c5", 5, True),
+        ((1, 1, 1), "c5", 2, True),
+        ((4, 5, 5), "c5", 5, False),
+        ((4, 6, 6), "c5", 5, False),
+        ((4, None, None), "c5", 5, False),
+        ((4, 4, 9, 9), "c5", 5, False),
+        ((4, 4, 4), "c4", 5, False),
+        ((4, 4, 4), "c6", 5, False),
+        ((1, 1, 1), "c5", None, False),
+    ],
+)
+def test_a_backup_is_newer_if_a_majority_of_its_cluster_is_behind(
+    revisions, cluster_id, backed_up, is_newer
+):
+    members = [copy(voters=len(revisions), highest_revision=each) for each in revisions]
+    backup = copy(cluster_id=cluster_id, revision=backed_up)
+    assert copies.newer_than_quorum([backup], members) == (backup if is_newer else None)
+
+
+@pytest.mark.parametrize(
+    ("returned", "serves", "steps"),
+    [(0, True, None), (1, False, None), (1, True, 1), (2, False, 2), (3, False, 3)],
+)
+def test_a_plan_ends_after_the_stop_of_old_members_that_may_have_a_quorum(returned, serves, steps):
+    plan = plan_with(*(DisableService(name, "") for name in NAMES), RESTART)
+    members = [
+        copy(x, kind=CopyKind.RETURNED if x in NAMES[:returned] else CopyKind.MEMBER) for x in NAMES
+    ]
+    cut = copies.until_old_cluster_stops(plan, members, serves=serves)
+    assert (cut and (cut.steps, cut.continues)) == (steps and (plan.steps[:steps], True))
+
+
+@pytest.mark.parametrize(
+    ("has_leader", "set_aside", "refused"),
+    [(True, (), True), (True, (A, B), False), (False, (B,), False)],
+)
+def test_no_second_cluster_starts_beside_one_that_serves(has_leader, set_aside, refused):
+    refusal = copies.second_cluster_refusal(
+        Stakes(set_aside=frozenset(set_aside)), [ReturnedMember(A, "c4", has_leader)]
+    )
+    assert bool(refusal) == refused
+
+
+@pytest.mark.parametrize(
+    ("steps", "done", "starting"),
+    [
+        ((StartMembers((A, B), (B, C), (C,)),), (), {A}),
+        ((StartMembers(NAMES, (A, B), (B, C)),), (), {B, C}),
+        ((StartMembers((A,), (B,)),), (), {A}),
+        ((StartMembers(NAMES),), (RESTART, StopMembers((B,), ""), EnableServices((C,))), {C}),
+        ((MoveDataAside(A, "", ""), StartMembers((A, B))), (), {B}),
+    ],
+)
+def test_only_members_that_start_with_uncompared_data_are_at_stake(steps, done, starting):
+    assert copies.stakes_of(plan_with(*steps), done).starting == starting
+
+
+@pytest.mark.parametrize(
+    ("serving", "unhashed", "warns"), [(1, 1, False), (2, 0, False), (2, 1, True), (3, 3, True)]
+)
+def test_a_comparison_that_was_skipped_is_mentioned(serving, unhashed, warns):
+    members = [
+        SimpleNamespace(
+            read=Known(1) if at < serving else Unknown("down"),
+            hash=Unknown("too large") if at < unhashed else Known(1),
+        )
+        for at in range(3)
+    ]
+    assert (
+        bool(
+            gate.skipped_comparison(Stakes(filled=frozenset({A})), SimpleNamespace(members=members))
+        )
+        == warns
+    )
+
+
+@pytest.mark.parametrize(
+    ("sides", "outliers", "leader", "leaving", "outcome"),
+    [
+        ("b ac", "b", "a", "", ""),
+        ("b ac", "b", "c", "", ""),
+        ("b ac", "b", "b", "", "hands over"),
+        ("b ac", "b", "b", "b", ""),
+        ("b ac", "b", "a", "c", "refused"),
+        ("a b c", "", "a", "", "refused"),
+        ("a b", "", "a", "a", ""),
+        ("a b", "", "a", "ab", ""),
+    ],
+)
+def test_a_member_is_filled_only_from_data_on_which_the_others_agree(
+    monkeypatch, sides, outliers, leader, leaving, outcome
+):
+    differences = [
+        SimpleNamespace(sides=[]),
+        SimpleNamespace(sides=sides.split(), outliers=outliers),
+    ]
+    monkeypatch.setattr(gate, "differences_in", lambda _: differences)
+    monkeypatch.setattr(gate, "different_data", lambda _: [Finding.error("DAT-001", "", "")] * 2)
+    members = [copy(x, member_id=x * 16, leader=int(leader * 16, 16)) for x in "abc"]
+    stakes = Stakes(
+        removed=frozenset(leaving), filled=frozenset("d"), removed_first=frozenset(leaving)
+    )
+    plan = gate.with_difference_settled(PLAN, stakes, SimpleNamespace(copies=members, members=()))
+    assert bool(plan.refusals) == (outcome == "refused")
+    assert [each.step for each in plan.steps] == [MoveLeader("b", "a")] * (outcome == "hands over")
+
+
+@pytest.fixture
+def through_gate(monkeypatch):
+    """Pass a plan through the gate, with these copies in place of hosts and stores."""
+
+    async def run(plan, members, stored=(), consent=NO_CONSENT, managed=True):
+        evidence = SimpleNamespace(copies=members, returned=(), managed=managed)
+        store = SimpleNamespace(ranked=lambda _: stored, unexamined={})
+        monkeypatch.setattr(gate, "evidence_for_plan", AsyncMock(return_value=evidence))
+        monkeypatch.setattr(gate, "answering_on_left_hosts", AsyncMock(return_value=()))
+        monkeypatch.setattr(
+            "etcdpilot.workflows.context.stored_copies.stored_copies", AsyncMock(return_value=store)
+        )
+        wanted = cluster(kind=HostKind.SSH if managed else HostKind.EXTERNAL)
+        context = SimpleNamespace(wanted=wanted, done=(), identity=RECORDED)
+        return await gate.through_gate(plan, context, consent, Effort.NONE)
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("kind", "leader", "accepts_loss", "advice"),
+    [
+        (CopyKind.BACKUP, 0, False, ["restore newest"]),
+        (CopyKind.RECORDING, 0, False, ["restore --at latest"]),
+        (CopyKind.BACKUP, 0, True, []),
+        (CopyKind.BACKUP, 1, False, []),
+    ],
+)
+async def test_members_that_are_older_than_the_store_start_only_with_consent(
+    through_gate, kind, leader, accepts_loss, advice
+):
+    members = [copy(name, highest_revision=4, leader=leader) for name in NAMES]
+    stored, consent = [copy("newest", revision=5, kind=kind)], Consent(accepts_loss=accepts_loss)
+    plan = await through_gate(plan_with(StartMembers(NAMES)), members, stored, consent)
+    assert re.findall("restore .*", "".join(str(each.remedy) for each in plan.refusals)) == advice
+
+
+@pytest.mark.parametrize(
+    ("states", "managed", "is_kept"),
+    [("d", True, False), ("d", False, True), ("dd", True, True), ("ddd", True, True)],
+)
+async def test_data_that_a_leader_could_overwrite_is_copied_first(
+    through_gate, states, managed, is_kept
+):
+    members = [copy(place=StartQuestion(A, {}, "/data", LogSource()))]
+    plan = await through_gate(
+        plan_with(StartMembers((A,)), states=states), members, managed=managed
+    )
+    assert [type(each.step) for each in plan.steps] == [KeepCopy] * is_kept + [StartMembers]
+
+
+@pytest.mark.parametrize(("managed", "warnings"), [(True, 1), (False, 2)])
+async def test_data_that_is_given_up_unseen_is_mentioned(through_gate, managed, warnings):
+    plan = plan_with(RemoveMember(A, "", ""), MoveDataAside(A, "", ""), RemoveMember(B, "", ""))
+    assert len((await through_gate(plan, [], managed=managed)).warnings) == warnings
+
+
+@pytest.mark.parametrize(
+    ("is_own", "directory", "expected"),
+    [
+        (False, "/z", ("old", "/m", None)),
+        (True, "/m", ("new", "/m", None)),
+        (True, "/a", ("new", "/a", "/wal")),
+        (True, "/z", ("new", "/z", "/wal")),
+    ],
+)
+def test_the_gate_reads_the_data_with_which_a_corrected_member_will_start(
+    monkeypatch, is_own, directory, expected
+):
+    monkeypatch.setattr(
+        gate, "question_about", lambda _: StartQuestion("old", {}, "/m", LogSource())
+    )
+    correction = SimpleNamespace(
+        target=SimpleNamespace(is_for=lambda _: is_own),
+        name="new",
+        data=as_read(directory),
+        wal="/wal",
+    )
+    place = gate.place_after_edits(None, [RESTART, RecordCorrections((), (correction,))])
+    assert (place.name, place.data, place.options.get("wal-dir")) == expected
+
+
+@pytest.mark.parametrize("stake", ["starting", "set_aside", "removed", "filled"])
+def test_each_stake_alone_needs_the_gate(stake):
+    assert Stakes(**{stake: frozenset({A})}).is_any
+    assert not Stakes().is_any
+
+
+@pytest.mark.parametrize(
+    ("kind", "has_quorum", "starting", "read"),
+    [
+        (HostKind.SSH, True, {A}, [A, B]),
+        (HostKind.SSH, False, {A}, [A, B, C]),
+        (HostKind.SSH, False, set(), [B]),
+        (HostKind.KUBERNETES, True, {A}, [A]),
+    ],
+)
+async def test_the_gate_reads_only_the_data_that_matters(
+    monkeypatch, kind, has_quorum, starting, read
+):
+    evidence = cluster_evidence() if has_quorum else replace(cluster_evidence(), members=())
+    inventory = Mock(places_of=Mock(return_value=[]), take=AsyncMock())
+    monkeypatch.setattr(gate, "look_at_members", AsyncMock(return_value=evidence))
+    monkeypatch.setattr(gate, "Inventory", Mock(return_value=inventory))
+    wanted = Mock(abilities=cluster(kind=kind).abilities, names=NAMES, former_names=())
+    await gate.evidence_for_plan(Mock(wanted=wanted), Stakes(frozenset(starting), frozenset({B})))
+    inventory.places_of.assert_called_once_with(read)

@@ -1,0 +1,293 @@
+"""Which changes of the release are allowed, and what comes before them."""
+
+import re
+from dataclasses import replace
+
+import pytest
+
+from etcdpilot.model.etcd.releases import RECOMMENDED
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.spec.cluster import HostKind
+from etcdpilot.model.state.last_run import LastRun
+from etcdpilot.model.state.observation import StoredData
+from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
+from etcdpilot.model.steps.release_steps import (
+    CheckOldRelease,
+    CheckStoredMembership,
+    EnableDowngrade,
+    SaveRaftSnapshots,
+)
+from etcdpilot.model.steps.steps import SaveSnapshot
+from etcdpilot.planning.checks import last_runs, learners, v2_api, versions
+from tests.unit.clusters import cluster, member
+from tests.unit.planning.checks.inputs import (
+    ADOPTED,
+    NAMES,
+    NO_DATA,
+    A,
+    B,
+    C,
+    codes,
+    inputs,
+    marker,
+    running,
+    status,
+    stopped,
+)
+
+V = Version.parse
+
+
+def changing(releases, target, states="vvv", hosts=(), **spec):
+    answers = [None if x == "?" else status(at, x) for at, x in enumerate(releases.split())]
+    return inputs(*hosts, states=states, wanted=cluster(version=V(target), **spec), answers=answers)
+
+
+def ran(release):
+    return stopped(marker=marker(last_run=LastRun(V(release))))
+
+
+@pytest.mark.parametrize(
+    ("releases", "target", "refused"),
+    [
+        ("3.0.17", "3.0.17", ""),
+        ("3.0.17", "3.1.20", "I19"),
+        ("3.1.20", "3.2.32", ""),
+        ("3.4.45", "3.5.36", ""),
+        ("3.4.45", "3.5.1", "I19"),
+        ("3.4.45", "3.6.17", "I19"),
+        ("3.4.45", "3.7.4", "I19"),
+        ("3.5.30", "3.5.31", ""),
+        ("3.5.31", "3.5.30", ""),
+        ("3.5.31", "3.6.17", "I20"),
+        ("3.5.32", "3.6.17", ""),
+        ("3.6.10", "3.7.4", "I20"),
+        ("3.6.11", "3.7.4", ""),
+        ("3.7.4", "3.8.0", ""),
+        ("3.7.4", "4.7.0", "I19"),
+        ("4.7.0", "3.7.4", "I19"),
+        ("3.8.0", "3.7.4", ""),
+        ("3.7.4", "3.6.17", ""),
+        ("3.6.17", "3.5.36", ""),
+        ("3.7.4", "3.5.36", "I19"),
+        ("3.6.17", "3.4.45", "I19"),
+        ("3.5.36", "3.4.45", "I19"),
+        ("3.4.45 3.5.36", "3.4.45", ""),
+        ("3.4.45 3.5.36", "3.5.36", ""),
+    ],
+)
+def test_a_cluster_changes_by_one_minor_release_from_a_safe_patch(releases, target, refused):
+    assert codes(versions.version_refusals(changing(releases, target))) == refused
+
+
+@pytest.mark.parametrize(
+    ("release", "target", "between"),
+    [
+        ("3.4.45", "3.7.4", (3, 5)),
+        ("3.5.36", "3.7.4", (3, 6)),
+        ("3.7.4", "3.4.45", (3, 6)),
+        ("3.6.17", "3.4.45", (3, 5)),
+    ],
+)
+def test_a_refused_jump_names_the_next_release(release, target, between):
+    (refusal,) = versions.version_refusals(changing(release, target))
+    assert str(refusal.remedy).endswith(f"upgrade {RECOMMENDED[between]}")
+
+
+@pytest.mark.parametrize(
+    ("target", "states", "refused"),
+    [
+        ("3.5.36", "vv-", "I4"),
+        ("3.5.36", "vva", "I4"),
+        ("3.5.36", "vvl", ""),
+        ("3.6.17", "vv-", ""),
+        ("3.7.4", "vv-", ""),
+        ("3.5.36", "vvd", "I19"),
+        ("3.6.17", "vvd", ""),
+        ("3.7.4", "vvd", "I19"),
+        ("3.7.4", "vvv", ""),
+    ],
+)
+def test_a_missing_member_blocks_only_some_changes(target, states, refused):
+    given = changing("3.6.16 3.6.16", target, states, (running(), running(), None))
+    assert codes(versions.version_refusals(given)) == refused
+
+
+@pytest.mark.parametrize(
+    ("first", "target", "way"),
+    [
+        ("3.5.30", "3.5.36", ""),
+        ("3.5.32", "3.6.17", ""),
+        ("3.5.31", "3.6.17", "3.5.99"),
+        ("3.3.27", "3.7.4", "3.4.99 3.5.99 3.6.99"),
+        ("3.6.1", "3.5.36", ""),
+        ("3.6.1", "4.0.0", ""),
+    ],
+)
+def test_the_way_to_a_release_leads_through_each_line(first, target, way):
+    releases = versions.releases_on_the_way(V(first), V(target), lambda line: Version(*line, 99))
+    assert list(map(str, releases)) == [*way.split(), target]
+
+
+@pytest.mark.parametrize("newest", [None, V("3.5.29"), V("3.5.30")])
+def test_the_way_to_a_release_never_leads_back(newest):
+    assert versions.releases_on_the_way(V("3.5.30"), V("3.7.4"), lambda _: newest) == (V("3.7.4"),)
+
+
+@pytest.mark.parametrize(
+    ("releases", "target", "steps"),
+    [
+        ("3.5.36", "3.5.36", []),
+        ("3.3.26", "3.3.27", [SaveSnapshot]),
+        ("3.3.27", "3.4.45", [CheckOldRelease, SaveSnapshot]),
+        ("3.4.45", "3.5.36", [SaveSnapshot]),
+        ("3.5.36", "3.6.17", [SaveSnapshot, CheckStoredMembership]),
+        ("3.6.16", "3.6.17", [SaveSnapshot]),
+        ("3.6.17", "3.7.4", [SaveSnapshot, SaveRaftSnapshots]),
+        ("3.7.3", "3.7.4", [SaveSnapshot]),
+        ("3.8.0", "3.8.1", [SaveSnapshot]),
+        ("3.7.4", "3.6.17", [SaveSnapshot, EnableDowngrade]),
+        ("3.6.17 3.5.36", "3.5.36", [SaveSnapshot]),
+    ],
+)
+def test_each_change_of_the_release_has_its_preparation(releases, target, steps):
+    given = changing(releases, target)
+    planned = versions.preparing_steps(
+        given.wanted, given.observed, {A: ""}, last_runs.releases(given)
+    )
+    assert list(map(type, planned)) == steps
+
+
+@pytest.mark.parametrize(
+    ("downgrade", "releases", "target", "cancels"),
+    [
+        ("3.5.0", "3.6.17", "3.6.17", True),
+        ("3.6.0", "3.7.4", "3.6.17", False),
+        ("3.7.0", "3.8.0", "3.6.17", False),
+        ("3.6.0", "3.7.4", "3.7.4", True),
+        (None, "3.5.36 3.6.17", "3.6.17", True),
+        (None, "3.5.36 3.6.17", "3.5.36", False),
+        (None, "3.6.16 3.6.17", "3.6.17", False),
+        (None, "", "3.6.17", False),
+    ],
+)
+def test_a_downgrade_that_is_not_wanted_any_more_is_cancelled(downgrade, releases, target, cancels):
+    given = inputs(answers=[status(0, downgrade_target=downgrade)] if downgrade else [])
+    now = dict(zip(NAMES, map(V, releases.split()), strict=False))
+    assert (
+        any(versions.cancelling_steps(cluster(version=V(target)), given.observed, now)) == cancels
+    )
+
+
+@pytest.mark.parametrize(
+    ("last", "binary", "installed"),
+    [
+        ("3.5.30", "3.5.30", "3.5.30"),
+        ("3.5.29", "3.5.29", None),
+        ("3.5.31", "3.5.31", None),
+        ("3.5.29", "3.5.30", "3.5.29"),
+    ],
+)
+def test_a_foreign_binary_serves_only_for_a_last_start(last, binary, installed):
+    given = inputs(
+        stopped(binary=Known(V(binary)), installed=False), states="ddv", answers=[status(2)]
+    )
+    steps = versions.install_steps(given.wanted, given.observed, {A: LastRun(V(last))})
+    releases = {name: step.version for step in steps for name in step.members}
+    assert list(map(releases.get, NAMES)) == [installed, "3.5.30", None]
+
+
+@pytest.mark.parametrize(
+    ("release", "option", "target", "refused"),
+    [
+        ("3.3.27", None, "3.3.28", ""),
+        ("3.3.27", None, "3.4.45", "I19"),
+        ("3.3.27", "true", "3.4.45", ""),
+        ("3.5.36", None, "3.6.17", ""),
+        ("3.5.36", "true", "3.6.17", "I20"),
+        ("3.5.36", "true", "3.7.4", "I20"),
+        ("3.6.17", "true", "3.7.4", ""),
+    ],
+)
+def test_no_upgrade_takes_the_v2_api_away(release, option, target, refused):
+    members = (member(0, options=(("enable-v2", option),) if option else ()),)
+    given = changing("", target, "d", (ran(release),), members=members)
+    assert codes(v2_api.v2_refusals(given, V(target))) == refused
+
+
+@pytest.mark.parametrize(
+    ("releases", "states", "refused"),
+    [
+        ("3.4.0 3.4.0 3.4.0", "vvv", ""),
+        ("3.4.0 3.3.27 3.4.0", "vvv", "I5"),
+        ("3.3.27 3.4.0 3.4.0", "vvv", "I5"),
+        ("3.4.0 3.4.0 ?", "vvd", "I5"),
+        ("? 3.4.0 3.4.0", "dvv", "I5"),
+        ("3.5.9 3.4.0 ?", "vvd", ""),
+        ("3.5.9 3.5.9 ?", "vvv", "I5"),
+        ("3.4.0 ? ?", "vdd", ""),
+    ],
+)
+def test_a_learner_needs_voters_that_are_known_to_support_it(releases, states, refused):
+    given = changing(releases, "3.5.30", states)
+    assert codes(learners.learner_support_refusals(given, [AddLearner("new", ())])) == refused
+
+
+def test_only_members_without_reachable_data_are_gone_for_good():
+    assert learners.gone_for_good(
+        inputs(None, stopped(data=NO_DATA), stopped(), None, states="dddd")
+    ) == (A, B)
+    assert learners.gone_for_good(inputs(None)) == ()
+
+
+@pytest.mark.parametrize(
+    ("release", "is_behind"), [("3.5.29", True), ("3.5.30", False), ("3.5.31", True)]
+)
+def test_a_stopped_member_starts_with_its_last_release(release, is_behind):
+    given = inputs(ran(release), ran(release), states="vdd")
+    assert last_runs.releases(given) == {B: V(release)}
+    assert list(last_runs.behind(given)) == [B] * is_behind
+
+
+def test_only_that_member_loses_the_options_that_its_last_release_lacks():
+    options = (("unknown", "1"), ("snapshot-count", "9"), ("log-format", "json"))
+    wanted = cluster(*(member(at, options=options) for at in range(3)))
+    before = last_runs.as_it_was(wanted, B, LastRun(V("3.4.45")))
+    assert [each.options for each in before.members] == [options, options[:2], options]
+
+
+@pytest.mark.parametrize(
+    ("data", "own", "states", "refused"),
+    [
+        ("3.5", "3.5.1", "ddd", ""),
+        ("3.5", "3.7.4", "ddd", ""),
+        ("3.4", "3.5.1", "ddd", ""),
+        ("3.4", "3.7.4", "ddd", "I19"),
+        ("3.4", "3.7.4", "dvv", ""),
+    ],
+)
+def test_an_adopted_member_needs_a_release_that_fits_its_data(data, own, states, refused):
+    given = inputs(
+        states=states, wanted=cluster(adopted=ADOPTED), stored=((A, StoredData((), data, own)),)
+    )
+    assert codes(last_runs.missing_release_refusals(given)) == refused
+
+
+@pytest.mark.parametrize(("binary", "refused"), [("3.5.29", ""), ("3.5.30", "I19")])
+def test_a_local_member_needs_the_binary_that_it_last_ran(binary, refused):
+    given = inputs(replace(ran("3.5.29"), binary=Known(V(binary))), states="dvv")
+    local = replace(given, wanted=cluster(kind=HostKind.LOCAL))
+    assert codes(last_runs.missing_release_refusals(local)) == refused
+    assert codes(last_runs.missing_release_refusals(given)) == ""
+
+
+@pytest.mark.parametrize(
+    ("joining", "advice"),
+    [((C,), []), ((C, "x"), ["x, take it"]), (("x", "y"), ["x and y, take them"])],
+)
+def test_new_members_must_leave_the_file_until_the_cluster_has_learners(joining, advice):
+    steps = [RemoveMember(C, "", ""), *(AddLearner(name, ()) for name in joining)]
+    (refusal,) = learners.learner_support_refusals(changing("3.3.27 3.3.26", "3.3.27"), steps)
+    assert refusal.what.endswith(f": {B} runs etcd 3.3.26.")
+    assert re.findall("file lists (.*?) out", str(refusal.remedy)) == advice
