@@ -95,7 +95,7 @@ $(VENV)/.browser-test: $(STAMP) requirements/browser-test.txt
 # Each part is also a target, so that several machines can share the work (.github/workflows/long.yml). SEED selects the random
 # moments and sequences. With SHARE=2/3, faults-changes runs the second third of its runs.
 FAULTS := faults-tests faults-tests-hosts faults-kubernetes faults-changes faults-locks faults-simulation faults-sequences faults-sequences-hosts
-FAULTS += faults-parsers faults-salvage faults-stores faults-defects faults-power faults-installations faults-release
+FAULTS += faults-parsers faults-salvage faults-stores faults-defects faults-mutants faults-power faults-installations faults-release
 SEED   ?= 1
 SHARE  ?= 1/1
 .PHONY: $(FAULTS)
@@ -139,6 +139,9 @@ faults-release: lab
 
 faults-defects: $(STAMP) lab-releases
 	@$(BIN)/python lab/defects
+
+faults-mutants: $(VENV)/.mutants
+	@$(BIN)/python lab/mutants --seed $(SEED)
 
 faults-simulation: $(STAMP)
 	@$(BIN)/python lab/simulate --seed $(SEED) --runs 20000
@@ -239,7 +242,7 @@ $(STAMP): $(PROGRAM) requirements/dev.txt
 	@$(ADD) $(BYTECODE) --require-hashes -r requirements/dev.txt
 	@touch $@
 
-$(CHECKS) $(VENV)/.bench $(VENV)/.docs: $(VENV)/.%: $(STAMP) requirements/%.txt
+$(CHECKS) $(VENV)/.bench $(VENV)/.docs $(VENV)/.mutants: $(VENV)/.%: $(STAMP) requirements/%.txt
 	@$(ADD) --require-hashes -r requirements/$*.txt
 	@touch $@
 
@@ -262,6 +265,7 @@ lock:                   ## write the lock files; UPGRADE=yes takes the newest re
 	@$(COMPILE) --group browser-test --constraint requirements/dev.txt -o requirements/browser-test.txt
 	@$(COMPILE) --group docs --constraint requirements/dev.txt -o requirements/docs.txt
 	@$(COMPILE) --group bench --constraint requirements/dev.txt -o requirements/bench.txt
+	@$(COMPILE) --group mutants --constraint requirements/dev.txt --constraint requirements/check.txt -o requirements/mutants.txt
 	@$(COMPILE) --group executable -o requirements/executable.txt
 	@$(COMPILE) --group proto -o requirements/proto.txt
 	@rm -rf $(LOCK_VENV)

@@ -21,6 +21,7 @@ jobs:
           - faults-locks
           - faults-salvage
           - faults-defects
+          - faults-mutants
           - faults-installations
           - faults-parsers
           - faults-power

@@ -29,6 +29,7 @@ DECLARED = {
     "browser-test.txt": GROUPS["browser-test"],
     "executable.txt": GROUPS["executable"],
     "proto.txt": GROUPS["proto"],
+    "mutants.txt": GROUPS["mutants"],
 }
 
 
@@ -66,7 +67,7 @@ def test_every_locked_release_has_hashes(name: str):
     assert [entry.split()[0] for entry in entries if "--hash=sha256:" not in entry] == []
 
 
-@pytest.mark.parametrize("name", ["run.txt", "check.txt", "browser-test.txt"])
+@pytest.mark.parametrize("name", ["run.txt", "check.txt", "browser-test.txt", "mutants.txt"])
 def test_no_installation_replaces_a_package_that_running_tests_use(name: str):
     tested, locked = locked_releases("dev.txt"), locked_releases(name)
     assert tested | locked == locked | tested
