@@ -468,3 +468,12 @@ def test_a_voter_that_leaves_gets_a_certificate_only_if_its_own_is_ending(left, 
         list(lifetimes.renewals_of_leaving(replace(state, files=dict.fromkeys(NAMES, (LEAF,)))))
         == renewed
     )
+
+
+@pytest.mark.parametrize(("hashes", "refused"), [((), "REF-025"), ((("/leaf", "hash"),), "")])
+def test_requested_certificates_must_be_imported_first(hashes, refused):
+    wanted = cluster(tls={"issuer": given_issuer(requested_files())})
+    assert (
+        codes(given.given_refusals(inputs(wanted=wanted, given=GivenObservation(hashes))))
+        == refused
+    )
