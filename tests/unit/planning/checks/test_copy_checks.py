@@ -268,3 +268,18 @@ async def test_the_gate_reads_only_the_data_that_matters(
     wanted = Mock(abilities=cluster(kind=kind).abilities, names=NAMES, former_names=())
     await gate.evidence_for_plan(Mock(wanted=wanted), Stakes(frozenset(starting), frozenset({B})))
     inventory.places_of.assert_called_once_with(read)
+
+
+def test_giving_up_one_of_two_histories_is_a_choice():
+    members = [copy(A, revision=5), copy(B, "c6", revision=5)]
+    for name in (A, B):
+        histories = copies.open_choice(Stakes(set_aside=frozenset({name})), members)
+        assert sorted([x.name for x in each] for each in histories) == [[A], [B]]
+
+
+@pytest.mark.parametrize(("managed", "read"), [(True, [B]), (False, [A, B])])
+def test_only_in_a_managed_cluster_a_name_shows_who_has_answered(monkeypatch, managed, read):
+    monkeypatch.setattr(gate, "failed_member", lambda *_: SimpleNamespace(works=False))
+    evidence = SimpleNamespace(managed=managed, members=[SimpleNamespace(name=A, read=Known(1))])
+    places = [StartQuestion(name, {}, "/data", LogSource()) for name in (A, B)]
+    assert [each.name for each in gate.silent(places, evidence)] == read

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.certificates import CertificateSpec, Purpose
@@ -29,6 +30,7 @@ from etcdpilot.pki.authority import issue
 from etcdpilot.planning.checks import (
     adopted,
     data,
+    files,
     new_services,
     old_chart,
     ownership,
@@ -37,6 +39,8 @@ from etcdpilot.planning.checks import (
     systems,
 )
 from etcdpilot.planning.checks.stopped import stopped_refusals, stopped_warnings
+from etcdpilot.rendering.first_release import GUARD_SHA256
+from etcdpilot.rendering.guard import GUARD
 from tests.unit.clusters import SERVICE, cluster, member, without_tls
 from tests.unit.planning.checks.inputs import (
     ADOPTED,
@@ -58,13 +62,13 @@ from tests.unit.planning.checks.inputs import (
     status,
     stopped,
 )
-from tests.unit.planning.kubeadm_inputs import AUTHORITY, NOW, VALID
+from tests.unit.planning.kubeadm_inputs import AUTHORITY, NOW, VALID, inputs_of, node
 
 EMPTY = stopped(data=NO_DATA)
 
 
 @pytest.mark.parametrize(
-    ("systemd", "refusals"), [(0, 0), (229, 1), (230, 1), (238, 1), (239, 0), (252, 0)]
+    ("systemd", "refusals"), [(0, 0), (1, 1), (229, 1), (230, 1), (238, 1), (239, 0), (252, 0)]
 )
 def test_systemd_must_be_new_enough_for_the_unit(systemd, refusals):
     old = on_machine(systemd=systemd)
@@ -76,7 +80,7 @@ def test_systemd_must_be_new_enough_for_the_unit(systemd, refusals):
             == [A] * refusals
         )
     plain = inputs(old, wanted=cluster(member(0, service=replace(SERVICE, sandbox=False))))
-    assert any(systems.system_refusals(plain, [RESTART])) == (systemd == 229)
+    assert any(systems.system_refusals(plain, [RESTART])) == (systemd in (1, 229))
 
 
 @pytest.mark.parametrize(
@@ -480,3 +484,56 @@ def test_members_that_a_chart_needs_are_not_destroyed(listed, states, removals):
     state = SimpleNamespace(wanted=wanted, entries=entries, observed=inputs(states=states).observed)
     advice = "".join(str(each.remedy) for each in old_chart.takeover_refusals(state))
     assert re.findall(r"member remove 0*(\w+) --pods ns/db\b", advice) == removals
+
+
+@pytest.mark.parametrize(
+    ("text", "digest", "is_written"),
+    [
+        (GUARD, GUARD_SHA256, False),
+        (GUARD, "0", True),
+        (GUARD, "z", True),
+        ("!", GUARD_SHA256, True),
+        ("z", GUARD_SHA256, True),
+    ],
+    ids=range(5),
+)
+def test_only_the_guard_of_the_first_release_may_stay(text, digest, is_written):
+    observed = as_read(running(files=(FileObservation("/guard", 0, "", 0, digest),)))
+    assert (
+        files.differs(FileSpec("/guard", 0, "", Text(text)), observed, RECORDED, set())
+        == is_written
+    )
+
+
+@pytest.mark.parametrize(
+    ("alarm", "states", "command"),
+    [
+        (AlarmType.NOSPACE, "vvv", "recover nospace"),
+        (AlarmType.NOSPACE, "vvd", "repair"),
+        (AlarmType.CORRUPT, "vvv", "doctor --deep"),
+    ],
+)
+def test_an_alarm_that_blocks_a_restart_names_its_cure(alarm, states, command):
+    state = inputs(states=states)
+    observed = replace(state.observed, etcd=replace(state.observed.etcd, alarms=(Alarm(1, alarm),)))
+    (refusal,) = proof.alarm_refusals(replace(state, observed=observed), (RESTART,))
+    assert str(refusal.remedy).endswith(command)
+
+
+@pytest.mark.parametrize(("names", "subject"), [((A,), f"{A} has"), ((A, B), f"{A} and {B} have")])
+def test_all_members_with_data_of_another_first_start_are_named(names, subject):
+    assert data.begins_again(names, cluster()).what.startswith(subject)
+
+
+@pytest.mark.parametrize(
+    ("release", "states", "refused"),
+    [("3.3.27", "dvvvd", []), ("3.3.27", "dvv", [A]), ("3.5.30", "dvvvd", [A])],
+)
+def test_without_learners_a_member_without_data_waits_while_others_leave(release, states, refused):
+    state = inputs(EMPTY, states=states, answers=[None, status(1, release)])
+    assert refused_members(data.data_refusals(state, formed=True)) == refused
+
+
+def test_a_node_of_kubeadm_keeps_its_own_files_after_a_restore():
+    restored = node(cluster="c2")
+    assert adopted.is_untouched(inputs_of(restored, None, None).wanted, restored)

@@ -18,19 +18,21 @@ from etcdpilot.model.steps.release_steps import (
     EnableDowngrade,
     SaveRaftSnapshots,
 )
-from etcdpilot.model.steps.steps import SaveSnapshot
+from etcdpilot.model.steps.steps import InstallBinaries, SaveSnapshot, StartMembers
 from etcdpilot.planning.checks import last_runs, learners, v2_api, versions
 from tests.unit.clusters import cluster, member
 from tests.unit.planning.checks.inputs import (
     ADOPTED,
     NAMES,
     NO_DATA,
+    RESTART,
     A,
     B,
     C,
     codes,
     inputs,
     marker,
+    on_machine,
     running,
     status,
     stopped,
@@ -287,7 +289,23 @@ def test_a_local_member_needs_the_binary_that_it_last_ran(binary, refused):
     [((C,), []), ((C, "x"), ["x, take it"]), (("x", "y"), ["x and y, take them"])],
 )
 def test_new_members_must_leave_the_file_until_the_cluster_has_learners(joining, advice):
-    steps = [RemoveMember(C, "", ""), *(AddLearner(name, ()) for name in joining)]
-    (refusal,) = learners.learner_support_refusals(changing("3.3.27 3.3.26", "3.3.27"), steps)
-    assert refusal.what.endswith(f": {B} runs etcd 3.3.26.")
+    steps = [*(AddLearner(name, ()) for name in joining), RemoveMember(C, "", "")]
+    (refusal,) = learners.learner_support_refusals(
+        changing("3.3.26 3.3.26 3.3.27", "3.3.27"), steps
+    )
+    assert refusal.what.endswith(f": {A} and {B} run etcd 3.3.26.")
     assert re.findall("file lists (.*?) out", str(refusal.remedy)) == advice
+
+
+@pytest.mark.parametrize(
+    ("release", "step", "refused"),
+    [
+        ("3.4.45", RESTART, True),
+        ("3.4.45", InstallBinaries((A,), ""), True),
+        ("3.4.45", StartMembers((A,)), False),
+        ("3.5.30", RESTART, False),
+    ],
+)
+def test_an_old_release_is_not_installed_on_a_processor_that_it_rejects(release, step, refused):
+    given = changing("", release, hosts=(on_machine(architecture="arm64"),))
+    assert any(versions.processor_refusals(given, (step,))) == refused
