@@ -134,3 +134,9 @@ def test_a_jump_of_the_clock_costs_no_backup_its_place() -> None:
         assert len(kept(backups[:2], RetentionPolicy(daily=1), NOW)) == places
         assert len(kept(backups, RetentionPolicy(daily=2), NOW)) == places + 1
         assert len(kept(backups, RetentionPolicy(last=1), NOW)) == 1
+
+
+def test_of_backups_that_were_tested_together_the_same_stays_in_any_order() -> None:
+    tested = [replace(backup(5, revision), proved_at=NOW) for revision in (1, 2)]
+    for order in (tested, tested[::-1]):
+        assert expendable([*order, backup(0, 3)], RetentionPolicy(last=1), NOW) == (tested[0],)

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover, UpdateConsumer
 from etcdpilot.model.steps.member_steps import MoveLeader, RemoveMember
@@ -19,7 +20,7 @@ from etcdpilot.model.steps.steps import (
 from etcdpilot.planning.checks import failover, general_checks, nodes
 from tests.unit.clusters import cluster, member
 from tests.unit.planning.checks.inputs import NAMES, RESTART, A, B, inputs
-from tests.unit.planning.kubeadm_inputs import inputs_of, node
+from tests.unit.planning.kubeadm_inputs import NOW, inputs_of, node
 
 PATRONI = ConsumerSpec("db", Program.PATRONI, "db1", member(0).ssh, "", "", "", "", pauses=True)
 PAUSE, RESUME = PauseFailover(("db",)), ResumeFailover(("db",))
@@ -96,3 +97,10 @@ def test_a_start_only_waits_for_members_that_still_run(before, awaited):
 def test_a_check_with_several_traits_runs_for_each_of_them(step, names):
     selected = {each.name for each in general_checks.selected(general_checks.CHECKS, (step,), {})}
     assert selected & {"processors", "static pods", "nodes", "cluster ID"} == names
+
+
+def test_every_plan_that_is_not_refused_reminds_of_a_maintenance():
+    state = inputs(states="dvv", stops=((A, NOW),))
+    for refusals, warnings in (([], 1), ([Refusal("No.", "", "", "I2")], 0)):
+        plan = general_checks.plan_of(state, (), refusals, without=general_checks.NOTHING_TO_DO)
+        assert len(plan.warnings) == warnings
