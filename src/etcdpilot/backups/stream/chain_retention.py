@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -11,7 +11,7 @@ from datetime import UTC, datetime, timedelta
 from etcdpilot.backups.catalogue import StoredBackups
 from etcdpilot.backups.interface import FileLocked, InUse, NotThere
 from etcdpilot.backups.lineage import timeline_of
-from etcdpilot.backups.stream.chains import Chains, Stretch
+from etcdpilot.backups.stream.chains import Chain, Chains, Stretch
 from etcdpilot.backups.stream.segments import segment_name
 from etcdpilot.backups.verification import is_as_saved
 from etcdpilot.libs.snapshot.values import Manifest
@@ -50,18 +50,14 @@ def ages_of(stretches: Sequence[Stretch], now: datetime) -> dict[str, timedelta]
     return {name: elapsed - end for name, end in ends.items()}
 
 
-async def expired_segments(chains: Chains, keep: timedelta) -> ChainPruning:
-    """Find this cluster's stretches that are older than `keep`. The newest one always stays, and
-    none goes unless one with an intact base stays."""
-    stored, every = await chains.judged()
-    shared = stored.attribution.shared_timelines
-    found = [x for x in every if x.is_selected(stored.attribution) and x.cluster_id not in shared]
-    readable = [chain for chain in found if chain.stretches]
-    ages = ages_of([each for chain in readable for each in chain.stretches], datetime.now(UTC))
-    names: list[str] = []
-    bases: set[str] = set()
+def due_parts(
+    chains: Sequence[Chain], keep: timedelta, now: datetime
+) -> Iterator[tuple[Chain, int, set[str]]]:
+    """Yield each readable chain, the number of its first segment that stays, and the bases that
+    stay. A stretch stays whole as long as its end is due. The newest one always stays."""
+    readable = [chain for chain in chains if chain.stretches]
+    ages = ages_of([each for chain in readable for each in chain.stretches], now)
     for chain in readable:
-        numbers = sorted(chains.sizes[chain.cluster_id])
         kept = [each for each in chain.stretches if ages[each.last.name] <= keep]
         if chain is readable[-1] or chain.lost_end:
             kept.append(chain.stretches[-1])
@@ -69,8 +65,20 @@ async def expired_segments(chains: Chains, keep: timedelta) -> ChainPruning:
         if chain.problems and ages[oldest.last.name] + (oldest.last.until - oldest.since) <= keep:
             first = 0  # the age of what lies before it is not known
         else:
-            first = min((each.base.needs_from for each in kept), default=numbers[-1] + 1)
-        bases.update(each.base.name for each in kept)
+            first = min((each.base.needs_from for each in kept), default=chain.length + 1)
+        yield chain, first, {each.base.name for each in kept}
+
+
+async def expired_segments(chains: Chains, keep: timedelta) -> ChainPruning:
+    """Find this cluster's segments that are not due. None goes unless an intact base stays."""
+    stored, every = await chains.judged()
+    shared = stored.attribution.shared_timelines
+    found = [x for x in every if x.is_selected(stored.attribution) and x.cluster_id not in shared]
+    names: list[str] = []
+    bases: set[str] = set()
+    for chain, first, needed in due_parts(found, keep, datetime.now(UTC)):
+        numbers = sorted(chains.sizes[chain.cluster_id])
+        bases |= needed
         start, end = (segment_name(chains.cluster, chain.cluster_id, each) for each in (0, first))
         names += [each for each in chains.marks if start < each < end]
         names += [segment_name(chains.cluster, chain.cluster_id, x) for x in numbers if x < first]
