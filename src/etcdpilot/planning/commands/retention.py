@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from itertools import pairwise
+from itertools import dropwhile, pairwise
 
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
 from etcdpilot.model.spec.backups import CLOCK_JUMP
 
 Period = Callable[[datetime], object]
+UNCOUNTED = "not from a schedule"
+CHEAP_BYTES, READ_PER_FREED = 1 << 30, 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +41,7 @@ def kept(
         if manifest.name in misdated:
             reasons[manifest.name].append(misdated[manifest.name])
         elif not every and not manifest.scheduled:
-            reasons[manifest.name].append("not from a schedule")
+            reasons[manifest.name].append(UNCOUNTED)
     counted = [manifest for manifest in past if every or manifest.scheduled]
     for manifest in counted[: policy.last]:
         reasons[manifest.name].append("last")
@@ -71,11 +73,26 @@ def _misdated(oldest_first: Sequence[Manifest], now: datetime) -> dict[str, str]
     return misdated
 
 
-def displacing(oldest_first: Sequence[Manifest], staying: Iterable[Kept]) -> list[Manifest]:
-    """Return the backups that stay, and directly follow one that does not."""
-    names = {each.manifest.name for each in staying}
-    pairs = pairwise(oldest_first)
-    return [newer for older, newer in pairs if newer.name in names and older.name not in names]
+def displacing(
+    oldest_first: Sequence[Manifest], staying: Iterable[Kept], going: Iterable[Manifest]
+) -> list[Manifest]:
+    """Return the backups that must be intact before others go: the next one after each, and all
+    later ones that fill a place of `keep`."""
+    reasons = {each.manifest.name: each.reasons for each in staying}
+    names = {each.name for each in going}
+    pairs = pairwise(dropwhile(lambda each: each.name not in names, oldest_first))
+    return [
+        newer
+        for older, newer in pairs
+        if newer.name in reasons
+        if older.name not in reasons or reasons[newer.name] != (UNCOUNTED,)
+    ]
+
+
+def is_worth_reading(unread: Iterable[Manifest], going: Iterable[Manifest]) -> bool:
+    """Let large backups go in batches. Otherwise `hourly: 24` would read 24 of them every hour."""
+    freed = sum(each.stored_size for each in going)
+    return sum(each.stored_size for each in unread) <= max(CHEAP_BYTES, READ_PER_FREED * freed)
 
 
 def _rules(policy: RetentionPolicy) -> tuple[tuple[str, int, Period], ...]:

@@ -25,15 +25,10 @@ from etcdpilot.backups.verification import is_as_saved
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import (
-    EtcdpilotError,
-    HostFailed,
-    Outdated,
-    SpecError,
-)
+from etcdpilot.model.errors import EtcdpilotError, HostFailed, Outdated, SpecError
 from etcdpilot.model.spec.backups import StreamSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.planning.commands.retention import Kept, displacing, kept
+from etcdpilot.planning.commands.retention import Kept, displacing, is_worth_reading, kept
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.last_backup import forget_backup, note_damage
 from etcdpilot.state.lock import locked
@@ -41,9 +36,7 @@ from etcdpilot.state.records import FORMER
 from etcdpilot.state.restores import unfinished
 from etcdpilot.workflows.backup.backups import is_first_store, outdated_settings
 from etcdpilot.workflows.change.state_in_backups import keep_state_copy
-from etcdpilot.workflows.context.backup_stores import (
-    store_of,
-)
+from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.cluster_context import open_cluster
 from etcdpilot.workflows.context.recorded_changes import chains_in
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
@@ -86,6 +79,7 @@ async def prune(
     *,
     delete: bool,
     every: bool = False,
+    is_full: bool = False,
     stream: StreamSpec | None = None,
     copy_state: Callable[[SnapshotStore, Manifest], Awaitable[str]] | None = None,
 ) -> Pruned:
@@ -106,33 +100,41 @@ async def prune(
     judged = {*stored.damage, *(each.name for each in stored.backups)}
     shared = stored.attribution.shared_timelines
     own = [x for x in stored.own if x.name in judged and timeline_of(x) not in shared]
-    staying = await kept_after_checks(store, own, stored.damage, rules, marks=delete)
     holder = backup_of(next(reversed(stored.state_copies), ""))
+    expired = await expired_segments(chains, (stream or StreamSpec()).keep)
+    protections: dict[str, Protection] = {}
+
+    async def why_needed(manifest: Manifest) -> str:
+        if (file := manifest.snapshot_name) not in protections:
+            is_there = file in stored.files
+            protections[file] = await store.protection(file) if is_there else Protection()
+        is_needed = restore and not restore.started and restore.is_of(manifest.sha256)
+        reason = IN_USE if is_needed else protections[file].lock
+        reason = reason or ("recorded changes need it" if expired.needs(manifest) else "")
+        return reason or ("has the newest copy of the state" if manifest.name == holder else "")
+
+    staying = await kept_after_checks(
+        store, own, stored.damage, rules, why_needed, marks=delete, may_wait=not (every or is_full)
+    )
     kept_names = {each.manifest.name for each in staying}
     if delete and copy_state and len(staying) < len(own) and not stored.attribution.requested:
         with suppress(HostFailed):  # a full store must still be pruned
             await copy_state(store, own[-1])  # the copy there may be damaged
     gone, only_hidden = [], False
-    expired = await expired_segments(chains, (stream or StreamSpec()).keep)
     if delete and not await delete_segments(chains, expired.segments):
         expired = replace(await expired_segments(chains, timedelta.max), segments=())
     for name in (x.manifest.name for x in staying if delete and x.reasons == (IS_DAMAGED,)):
         if name + GIVEN_UP not in stored.files and not stored.attribution.requested:
             note_damage(StateFolder(root), {f"{store.url}/{name}": "it differs from its manifest"})
     for manifest in (each for each in own if each.name not in kept_names):
-        is_there = manifest.snapshot_name in stored.files
-        protection = await store.protection(manifest.snapshot_name) if is_there else Protection()
-        is_needed = restore and not restore.started and restore.is_of(manifest.sha256)
-        reason = IN_USE if is_needed else protection.lock
-        reason = reason or ("recorded changes need it" if expired.needs(manifest) else "")
-        reason = reason or ("has the newest copy of the state" if manifest.name == holder else "")
+        reason = await why_needed(manifest)
         if delete and not reason:
             reason = await discard(store, manifest, root)
         if reason:
             staying.append(Kept(manifest, (reason,)))
         else:
             gone.append(manifest)
-            only_hidden |= protection.keeps_versions
+            only_hidden |= protections[manifest.snapshot_name].keeps_versions
     staying += (Kept(each, (SHARED,)) for each in stored.backups if timeline_of(each) in shared)
     staying.sort(key=lambda each: stored.attribution.tree.order(each.manifest), reverse=True)
     return Pruned(
@@ -145,29 +147,34 @@ async def kept_after_checks(
     own: Sequence[Manifest],
     damaged: Iterable[str],
     rules: Callable[[Sequence[Manifest]], Sequence[Kept]],
+    why_needed: Callable[[Manifest], Awaitable[str]],
     *,
     marks: bool,
+    may_wait: bool,
 ) -> list[Kept]:
-    """Apply the rules so that a backup goes only if the next one that stays was read, and is
+    """Apply the rules so that a backup goes only if those that displace it were read, and are
     intact. A damaged one fills no place, and stays as long as a sound one would."""
     verdicts: dict[str, bool | None] = dict.fromkeys(damaged, False)
+    due = {each.manifest.name for each in rules(own)}
     while True:
         usable = [each for each in own if verdicts.get(each.name, True)]
         staying = list(rules(usable))
-        unread = [x for x in displacing(own, staying) if x.name not in verdicts]
+        last_usable = own.index(usable[-1]) if usable else -1
+        for at, manifest in enumerate(own):
+            verdict = verdicts.get(manifest.name, True)
+            if not verdict and (manifest.name in due or at > last_usable):
+                staying.append(Kept(manifest, ("unreadable" if verdict is None else IS_DAMAGED,)))
+        kept_names = {each.manifest.name for each in staying}
+        going = [x for x in own if x.name not in kept_names and not await why_needed(x)]
+        unread = [x for x in displacing(own, rules(usable), going) if x.name not in verdicts]
         if not unread:
-            break
+            return staying
+        if may_wait and not is_worth_reading(unread, going):
+            return staying + [Kept(each, ("goes with the next batch",)) for each in going]
         for manifest in unread:
             verdicts[manifest.name] = await is_as_saved(store, manifest)
             if marks and verdicts[manifest.name] is False and not is_foreign(store, manifest):
                 await mark_verdict(store, manifest.name, is_damaged=True)
-    due = {each.manifest.name for each in rules(own)}
-    last_usable = own.index(usable[-1]) if usable else -1
-    for at, manifest in enumerate(own):
-        verdict = verdicts.get(manifest.name, True)
-        if not verdict and (manifest.name in due or at > last_usable):
-            staying.append(Kept(manifest, ("unreadable" if verdict is None else IS_DAMAGED,)))
-    return staying
 
 
 async def discard(store: SnapshotStore, manifest: Manifest, root: Path) -> str:
@@ -214,6 +221,7 @@ async def prune_both(
     *,
     delete: bool,
     every: bool = False,
+    is_full: bool = False,
 ) -> Pruned:
     """With the first store, the second one is pruned too. Each is judged by the backups that it
     has, so one that lags behind loses none that it needs. An outdated machine deletes nothing: if
@@ -227,7 +235,9 @@ async def prune_both(
             return Pruned((), (), warnings=(f"{outdated.what} So no backup is deleted.",))
     stream = wanted.backup.stream if wanted.backup else None
     copy_state = partial(keep_state_copy, wanted, root)
-    pruning = partial(prune, delete=delete, every=every, stream=stream, copy_state=copy_state)
+    pruning = partial(
+        prune, delete=delete, every=every, is_full=is_full, stream=stream, copy_state=copy_state
+    )
     has_copy = wanted.backup and wanted.backup.copy and is_first_store(store, wanted, root)
     pair = StorePair.of(store_of(wanted, root) if has_copy else store)
     results = await pair.from_each(lambda each: pruning(each, wanted.name, policy, root))
@@ -245,8 +255,8 @@ async def with_room(
 
     async def makes_room() -> bool:
         with suppress(EtcdpilotError):
-            if wanted.backup and wanted.backup.keep:
-                pruned = await prune_both(store, wanted, wanted.backup.keep, root, delete=True)
+            if wanted.backup and (keep := wanted.backup.keep):
+                pruned = await prune_both(store, wanted, keep, root, delete=True, is_full=True)
                 return pruned.has_gone or bool(pruned.copy and pruned.copy.has_gone)
         return False
 
