@@ -25,6 +25,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
+from etcdpilot.backups.directory import looks_unmounted
 from etcdpilot.backups.interface import (
     AlreadyThere,
     FileLocked,
@@ -384,7 +385,8 @@ def _drafts_with_room(store: SnapshotStore, size: int) -> Path | None:
     """In the store if possible, because /tmp is often too small for a snapshot."""
     with suppress(StoreFailed, OSError):  # this user may only be able to read the store
         store.guard.require_not_rehearsing(store)
-        if (drafts := store.drafts()) and shutil.disk_usage(drafts).free > size:
+        drafts = None if looks_unmounted(store) else store.drafts()
+        if drafts and shutil.disk_usage(drafts).free > size:
             return drafts if os.access(drafts, os.W_OK) else None
     return None
 

@@ -208,6 +208,14 @@ def _locked(path: Path, *, shared: bool) -> Iterator[bool]:
         yield is_held
 
 
+def looks_unmounted(store: SnapshotStore) -> bool:
+    """Tell whether it is an empty directory, like a mount point, or would lie below one."""
+    for path in (store.root, *store.root.parents) if isinstance(store, DirectoryStore) else ():
+        with suppress(OSError):
+            return not any(path.iterdir())
+    return False
+
+
 def _sweep(drafts: Path) -> None:
     """Remove the files of interrupted saves. No save takes a day.
 

@@ -17,19 +17,9 @@ from etcdpilot.console.backup_stores import Finder, is_path, key_options
 from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.console.dialog import Terminal
 from etcdpilot.console.invocation import Invocation
-from etcdpilot.console.moments import (
-    chains_of,
-    snapshot_or_moment,
-)
-from etcdpilot.console.restores import (
-    after_text,
-    backup_text,
-    confirm_restore,
-)
-from etcdpilot.console.state_copies import (
-    believes,
-    given_keys,
-)
+from etcdpilot.console.moments import chains_of, snapshot_or_moment
+from etcdpilot.console.restores import after_text, backup_text, confirm_restore
+from etcdpilot.console.state_copies import believes, given_keys
 from etcdpilot.console.text import clean
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Refused, SpecError

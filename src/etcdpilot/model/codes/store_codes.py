@@ -58,7 +58,7 @@ STORE_CODES: dict[str, Explanation] = {
     ),
     "BAK-017": Explanation(
         "`latest` would pass over other data",
-        "A snapshot or a recording goes further, dates contradict revisions, or a restore has undone the newest data.",
+        "A snapshot, a recording or a store may go further, dates contradict revisions, or a restore has undone writes.",
         "Writes that the store has would be lost, or undone changes would return.",
         "Name the backup or the moment. The message shows the choices.",
     ),

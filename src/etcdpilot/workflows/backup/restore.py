@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterator
-from contextlib import AsyncExitStack, contextmanager
+from contextlib import AsyncExitStack, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
+from etcdpilot.backups.directory import looks_unmounted
 from etcdpilot.backups.interface import StorePair
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.backups.verification import snapshot_named
@@ -119,14 +120,20 @@ class SnapshotRestore:
             self.restore = replace(self.restore, missed_store=isinstance(error, EtcdpilotError))
             warning = "The backup store cannot be read, so it is unknown whether it has newer CAs."
             return replace(plan, warnings=(*plan.warnings, warning))
-        named = (
-            {each.store.rstrip("/") for each in wanted.backup.stores} if wanted.backup else set()
-        )
-        is_left_out = self.options.store is not None and bool(named - {"", store.url})
-        missed_store = is_left_out or bool(StorePair.of(store).failures)
-        self.restore = replace(self.restore, missed_store=missed_store)
+        if self.options.store is not None:  # the stores that it leaves out may have more
+            with suppress(EtcdpilotError, TimeoutError):
+                chains = chains_in(store_of(wanted, root), wanted.name, root)
+                in_own, _ = await asyncio.wait_for(chains.judged(), STORE_SECONDS)
+                stored = in_own if store.url in {each.url for each in in_own.by_store} else stored
+        named = {x.store.rstrip("/") for x in wanted.backup.stores} if wanted.backup else set()
+        is_left_out = self.options.store and named - {"", *(x.url for x in stored.by_store)}
+        is_unread = StorePair.of(store).failures or any(map(looks_unmounted, stored.by_store))
+        self.restore = replace(self.restore, missed_store=bool(is_left_out or is_unread))
         if reach := stored.attribution.tree.reach.get(stored.attribution.own.head):
             self.restore = replace(self.restore, stored_revision=reach.revision)
+            if self.options.store and reach.revision > self.restore.source.revision:
+                warning = f"The cluster's stores have newer data, up to revision {reach.revision}."
+                plan = replace(plan, warnings=(*plan.warnings, warning))
         revision = ("--revision", self.restore.source.revision)
         again = RESTORE.plus(
             "{}", revision if terms.moment or snapshot.name == RECORDED else snapshot.name

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
+from math import inf
 from pathlib import Path
 
-from etcdpilot.backups.catalogue import BACKUP_NAME, StoredBackups
+from etcdpilot.backups.catalogue import BACKUP_NAME, GIVEN_UP, StoredBackups
+from etcdpilot.backups.directory import looks_unmounted
 from etcdpilot.backups.interface import StorePair
 from etcdpilot.backups.lineage import REQUESTED, Lineage, UnclearLineage, timeline_of
 from etcdpilot.backups.state_labels import has_former_cas, newest_label, successors
-from etcdpilot.backups.stream.chains import Chains
+from etcdpilot.backups.stream.chains import Chain, Chains
 from etcdpilot.backups.stream.newest import NewestData
+from etcdpilot.backups.stream.segments import segment_name
 from etcdpilot.backups.verification import (
     UnclearLatest,
     require_clear_order,
@@ -82,7 +85,7 @@ async def require_newest(
             ("A snapshot", "recording") if is_recorded else ("The recording", "snapshots")
         )
         what, remedy = f"{newer} has newer data than the {older}.", choices(newest, restore)
-    elif what := unreadable_newer(chains, newest, is_recorded=is_recorded):
+    elif what := unreadable_newer(chains, own_chains, newest, is_recorded=is_recorded):
         remedy = Remedy(
             "To go on without it, name one of these.",
             choices(replace(newest, is_at_end=False), restore),
@@ -101,20 +104,39 @@ def repeats_interrupted(target: StateFolder, stored: StoredBackups, *, is_record
     return not is_recorded and last.source.name == stored.latest
 
 
-def unreadable_newer(chains: Chains, newest: NewestData, *, is_recorded: bool) -> str:
-    """Name newer data that is damaged, or that the state has seen in a store which fails now."""
+def unreadable_newer(
+    chains: Chains, own_chains: Sequence[Chain], newest: NewestData, *, is_recorded: bool
+) -> str:
+    """Name data that is newer, or may be, but is damaged or in a store that cannot be read."""
     stored, state = newest.stored, chains.store.keyring.state
     _, revision = max(newest.saved_to, newest.recorded_to)
     latest = BACKUP_NAME.fullmatch(stored.latest or "")
     if is_recorded and latest and latest[0] in stored.damage and int(latest[2]) > revision:
         return f"{latest[0]} is newer than the recording, but damaged."
+    takes_snapshot = newest.snapshot and (not is_recorded or newest.snapshot_repeats_recording)
+    if takes_snapshot and own_chains and may_end_later(chains, own_chains[-1], newest):
+        return "The recording may have newer data than the snapshots, but is damaged."
     noted = [(chains.noted.store, chains.noted.revision)] if chains.noted else []
     if state and (backup := state.read(LAST_BACKUP)):
         noted.append((backup.where, backup.revision))
-    for url, why in StorePair.of(chains.store).failures.items():
+    unmounted = {x.url: "Is it mounted?" for x in stored.by_store if looks_unmounted(x)}
+    for url, why in (unmounted | StorePair.of(chains.store).failures).items():
+        if not any(where for where, _ in noted):  # as after the loss of a site
+            return f"{url} may have newer data and CAs, but cannot be read. {why}"
         if newer := [each for where, each in noted if where.startswith(url) and each > revision]:
             return f"{url} has newer data, up to revision {max(newer)}, but cannot be read. {why}"
     return ""
+
+
+def may_end_later(chains: Chains, chain: Chain, newest: NewestData) -> bool:
+    """Tell whether its damaged part may go beyond the newest snapshot. Only the recorder's note
+    knows the revision of a lost end. `verify --repair` can accept that loss."""
+    depth, noted = newest.stored.attribution.tree.depth(chain.cluster_id), chains.noted
+    revision: float = chain.stretches[-1].last.last if chain.stretches else 0
+    end = chain.cluster_id, chain.length
+    if chain.lost_end and segment_name(chains.cluster, *end) + GIVEN_UP not in chains.marks:
+        revision = noted.revision if noted and (noted.cluster_id, noted.number) == end else inf
+    return (depth, revision) > newest.saved_to
 
 
 def choices(newest: NewestData, restore: Command) -> Remedy:

@@ -112,11 +112,13 @@ def choose_history(
     """Return the history that a lost site continues, or ask which of several.
 
     A fork is no rival if it has no CAs of its own, and no data that the restore could mean. So a
-    cluster that was only restored for practice hides nothing.
+    cluster that was only restored for practice hides nothing. But one that has undone the newest
+    data is a rival: that data must not return without a question.
     """
     tree, labels = stored.attribution.tree, list(map(label_of, states))
+    declared = {timeline_of(each) for each in stored.manifests if each.restored_from}
     for lineage in map(Lineage.of, states):
-        if lineage.head not in stored.attribution.tree.reach:
+        if lineage.ends and lineage.head not in declared:  # a state knows what the store guesses
             tree = tree.with_history(lineage.head, lineage.ends)
     attribution = replace(stored.attribution, tree=tree)
     if "/" in attribution.requested:
@@ -124,15 +126,25 @@ def choose_history(
     labels += (each.state for each in stored.own if each.state)
     with_data, named = set(map(timeline_of, stored.own)), request.timeline_in(stored)
     meant = {named} if named else with_data
+    undoing = {Lineage.of(each).head for each in states if not named and has_undone(each, stored)}
     heads = []
     for head in tree.heads(with_data | {each.timeline for each in labels}):
         history, shared = attribution.history_of(head).timelines, tree.shared_with_others(head)
         cas = {each.cas for each in labels if each.timeline == head}
         has_own_cas = cas - {each.cas for each in labels if each.timeline in shared}
-        if meant & (history.keys() - shared) or (meant & shared and has_own_cas):
+        if meant & (history.keys() - shared) or (meant & shared and has_own_cas) or head in undoing:
             heads.append(head)
     attribution.require_one_history(heads, request.again)
     return attribution.history_of(heads[0]) if heads else Lineage()
+
+
+def has_undone(state: StateFolder, stored: StoredBackups) -> bool:
+    """Tell whether its last restore went back behind what is still the newest data."""
+    tree = stored.attribution.tree
+    end = Lineage.of(state).timelines.get(timeline_of(stored.own[-1])) if stored.own else None
+    if end is None or tree.went_on(end):
+        return False
+    return 0 < state.read(FORMER)[-1].restored < tree.reach[end.timeline].revision
 
 
 async def copy_for_lost_site(
