@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.store_life import events, forks, losses, outages, readers, routine
+from tests.store_life import events, forks, losses, older_data, outages, readers, routine
 from tests.store_life.life import KILLED, Life
-from tests.store_life.model import FIRST, STORES
+from tests.store_life.model import FIRST, SECOND, STORES
 from tests.store_life.restores import restore_target
 from tests.store_life.retention import DAY, HOUR
 from tests.store_life.sequence import LONGEST_WAIT, Sequence
@@ -275,3 +275,122 @@ def test_an_empty_successor_leaves_the_files_of_the_lost_cluster_alone(life):
     routine.save(life)
     readers.check_list(life, STORES)
     life.must("backup prune --keep-last 1 --yes", may_delete=True)
+
+
+def refusal_of(life, words):
+    return older_data.require_refusal(life, words, "the restore is refused").err
+
+
+def test_unread_damage_fills_no_place_of_keep(life):
+    for _ in range(3):
+        life.write()
+        life.must("backup save")
+    _, *due = backups = life.stores.backups(life.site.cluster, FIRST)
+    for file in life.stores.files_of(due[1], FIRST):
+        if file.kind == "snapshot":
+            life.stores.damage(file, file.content[::-1])
+    life.must("backup prune --keep-last 3 --yes", may_delete=True)
+    assert life.stores.backups(life.site.cluster, FIRST) == backups
+    assert life.stores.backups(life.site.cluster, SECOND) == due
+
+
+def test_large_backups_wait_for_a_batch_unless_the_store_is_full(life, monkeypatch):
+    monkeypatch.setattr("etcdpilot.planning.commands.retention.CHEAP_BYTES", 0)
+    monkeypatch.setattr("etcdpilot.planning.commands.retention.READ_PER_FREED", 0.1)
+    keep_last(life, 1)
+    for _ in range(3):
+        save_on_schedule(life)
+    assert len(life.stores.backups(life.site.cluster, FIRST)) == 4
+    with outages.full(life, FIRST):
+        assert life.stores.is_sound(outages.save_without(life, FIRST), FIRST)
+
+
+def test_a_restore_from_a_lagging_store_makes_no_fork(life):
+    older_data.restore_lagging_store(life)
+    assert "stores have newer data" in life.story
+    assert not life.must("backup list -o json").document["foreign"]
+    readers.export(life, latest_backup(life, STORES))
+
+
+@pytest.mark.parametrize("with_state", [False, True], ids=["hosts lost", "site lost"])
+def test_an_unmounted_store_stops_latest_and_keeps_what_a_restore_has_missed(life, with_state):
+    missed = older_data.let_second_store_lag(life)
+    older = latest_backup(life, (SECOND,)).item
+    older_data.lose(life, with_state=with_state)
+    with outages.unmounted(life, FIRST, is_mount_point=True):
+        assert older.name in refusal_of(life, "latest")
+        assert restore_target(life, Target(older.name, STORES, older))
+    assert "separate history" in life.must("kv export /app/ --backup latest").err
+    life.must("backup save")
+    routine.end_old_cluster(life)
+    life.must("backup prune --keep-last 1 --yes", may_delete=True)
+    assert life.stores.is_sound(missed, FIRST)
+
+
+def test_a_backup_from_an_outdated_machine_makes_no_fork_of_a_restore_in_place(life):
+    life.site.clone = events.clone_of(life.site)
+    life.hosts.wipe(life.site)
+    restore_latest(life)
+    events.outdated_clone(life)
+    lose_hosts_and_state(life)
+    restore_latest(life)
+    assert not life.counts["event", "question: choose_history"]
+
+
+def test_undone_data_needs_consent_after_a_second_loss_of_the_site(life):
+    older_data.lose_site_twice(life)
+    assert life.counts["event", "question: choose_data"]
+
+
+@pytest.mark.parametrize("damaged", [slice(1), slice(1, None)], ids=["beginning", "end"])
+def test_latest_stops_for_a_damaged_recording_that_is_newer(life, damaged):
+    routine.record(life)
+    for segment in life.stores.segments(life.site.cluster, *STORES)[damaged]:
+        older_data.cut(life, segment)
+    assert "but is damaged" in refusal_of(life, "latest")
+    lose_hosts_and_state(life)
+    assert "but is damaged" in refusal_of(life, "latest")
+
+
+def test_an_accepted_loss_of_an_older_recording_does_not_stop_latest(life):
+    routine.record(life)
+    older_data.cut(life, latest_moment(life, STORES).item)
+    routine.save(life)
+    life.must("backup verify --repair")
+    lose_hosts_and_state(life)
+    restore_latest(life)
+
+
+def test_an_interrupted_restore_is_continued_only_from_the_same_source(life):
+    routine.record(life)
+    recorded, line = life.keys(), "restore --at latest --yes-i-mean prod"
+    assert life.run(line, killed_at="activate").code == KILLED
+    assert "BAK-017" in refusal_of(life, "latest")
+    life.must(line)
+    assert life.keys() == recorded
+
+
+def test_the_recording_does_not_stand_in_for_a_damaged_newer_snapshot(life):
+    routine.record(life)
+    routine.save(life)
+    newest = latest_backup(life, STORES).item
+    older_data.cut(life, newest)
+    assert newest.name in refusal_of(life, "--at latest")
+
+
+def test_a_later_snapshot_of_the_last_recorded_revision_is_restored_for_its_users(life):
+    routine.record(life)
+    life.hosts.pass_time(HOUR)
+    life.must("backup save")
+    later = latest_backup(life, STORES).item
+    assert later.name in life.must("restore --at latest --yes-i-mean prod").out
+
+
+def test_a_standby_does_not_keep_the_cas_that_the_original_has_retired(life):
+    with forks.at_spare_site(life) as production:
+        assert forks.restore_beside(life, production)
+    routine.rotate_ca(life)
+    routine.save(life)
+    history = f"{production.cluster.lineage}/{production.cluster.ids[-1]}"
+    with forks.at_spare_site(life):
+        assert "BAK-018" in refusal_of(life, f"latest --lineage {history}")

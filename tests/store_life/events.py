@@ -5,7 +5,7 @@ import random
 import traceback
 
 from tests.simulation import folder
-from tests.store_life import forks, losses, outages, routine
+from tests.store_life import forks, losses, older_data, outages, routine
 from tests.store_life.life import KILLED, Life
 from tests.store_life.model import STORES, other_store
 from tests.store_life.readers import audit, judge_delivery
@@ -180,6 +180,8 @@ GROUPS = (
     (damage, delete_copies, wrong_clock, lose_store, outages.unmount_store, outages.fill_store),
     (losses.lose_hosts, losses.lose_state, losses.lose_site, losses.start_empty),
     (losses.lose_site_and_key, outages.lose_site_and_mounts, slow_new_machine, old_export),
+    (older_data.restore_lagging_store, older_data.hide_newer_store),
+    (older_data.damage_newest, older_data.lose_site_twice),
 )
 EVENTS = {each.__name__: each for group in GROUPS for each in group}
 

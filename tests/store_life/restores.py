@@ -165,6 +165,8 @@ class Restore:
         sound = [each for each in newer if life.can_restore(each, target.stores)]
         newest = max(sound, key=lambda each: each.position, default=target.item)
         life.require("latest passes over no newer data", newest.keys == target.keys, newest.name)
+        recorded = [x.name for x in newer if not x.is_backup and x.keys != target.keys]
+        life.require("latest passes over no damaged recording", not recorded, recorded)
         is_known = self.is_informed or any(each.writer is self.old for each in self.copies)
         if is_known and reasons.is_undone(*self.view) and self.old.source < target.item.position:
             life.require("undone data returns only with consent", target.keys == self.old.writes[0])

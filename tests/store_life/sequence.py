@@ -38,6 +38,10 @@ WEIGHTS = {
     "lose_site_and_mounts": 0.5,
     "slow_new_machine": 1,
     "old_export": 1,
+    "restore_lagging_store": 1,
+    "hide_newer_store": 1,
+    "lose_site_twice": 1,
+    "damage_newest": 1,
 }
 # Most faults show only if the next save does not come first.
 LIKELY_AFTER = {

@@ -8,11 +8,13 @@ from types import SimpleNamespace
 
 import pytest
 
+from etcdpilot.backups.directory import DirectoryStore, looks_unmounted
 from etcdpilot.backups.lineage import Attribution, Lineage
-from etcdpilot.backups.stream.chain_retention import ages_of
+from etcdpilot.backups.stream.chain_retention import ages_of, due_parts
+from etcdpilot.backups.stream.chains import Chain
 from etcdpilot.libs.snapshot.origins import StateLabel, TimelineEnd
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
-from etcdpilot.planning.commands.retention import kept
+from etcdpilot.planning.commands.retention import displacing, is_worth_reading, kept
 from etcdpilot.state.records import FORMER, REVISION
 from etcdpilot.workflows.state.stored_states import state_in
 from tests.unit.backups.sample_manifest import MANIFEST
@@ -117,3 +119,59 @@ def test_a_manifest_and_the_name_of_a_copy_keep_their_label():
     assert Manifest.from_json(json.loads(json.dumps(manifest.to_json()))) == manifest
     assert StateLabel.in_name(f"{manifest.name}.v0000-0a1b2c3d{label.ending}") == label
     assert StateLabel.in_name(f"{manifest.name}.v0000-0a1b2c3d.state") is None
+
+
+def chain_of(*starts, **damage):
+    """Each stretch takes two days and ten segments. Its base is named after its first day."""
+    stretches = [
+        SimpleNamespace(
+            since=day(start),
+            last=SimpleNamespace(name=start, until=day(start + 2)),
+            base=SimpleNamespace(name=start, needs_from=10 * at + 1),
+        )
+        for at, start in enumerate(starts)
+    ]
+    return replace(Chain("a", tuple(stretches), (), length=10 * len(starts)), **damage)
+
+
+def due(days, *chains):
+    return [(first, bases) for _, first, bases in due_parts(chains, timedelta(days), day(6))]
+
+
+@pytest.mark.parametrize(
+    ("days", "first", "bases"),
+    [(0, 21, {4}), (1.9, 21, {4}), (2, 11, {2, 4}), (3, 11, {2, 4}), (4.1, 1, {0, 2, 4})],
+)
+def test_a_recorded_period_stays_whole_while_any_part_of_it_is_due(days, first, bases):
+    assert due(days, chain_of(0, 2, 4)) == [(first, bases)]
+
+
+def test_an_earlier_chain_expires_unless_the_age_of_its_end_is_unknown():
+    assert due(1, chain_of(0, 2), chain_of(4)) == [(21, set()), (1, {4})]
+    assert due(1, chain_of(0, 2, lost_end="cut"), chain_of(4)) == [(11, {2}), (1, {4})]
+
+
+def test_unreadable_segments_before_a_period_that_is_due_stay():
+    assert due(3, chain_of(4, problems=("cut",))) == [(0, {4})]
+
+
+@pytest.mark.parametrize(
+    ("dates", "read"), [((0, 1, 2), []), ((0, 1, 2, 2.5), [3]), ((0, 1, 2, 3), [1, 2, 3])]
+)
+def test_only_backups_that_are_newer_than_one_that_goes_are_read(dates, read):
+    manifests = [backup("a", at, date) for at, date in enumerate(dates)]
+    staying = kept(manifests, RetentionPolicy(daily=3), day(4))
+    going = [x for x in manifests if x not in [each.manifest for each in staying]]
+    assert [each.revision for each in displacing(manifests, staying, going)] == read
+
+
+@pytest.mark.parametrize(("mebibytes", "batch"), [(10, 1), (2000, 6)])
+def test_large_backups_are_deleted_in_batches(mebibytes, batch):
+    one = [replace(MANIFEST, size=mebibytes << 20)]
+    assert next(x for x in range(1, 25) if is_worth_reading(one * 24, one * x)) == batch
+
+
+def test_a_store_at_or_below_an_empty_directory_looks_unmounted(tmp_path):
+    (tmp_path / "mnt").mkdir()
+    paths = ("mnt", "mnt/backups/etcd", ".", "deleted")
+    assert [x for x in paths if looks_unmounted(DirectoryStore(tmp_path / x))] == list(paths[:2])
