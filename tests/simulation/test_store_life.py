@@ -12,7 +12,7 @@ from tests.store_life.events import EVENTS, live
 from tests.store_life.sequence import WEIGHTS, draw
 from tests.store_life.simulated import simulated_hosts
 
-SAMPLE = (85, 634, 763, 1678, 2931)  # together they have every kind of event
+SAMPLE = (51, 682, 1471, 1922, 2611, 3090)  # together they have every kind of event
 PROMISES = (
     "what verify calls sound restores exactly",
     "restore gives exactly the keys",

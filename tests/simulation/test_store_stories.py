@@ -394,3 +394,25 @@ def test_a_standby_does_not_keep_the_cas_that_the_original_has_retired(life):
     history = f"{production.cluster.lineage}/{production.cluster.ids[-1]}"
     with forks.at_spare_site(life):
         assert "BAK-018" in refusal_of(life, f"latest --lineage {history}")
+
+
+def test_an_old_export_notices_later_restores_although_the_first_has_left_no_copy(life):
+    good, export = latest_backup(life, STORES).item, life.hosts.home / "export"
+    routine.save(life)
+    life.must(f"state export {export}")
+    for _ in range(2):
+        assert restore_target(life, Target(good.name, STORES, good))
+    for file in life.stores.present():
+        if file.writer is life.site.timeline.earlier:
+            life.stores.damage(file, None)
+    lose_hosts_and_state(life)
+    life.must(f"state import {export}")
+    assert "BAK-017" in refusal_of(life, "latest")
+
+
+def test_an_empty_successor_names_the_lost_cluster_although_its_clock_was_fast(life):
+    with life.wrong_clock(30 * DAY):
+        routine.save(life)
+    losses.start_empty(life)
+    life.must("backup save")
+    assert life.site.cluster.predecessor.lineage in refusal_of(life, "latest")

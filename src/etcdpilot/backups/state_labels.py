@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import replace
 from hashlib import sha256
+from itertools import takewhile
 
 from etcdpilot.backups.catalogue import StoredBackups
 from etcdpilot.backups.keyring import Keyring
@@ -21,13 +22,14 @@ def label_of(state: StateFolder, recovery_key: str = "") -> StateLabel:
         for family in (AUTHORITIES, NEXT_AUTHORITIES, RETIRED_AUTHORITIES)
     )
     generation, own = state.read(GENERATION), Lineage.of(state)
+    ended = takewhile(lambda end: not end.may_run, reversed(own.ends[-2:]))
     return StateLabel(
         timeline=own.head or "0",
         generation=generation.number if generation else 0,
         rotation=2 * len(retired) + len(coming),
         cas=short_digest(b"".join(sorted(b"".join(each.split()) for each in present | coming))),
         recovery_key=short_digest(recovery_key.encode()),
-        follows=next((end.timeline for end in own.ends[-1:] if not end.may_run), ""),
+        follows="--".join(end.timeline for end in ended),
     )
 
 
@@ -55,7 +57,7 @@ def successors(stored: StoredBackups) -> set[str]:
     later, head = stored.attribution.later_timelines, stored.attribution.own.head
     labels = filter(None, map(StateLabel.in_name, stored.files))
     for label in sorted(labels, key=lambda each: each.version):
-        if label.follows and label.follows in (head, *later):
+        if label.follows and {head, *later}.intersection(label.follows.split("--")):
             later.add(label.timeline)
     return later
 

@@ -13,6 +13,6 @@ pytestmark = [pytest.mark.local, pytest.mark.timeout(600)]
 @pytest.mark.skipif(not every_line(), reason="no etcd binary; install the extra `local`")
 def test_a_random_life_agrees_with_the_model():
     with real_hosts() as hosts:
-        life = live(hosts, draw(1081))
+        life = live(hosts, draw(2739))
     assert not life.broken_rule, life.story
     assert life.counts["check", "a client connects with its old certificate"]

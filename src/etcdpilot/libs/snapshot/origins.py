@@ -40,7 +40,7 @@ class StateLabel:
     rotation: int  # grows with each CA that is added or retired, also where generations do not
     cas: str  # a digest of their certificates
     recovery_key: str  # a digest of the public key; empty if no copy was to be made
-    follows: str = ""  # the timeline before it, if that is known to have ended
+    follows: str = ""  # ended timelines before it, joined by --. A name has room for two.
 
     @property
     def version(self) -> tuple[int, int]:

@@ -157,20 +157,20 @@ def choices(newest: NewestData, restore: Command) -> Remedy:
 def check_predecessor(
     stored: StoredBackups, again: Command, tell: Callable[[Advice], None]
 ) -> None:
-    """Name a cluster that has ended before this one began. Refuse if this one is empty: it was
+    """Name another cluster, whatever its dates say. Refuse if this one is empty: it was
     probably built by mistake, after the loss of the other."""
     own = stored.own
     other = max(stored.foreign, key=lambda each: each.taken_at, default=None)
-    if REQUESTED.get() or not own or other is None or other.taken_at > own[0].taken_at:
+    if REQUESTED.get() or not own or other is None:
         return
     earlier, present = (stored.attribution.lineage_of(timeline_of(x)) for x in (other, own[-1]))
-    what = "The store also has backups of an earlier cluster with this name."
+    what = "The store also has backups of another cluster with this name."
     to_earlier, to_present = again.option("--lineage", earlier), again.option("--lineage", present)
     if not any(each.keys for each in own):
         raise UnclearLineage(
             f"{what} Nothing was changed.",
             why="The snapshots of the present cluster have no keys.",
-            remedy=Remedy("Restore the earlier one:", to_earlier, "Or this one:", to_present),
+            remedy=Remedy("Restore that one:", to_earlier, "Or this one:", to_present),
         )
     tell(Remedy(f"! {what} To restore that one instead:", to_earlier))
 
