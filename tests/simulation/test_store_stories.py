@@ -337,7 +337,12 @@ def test_a_backup_from_an_outdated_machine_makes_no_fork_of_a_restore_in_place(l
     assert not life.counts["event", "question: choose_history"]
 
 
-def test_undone_data_needs_consent_after_a_second_loss_of_the_site(life):
+@pytest.mark.parametrize("has_clone", [False, True])
+def test_undone_data_needs_consent_after_a_second_loss_of_the_site(life, has_clone):
+    if has_clone:
+        with forks.at_spare_site(life) as production:
+            assert forks.restore_beside(life, production)
+            routine.save(life)
     older_data.lose_site_twice(life)
     assert life.counts["event", "question: choose_data"]
 

@@ -139,10 +139,10 @@ def choose_history(
 
 
 def has_undone(state: StateFolder, stored: StoredBackups) -> bool:
-    """Tell whether its last restore went back behind what is still the newest data."""
-    tree = stored.attribution.tree
-    end = Lineage.of(state).timelines.get(timeline_of(stored.own[-1])) if stored.own else None
-    if end is None or tree.went_on(end):
+    """Tell whether its last restore went back behind what is still its history's newest data."""
+    tree, timelines = stored.attribution.tree, Lineage.of(state).timelines
+    end = next((timelines[each] for each in reversed(timelines) if each in tree.reach), None)
+    if end is None or tree.went_on(end) or stored.is_abandoned(end.timeline):
         return False
     return 0 < state.read(FORMER)[-1].restored < tree.reach[end.timeline].revision
 
