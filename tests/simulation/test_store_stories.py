@@ -421,3 +421,12 @@ def test_an_empty_successor_names_the_lost_cluster_although_its_clock_was_fast(l
     losses.start_empty(life)
     life.must("backup save")
     assert life.site.cluster.predecessor.lineage in refusal_of(life, "latest")
+
+
+def test_an_interrupted_clone_stores_no_state_under_the_id_of_the_original(life):
+    pattern = f"*.{life.site.cluster.ids[-1]}_*.state"
+    copies = set(life.hosts.home.rglob(pattern))
+    life.draw_kill = lambda latest: "unpack"
+    forks.plain_rehearsal(life)
+    assert life.counts["event", "kill of restore"]
+    assert set(life.hosts.home.rglob(pattern)) == copies

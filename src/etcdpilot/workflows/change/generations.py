@@ -29,6 +29,7 @@ from etcdpilot.rendering.marker import generation_path
 from etcdpilot.state.generations import digests_of_parts, note_had
 from etcdpilot.state.lock import user
 from etcdpilot.state.records import COPIED_FOR, FORMER, GENERATION, LINEAGE_SUFFIX, PASSWORDS
+from etcdpilot.state.restores import has_switched, unfinished
 from etcdpilot.workflows.change.outdated_copies import cluster_ids_of, digest_of, is_tracked, latest
 
 if TYPE_CHECKING:
@@ -91,6 +92,9 @@ class StageGenerations:
         wanted, state = self.context.wanted, self.context.state
         if wanted.backup is None or not wanted.backup.recovery_key or state.command == "destroy":
             return
+        restore = unfinished(state)
+        if restore and restore.is_elsewhere and not has_switched(state, restore):
+            return  # a clone's copy would still have the original's ID, and outrank its copies
         now = digests_of_parts(state)
         if self.context.identity.formed and any(self.copied.get(x) != now[x] for x in parts):
             from etcdpilot.workflows.change.state_in_backups import renew_state_copy

@@ -24,11 +24,7 @@ from etcdpilot.state.export import import_state
 from etcdpilot.state.lock import locked
 from etcdpilot.state.places import LAST_COPY_FILE, RecordPlaces
 from etcdpilot.state.record_types import file_record
-from etcdpilot.state.records import (
-    CONTROLLER,
-    IDENTITY,
-    IMPORTING,
-)
+from etcdpilot.state.records import CONTROLLER, IDENTITY, IMPORTING
 from etcdpilot.state.shared_problems import StateFault
 from etcdpilot.state.shared_store import RecordVault
 from etcdpilot.state.shelf import DirectoryShelf
