@@ -140,7 +140,7 @@ def choose_history(
 
 def has_undone(state: StateFolder, stored: StoredBackups) -> bool:
     """Tell whether its last restore went back behind what is still its history's newest data."""
-    tree, timelines = stored.attribution.tree, Lineage.of(state).timelines
+    tree, timelines = stored.attribution.tree, dict(Lineage.of(state).timelines)
     end = next((timelines[each] for each in reversed(timelines) if each in tree.reach), None)
     if end is None or tree.went_on(end) or stored.is_abandoned(end.timeline):
         return False
