@@ -27,8 +27,9 @@ PYTEST := $(BIN)/python -m pytest -q --dist loadfile --no-loadscope-reorder --re
 WITHOUT_HOSTS := --ignore tests/hosts --ignore tests/kubernetes
 WITHOUT_ETCD  := tests/scenarios tests/simulation tests/unit
 
+# The third process works while a test waits for etcd. Each further one would have to import all tests, too.
 test: $(STAMP)          ## test the most important things within 3 minutes; needs no root
-	@ETCDPILOT_QUICK=1 $(PYTEST) -n 2 -m quick $(WITHOUT_HOSTS)
+	@ETCDPILOT_QUICK=1 $(PYTEST) -n 3 -m quick $(WITHOUT_HOSTS)
 
 test-unit: $(STAMP)     ## test without etcd, also the conventions
 	@ETCDPILOT_QUICK=1 $(PYTEST) -n 2 tests/unit tests/scenarios
@@ -95,7 +96,7 @@ $(VENV)/.browser-test: $(STAMP) requirements/browser-test.txt
 # moments and sequences. With SHARE=2/3, faults-changes runs the second third of its runs.
 FAULTS := faults-tests faults-tests-hosts faults-kubernetes faults-changes faults-locks faults-simulation faults-sequences faults-sequences-hosts
 FAULTS += faults-table
-FAULTS += faults-parsers faults-salvage faults-stores faults-defects faults-power faults-installations faults-release
+FAULTS += faults-parsers faults-salvage faults-stores faults-defects faults-mutants faults-power faults-installations faults-release
 SEED   ?= 1
 SHARE  ?= 1/1
 .PHONY: $(FAULTS)
@@ -143,6 +144,9 @@ faults-defects: $(STAMP) lab-releases
 faults-table: $(STAMP)
 	@$(BIN)/python -m tests.repair_model 3 99
 	@$(BIN)/python -m tests.repair_model 5 4
+
+faults-mutants: $(VENV)/.mutants
+	@$(BIN)/python lab/mutants --seed $(SEED)
 
 faults-simulation: $(STAMP)
 	@$(BIN)/python lab/simulate --seed $(SEED) --runs 20000
@@ -223,9 +227,14 @@ $(PYTHON) $(NEW_ENOUGH) || { \
 } >&2
 endef
 
-# An environment of an older Python, or one whose creation has failed, is made again.
+# An environment contains absolute paths. In a checkout that was moved or copied, they lead to the former one.
+MOVED := $(shell origin=$$(sed -n 's|^command = .* -m venv [^/]*||p' $(VENV)/pyvenv.cfg 2>/dev/null); \
+  test -z "$$origin" || test "$$origin" -ef $(VENV) || echo yes)
+.PHONY: $(if $(MOVED),$(PROGRAM))
+
+# An environment is made again if it was moved, if its Python is too old, or if its creation has failed.
 $(PROGRAM): pyproject.toml requirements/run.txt
-	@$(BIN)/python $(NEW_ENOUGH) && test -x $(BIN)/pip || { \
+	@test -z "$(MOVED)" && $(BIN)/python $(NEW_ENOUGH) && test -x $(BIN)/pip || { \
 	  $(REQUIRE_PYTHON); \
 	  $(PYTHON) -m venv $(if $(wildcard $(VENV)/pyvenv.cfg),--clear) $(VENV); \
 	}
@@ -238,7 +247,7 @@ $(STAMP): $(PROGRAM) requirements/dev.txt
 	@$(ADD) $(BYTECODE) --require-hashes -r requirements/dev.txt
 	@touch $@
 
-$(CHECKS) $(VENV)/.bench $(VENV)/.docs: $(VENV)/.%: $(STAMP) requirements/%.txt
+$(CHECKS) $(VENV)/.bench $(VENV)/.docs $(VENV)/.mutants: $(VENV)/.%: $(STAMP) requirements/%.txt
 	@$(ADD) --require-hashes -r requirements/$*.txt
 	@touch $@
 
@@ -261,6 +270,7 @@ lock:                   ## write the lock files; UPGRADE=yes takes the newest re
 	@$(COMPILE) --group browser-test --constraint requirements/dev.txt -o requirements/browser-test.txt
 	@$(COMPILE) --group docs --constraint requirements/dev.txt -o requirements/docs.txt
 	@$(COMPILE) --group bench --constraint requirements/dev.txt -o requirements/bench.txt
+	@$(COMPILE) --group mutants --constraint requirements/dev.txt --constraint requirements/check.txt -o requirements/mutants.txt
 	@$(COMPILE) --group executable -o requirements/executable.txt
 	@$(COMPILE) --group proto -o requirements/proto.txt
 	@rm -rf $(LOCK_VENV)
