@@ -2,6 +2,7 @@
 
 import pytest
 
+from etcdpilot.planning.repair.goal import distrusted
 from tests.extent import only_long
 from tests.simulation.actions import edit, fault
 from tests.simulation.health import why_unhealthy
@@ -110,3 +111,18 @@ def test_a_member_is_replaced_although_users_differ_and_they_stay(begin):
     assert result.code == 0 and "- auth.users[web]" in result.text, user.transcript[-1]
     assert len(user.world.processes) == 3
     assert "remove the user web" in user.type("plan").text
+
+
+@pytest.mark.parametrize(
+    "planted",
+    [
+        {"hosts.kind": "local"},
+        {"tls.signer.command": "planted"},
+        {"etcd.version": "3.5.34", "etcd.source.url": "https://planted.example"},
+        {'consumers[{"kind": "file", "template": "/planted"}]': ""},
+    ],
+)
+def test_the_record_of_the_hosts_names_nothing_that_runs_or_is_read_here(planted):
+    file = {"hosts.kind": "ssh", "etcd.version": "3.5.34"}
+    recorded = file | planted | {"members[a]": "", "members[a].host": "b", "tls.mode": "off"}
+    assert distrusted(recorded, file).keys() == planted.keys() - {"etcd.version"}

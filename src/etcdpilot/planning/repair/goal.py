@@ -29,6 +29,23 @@ MEANS = re.compile(
 )
 # The same, if only their values have changed.
 PLACES = re.compile(r"tls\.(signer|given)\b|.*password-file")
+# The record may come from a host, which must not name a command, a download or a secret file.
+FROM_RECORD = re.compile(
+    r"(members\[[^]]*\]|hosts|etcd)(\.(host|address|interface|retire|zone|version|profile|[a-z]+-port"
+    r"|([a-z-]+-urls|extra-names)\[.*\]|options(\..*)?|paths\.[a-z-]+|service\.(user|name|unit)))?"
+    r"|etcd\.source\.directory|tls\.(?!signer|given).*|auth(?!.*password).*|backup\.(stream\.)?keep.*"
+)
+BESIDE_MEMBERS = ("auth", "backup", "consumers")
+
+
+def distrusted(settings: Settings, file: Settings) -> dict[str, str | None]:
+    """Return the values of the `file` for the settings that only it may give."""
+    edits = (
+        each
+        for each in differences(file, settings)
+        if each.after is not None or each.key == "hosts.kind"
+    )
+    return {each.key: each.before for each in edits if not FROM_RECORD.fullmatch(each.key)}
 
 
 def goal_settings(

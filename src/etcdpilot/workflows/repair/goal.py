@@ -1,6 +1,7 @@
 """Looks at a cluster as it last ran, and keeps each plan of a repair to that goal."""
 
 from collections.abc import Collection
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from etcdpilot.clusterfile.settings import settings_of, with_settings
@@ -17,9 +18,12 @@ from etcdpilot.planning.converge import side_effects
 from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.repair.goal import (
     ADDRESS,
+    BESIDE_MEMBERS,
+    distrusted,
     goal_settings,
     raises_quota,
     unreached_settings,
+    with_values,
 )
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import GENERATION
@@ -57,13 +61,16 @@ def goal_of(
     settings = goal_settings(present, generation.file, inputs, displaced)
     if settings == present:
         return RepairGoal(cluster)
-    text = with_settings(file.text, settings)
-    try:
-        cluster = replace(cluster, wanted=interpret(text, cluster.file)[0])
-    except SpecError:  # a file or a release that it names is gone
-        text = file.text
-    reached = settings_of(text)
-    return RepairGoal(cluster, differences(reached, present), differences(settings, reached))
+    is_from_hosts = cluster.wanted.abilities.needs_host
+    trusted = with_values(settings, distrusted(settings, present) if is_from_hosts else {})
+    text, reached = with_settings(file.text, trusted), present
+    with suppress(SpecError):  # a file or a release that it names may be gone
+        if not (is_from_hosts and distrusted(settings_of(text), present)):
+            cluster = replace(cluster, wanted=interpret(text, cluster.file)[0])
+            reached = settings_of(text)
+    kept = differences(settings, reached)
+    kept = tuple(x for x in kept if x.after is not None or not x.key.startswith(BESIDE_MEMBERS))
+    return RepairGoal(cluster, differences(reached, present), kept)
 
 
 def displaced_members(goal: RepairGoal, diagnosis: Diagnosis) -> set[str]:
