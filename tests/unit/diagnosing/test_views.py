@@ -15,10 +15,9 @@ from etcdpilot.model.edits import Rejoin, member_edits
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.starts import BadFile, FileState, ListedFile, UnitReport
-from etcdpilot.model.state.installed import HostView, InstalledMember
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.host_views import with_key_pairs, with_right_cas
 from etcdpilot.observing.starts.units import journal_report
-from etcdpilot.workflows.change.failed_starts import question_about
 from lab.mistakes.certificates import CA, FORMER_CA, ca_pem, key_pem, leaf_pem
 from tests.unit.diagnosing.installed_files import (
     CONFIG,
@@ -28,38 +27,12 @@ from tests.unit.diagnosing.installed_files import (
     install,
     layouts,
 )
+from tests.unit.diagnosing.sound_members import DATA, member, sound, start_of
 from tests.unit.doctor_evidence import cluster_evidence, dead
 from tests.unit.features.lint.lint_runs import check
 from tests.unit.start_evidence import EMPTY, SERVES, STOPS, all_down, fatal, seen
 
-DATA = "/var/lib/etcd"
 ENDS = fatal("a line that tells nothing")
-
-
-def sound(number: int) -> dict[str, str]:
-    url = f"https://10.0.0.1{number}"
-    return {
-        "name": f"m{number}",
-        "data-dir": DATA,
-        **dict.fromkeys(("listen-peer-urls", "initial-advertise-peer-urls"), f"{url}:2380"),
-        **dict.fromkeys(("listen-client-urls", "advertise-client-urls"), f"{url}:2379"),
-        "initial-cluster": ",".join(f"m{n}=https://10.0.0.1{n}:2380" for n in (1, 2, 3)),
-        **dict.fromkeys(("cert-file", "peer-cert-file"), f"/pki/m{number}.crt"),
-        **dict.fromkeys(("key-file", "peer-key-file"), f"/pki/m{number}.key"),
-        "snapshot-count": "5000",
-    }
-
-
-def member(root: Path, number: int, changes=None, layout="variables", **view) -> InstalledMember:
-    options = {name: x for name, x in (sound(number) | (changes or {})).items() if x is not None}
-    host = HostView(addresses={f"10.0.0.1{number}"}, data_folders={DATA})
-    return replace(
-        install(root / f"h{number}", layouts(options)[layout]), seen=replace(host, **view)
-    )
-
-
-def start_of(installed: InstalledMember, *lines: str, **changes):
-    return seen(int(installed.host[1]), *lines, asked=question_about(installed), **changes)
 
 
 def with_second(root: Path, second: InstalledMember, *lines: str, **changes):

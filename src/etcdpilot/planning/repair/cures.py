@@ -133,4 +133,5 @@ def tls_migration_plan(inputs: PlanningInput, name: str) -> Plan:
     wanted = replace(
         inputs.wanted, members=tuple(x for x in inputs.wanted.members if x.name in listed)
     )
+    wanted = replace(wanted, before=tuple(each for each in wanted.before if each.name in listed))
     return converging_plan(replace(inputs, wanted=wanted), frozenset())

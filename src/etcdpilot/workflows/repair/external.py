@@ -15,6 +15,7 @@ from etcdpilot.model.next_step import (
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.workflows.repair.adoption import ADOPT, MORE_ACCESS, is_adoption
+from etcdpilot.workflows.repair.chart_pods import chart_of
 from etcdpilot.workflows.repair.containers import ContainerMembers, larger_quota, rebuild_of
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairPlatform, RepairRun
@@ -27,19 +28,20 @@ VOLUME_CODES = {Topic.HISTORY: "CLU-002", Topic.DATA_LOSS: "REF-043"}
 
 
 async def foreign_step(
-    cluster: ForeignCluster, diagnosis: Diagnosis, attempts: Attempts, run: RepairRun | None = None
+    cluster: ForeignCluster,
+    diagnosis: Diagnosis,
+    attempts: Attempts,
+    run: RepairRun | None = None,
+    *,
+    is_settled: bool = True,
 ) -> tuple[RepairPlatform, NextStep | None]:
-    """Only with a `run` may the volumes of a chart be read."""
+    """`is_settled`: no member is still starting after a repair."""
     platform: VolumeMembers
-    if diagnosis.evidence.pods:
-        from etcdpilot.workflows.repair.chart_members import ChartMembers
-
-        platform = ChartMembers(cluster, diagnosis, attempts)
-        if platform.needs_reading:
-            if not (run and cluster.pods) or run.dry_run:
-                cause = next(iter(platform.faults), INTERRUPTED)
-                return platform, Repair.by(cause, REPAIR, "Compare the volumes, and repair them")
-            await platform.complete_picture(cluster.pods, run)
+    if chart := await chart_of(cluster, diagnosis, attempts, run if is_settled else None):
+        if chart.needs_reading:
+            cause = next(iter(chart.faults), INTERRUPTED)
+            return chart, Repair.by(cause, REPAIR, "Compare the volumes, and repair them")
+        platform = chart
     elif rebuild := rebuild_of(cluster.config.installed):
         platform = ContainerMembers(cluster, diagnosis, attempts)
         await platform.complete_picture(rebuild)
@@ -48,17 +50,19 @@ async def foreign_step(
         return others, await step_on(others)
     if run is not None:
         platform.honour_choice(run)
-    return platform, worded_for_volumes(await step_on(platform), diagnosis)
+    return platform, worded_for_volumes(await step_on(platform), platform)
 
 
-def worded_for_volumes(step: NextStep | None, diagnosis: Diagnosis) -> NextStep | None:
+def worded_for_volumes(step: NextStep | None, platform: VolumeMembers) -> NextStep | None:
     """Give questions their own error codes, and tasks the settings that only the user changes."""
     if isinstance(step, Question) and step.topic in VOLUME_CODES:
         is_difference = step.cause.rule == "DATA-002"
         return replace(step, code=step.cause.rule if is_difference else VOLUME_CODES[step.topic])
     if isinstance(step, ManualTask):
-        evidence, is_full = diagnosis.evidence, step.cause.rule in FULL
-        quota = larger_quota(evidence) if is_full and not evidence.pods else None
+        evidence, is_full = platform.diagnosis.evidence, step.cause.rule in FULL
+        quota = (
+            larger_quota(evidence) if is_full and isinstance(platform, ContainerMembers) else None
+        )
         advice = chart_advice(evidence, is_full=is_full)
         return replace(step, remedy=Remedy(step.remedy, quota, advice))
     return step

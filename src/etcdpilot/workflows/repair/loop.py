@@ -115,8 +115,8 @@ class RepairLoop:
             diagnosis = await diagnose_external_cluster(
                 cluster.config, cluster.name, effort=effort, probes_ports=True
             )
-            is_early = cluster.pods and time.monotonic() <= self.settled_at  # to read volumes
-            return await foreign_step(cluster, diagnosis, run.attempts, None if is_early else run)
+            is_settled = time.monotonic() > self.settled_at
+            return await foreign_step(cluster, diagnosis, run.attempts, run, is_settled=is_settled)
         try:
             async with cluster.open() as context:
                 run.user.log_in(context.connection)

@@ -51,7 +51,7 @@ APPLY = Command("apply")
 MENDING = ("apply", "defrag", "member update", "pki renew", "restart")
 RESTARTED = "HOST-003"
 # What `apply` has left undone, or cannot do. A repair only names these.
-OF_OTHER_COMMANDS = ("TOOL-001", "TOOL-003")
+OF_OTHER_COMMANDS = ("TOOL-001", "TOOL-002", "TOOL-003")
 
 
 @dataclass(frozen=True)

@@ -46,6 +46,7 @@ class VolumeMembers(ForeignMembers, ABC):
     """Adds the moves that would otherwise need an adoption."""
 
     rebuild: Rebuild
+    namespace = ""  # of its lock
     volume_copies: tuple[DataCopy, ...] = ()
 
     @abstractmethod
@@ -95,8 +96,7 @@ class VolumeMembers(ForeignMembers, ABC):
             await self.change_volumes(repair, run, state)
 
     def lock(self) -> AbstractContextManager[LockedState]:
-        pods = self.cluster.pods
-        return volumes_locked(self.rebuild, None, pods.kubectl.namespace if pods else "")
+        return volumes_locked(self.rebuild, None, self.namespace)
 
     async def change_volumes(self, repair: Repair, run: RepairRun, state: LockedState) -> None:
         if repair.move.cure in (Cure.REJOIN, Cure.REMOVE):

@@ -31,14 +31,27 @@ from etcdpilot.model.repair_picture import (
     ServiceState,
 )
 from etcdpilot.model.reports.copies import may_set_aside
+from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.histories import contested
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.context.over_pods import FoundPods
-from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.pods import ChartRejoin, ChartRepair
 from etcdpilot.workflows.repair.symptoms import INTERRUPTED, NO_LOGIN, picture_with
 from etcdpilot.workflows.repair.volume_members import VolumeMembers
+
+
+async def chart_of(
+    cluster: ForeignCluster, diagnosis: Diagnosis, attempts: Attempts, run: RepairRun | None
+) -> "ChartMembers | None":
+    """Only a `run` may read the volumes."""
+    if not diagnosis.evidence.pods:
+        return None
+    chart = ChartMembers(cluster, diagnosis, attempts)
+    if chart.needs_reading and run and cluster.pods and not run.dry_run:
+        await chart.complete_picture(cluster.pods, run)
+    return chart
 
 
 class ChartMembers(VolumeMembers):
@@ -63,6 +76,7 @@ class ChartMembers(VolumeMembers):
 
     async def complete_picture(self, found: FoundPods, run: RepairRun) -> None:
         volumes = self.volumes = ChartRepair(found, run.tools_image)
+        self.namespace = found.kubectl.namespace
         self.rebuild, note = volumes.rebuild, found.group.repair_note
         self.faults += [INTERRUPTED] if note else []
         if note.isdecimal() or self.picture.histories:  # a rebuild reads all volumes by itself
@@ -119,7 +133,7 @@ class ChartMembers(VolumeMembers):
 
     def ways(self, move: Move, picture: Picture) -> Iterator[NextStep]:
         if move.cure is Cure.PROMOTE and INTERRUPTED in self.faults:
-            yield Repair.by(INTERRUPTED, Command("member promote {}", *move.members), "Finish it")
+            yield Repair.by(INTERRUPTED, Command("member promote"), "Finish it")
         elif move.cure is Cure.MEND and INTERRUPTED in self.faults:
             yield Repair.by(INTERRUPTED, REPAIR, "Finish it")
         yield from super().ways(move, picture)
