@@ -61,6 +61,7 @@ async def advised_step(
     cluster: SelectedCluster, context: ClusterContext, diagnosis: Diagnosis
 ) -> NextStep | None:
     """Return what `repair` would do next. If it would do nothing, the first finding advises."""
+    from etcdpilot.planning.commands.apply import voters_given_up
     from etcdpilot.workflows.repair.own_step import own_platform, own_step
     from etcdpilot.workflows.repair.symptoms import task_for
 
@@ -75,7 +76,8 @@ async def advised_step(
     if desired and first_repair(cause.remedy) in (Command("apply"), REPAIR):
         if desired.plan.refusals:
             return task_for(cause, desired.plan.refusals[0].error)
-        return in_words_of_cause(Repair.by(cause, Command("apply")))
+        apply = Command("apply").option("--allow-removal", *voters_given_up(desired.plan))
+        return in_words_of_cause(Repair.by(cause, apply))
     return ManualTask(cause, Remedy(cause.remedy))
 
 
