@@ -41,10 +41,13 @@ def only_on_lost_members(world, backups, names=None):
 def history_of(world, name, backups=()):
     """List the stores of this member, and of all copies that continue its history."""
     copies = data_of_members(world)
+    is_plain = " " not in name
     former = re.fullmatch(r"former (\S+) on (\S+)", name)
     name = former[1] if former else name.removesuffix(" (old)")
     chosen = [each for each in copies if each.name == name and each.machine.is_reachable]
     chosen = [each for each in chosen if not former or each.machine.address == former[2]]
+    if is_plain:  # a predecessor on another host is named differently
+        chosen = [x for x in chosen if x.data.cluster_id == world.promises.cluster_id] or chosen
     return [
         store
         for store in (*(each.store for each in copies), *backups)

@@ -186,7 +186,8 @@ async def evidence_for_plan(
     steps = [each.step for each in plan.steps] if plan else []
     if wanted.has_hosts:
         has_quorum = any(isinstance(each.read, Known) for each in evidence.members)
-        others = () if has_quorum or not stakes.starting else (*wanted.names, *wanted.former_names)
+        needs_all = stakes.starting or (stakes.set_aside and wanted.abilities.has_shell)
+        others = () if has_quorum or not needs_all else (*wanted.names, *wanted.former_names)
         readable = stakes.set_aside if wanted.abilities.has_shell else frozenset()
         places = inventory.places_of(sorted({*stakes.starting, *readable, *others}))
         moved = {each.member: each.before for each in steps if isinstance(each, MoveData)}

@@ -89,7 +89,7 @@ class OwnWays:
             case Cure.MEND:
                 yield from chain.from_iterable(map(self.mending, faults_in(self.diagnosis)))
             case _:
-                yield from self.tasks(cause, move.members)
+                yield from self.tasks(cause, move.members, picture)
 
     def has_fault(self, prefix: str) -> bool:
         return any(each.rule.startswith(prefix) for each in faults_in(self.diagnosis))
@@ -126,6 +126,7 @@ class OwnWays:
             others = picture.names(lambda x: x.name != name or x.seat is Seat.VOTER)
             reached = [x for x in others if picture.member(x).host is HostState.UP]
             can_leave = len(wanted.members) > 1 and Quorum(len(others), len(reached)).holds
+            can_leave &= not self.new_hosts  # each lost member is to get one
             yield Question(cause, Topic.LOST_HOST, "", (move, remove) if can_leave else (move,))
 
     def renewals(self, cause: Finding) -> Iterator[NextStep]:
@@ -237,14 +238,21 @@ class OwnWays:
             what = "A change is not finished, or the hosts have drifted from it. To finish it:"
             yield Remedy(what, APPLY)
 
-    def tasks(self, cause: Finding, idle: tuple[str, ...]) -> Iterator[ManualTask]:
+    def tasks(
+        self, cause: Finding, idle: tuple[str, ...], picture: Picture
+    ) -> Iterator[ManualTask]:
         """Yield nothing if only a maintenance is left, or the work of other commands."""
         faults = [x for x in faults_in(self.diagnosis) if x.rule not in OF_OTHER_COMMANDS]
         held = sorted(dict(self.diagnosis.evidence.stops).keys() & set(idle))
         members = self.inputs.observed.membership
         is_blocked = set(idle) - set(held) or members.learners or self.inputs.observed.etcd.alarms
         if held and (is_blocked or not members.quorum.holds):
-            start = Command("member start {}", held)
+            ready = [name for name in held if picture.member(name).may_have_data]
+            start = (
+                Command("member start {}", ready)
+                if ready
+                else Command("member replace {}", held[0])
+            )
             yield ManualTask(cause, Remedy("End the maintenance first:", start))
         elif faults or is_blocked:
             cause = cause if is_blocked else faults[0]
