@@ -3,7 +3,7 @@
 import pytest
 
 from tests.simulation.drawing import Action, Sequence
-from tests.simulation.sequence import FAILED, live
+from tests.simulation.sequence import FAILED, HEALTHY, live
 from tests.simulation.variants import Variant
 
 SEQUENCES = {
@@ -109,3 +109,26 @@ SEQUENCES = {
 def test_it_ends_healthy_or_at_a_question(site, name):
     run = live(site, SEQUENCES[name])
     assert run.ending != FAILED, f"{run.transcript}\n{run.problem}"
+
+
+def test_successors_with_their_names_do_not_hide_the_writes_of_returned_members(site):
+    run = live(
+        site,
+        Sequence(
+            Variant(
+                origin="adopted", tls="off", members=3, release="3.5.35", selection="directory"
+            ),
+            (
+                Action("stop", pick=2),
+                Action("write", pick=0),
+                Action("lose", pick=1),
+                Action("lose", pick=0),
+                Action("repair", pick=0, then="advice"),
+                Action("return", pick=2),
+                Action("write", pick=0),
+                Action("member start", pick=2, then="advice"),
+            ),
+            hosts_return=False,
+        ),
+    )
+    assert run.ending == HEALTHY and "--member" in run.transcript, run.transcript

@@ -126,3 +126,26 @@ def test_the_record_of_the_hosts_names_nothing_that_runs_or_is_read_here(planted
     file = {"hosts.kind": "ssh", "etcd.version": "3.5.34"}
     recorded = file | planted | {"members[a]": "", "members[a].host": "b", "tls.mode": "off"}
     assert distrusted(recorded, file).keys() == planted.keys() - {"etcd.version"}
+
+
+@pytest.mark.parametrize("members", [1, 3])
+def test_a_drafted_host_is_no_consent_to_give_up_the_present_one(begin, members):
+    user = begin(members=members)
+    fault(user, "lose", 0)
+    with user.site.editing() as document:
+        document["members"][0]["host"] = HOSTS[3]
+    result = user.type("repair --yes --rebuild --accept-data-loss")
+    assert result.error["facts"]["topic"] == "lost-host" and not result.events("done")
+    if members > 1:
+        assert user.type("repair --yes --lost etcd-0").code == 0, user.transcript[-1]
+        assert why_unhealthy(user) == "" and len(user.members) == 3
+
+
+def test_damage_does_not_make_a_draft_the_correction_of_the_last_change(begin):
+    user = begin()
+    edit(user, "option", 0)
+    user.type("apply")
+    edit(user, "option", 1)
+    fault(user, "damage", 0)
+    assert user.type("repair --yes").code == 0, user.transcript[-1]
+    assert [each.options["max-txn-ops"] for each in user.world.processes] == ["200"] * 3

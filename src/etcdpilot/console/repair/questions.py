@@ -38,7 +38,8 @@ def ask_on_terminal(question: Question) -> Repair:
     for answer in question.offered:
         is_numbered = isinstance(answer, Repair) and len(repairs) > 1
         start = f"  {repairs.index(answer) + 1}. " if is_numbered else "  "  # type: ignore[arg-type]
-        click.echo(wrapped(start, answer.remedy, err=True), err=True)
+        label = answer.label if isinstance(answer, Repair) else None
+        click.echo(wrapped(start, label or answer.remedy, err=True), err=True)
     with prompting():
         if len(repairs) > 1:
             numbers = click.IntRange(0, len(repairs))

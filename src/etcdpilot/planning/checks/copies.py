@@ -12,7 +12,7 @@ from dataclasses import replace
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.consent import Consent
-from etcdpilot.model.member_refs import plain_name
+from etcdpilot.model.member_refs import MemberRole, plain_name, role_of
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
@@ -68,7 +68,12 @@ class Stakes:
 def is_among(copy: DataCopy, names: Collection[str]) -> bool:
     """A plan may call a member by the name of its successor, or by that in its own files."""
     own = {copy.name, copy.place.name if copy.place else copy.name}
-    return not set(map(plain_name, own)).isdisjoint(map(plain_name, names))
+    return not set(map(common_name, own)).isdisjoint(map(common_name, names))
+
+
+def common_name(name: str) -> str:
+    """A host that was left behind shares nothing with the member that has its name now."""
+    return name if role_of(name) is MemberRole.LEFT else plain_name(name)
 
 
 def stakes_of(plan: Plan, done: Sequence[Step]) -> Stakes:

@@ -7,12 +7,13 @@ counts only if it cures the fault.
 import re
 from collections.abc import Collection, Iterator, Mapping
 
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.etcd import space
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.member_refs import plain_name, retired
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.state.generations import AppliedFile, SettingChange, Settings
 from etcdpilot.planning.checks.applied_files import applied_settings, differences
-from etcdpilot.planning.checks.data import crashing_members
 from etcdpilot.planning.checks.files import lasting_lines, setting_lines
 from etcdpilot.planning.checks.last_runs import releases
 from etcdpilot.planning.converge.services import differing_options
@@ -49,15 +50,21 @@ def distrusted(settings: Settings, file: Settings) -> dict[str, str | None]:
 
 
 def goal_settings(
-    file: Settings, applied: AppliedFile, inputs: PlanningInput, displaced: Collection[str] = ()
+    file: Settings,
+    applied: AppliedFile,
+    inputs: PlanningInput,
+    displaced: Collection[str],
+    *,
+    has_failed: bool,
 ) -> Settings:
-    """`inputs` are those of the `file`. The `displaced` members fail at their old addresses."""
+    """`inputs` are those of the `file`. The `displaced` members fail at their old addresses.
+    `has_failed`: the last change makes a member fail."""
     ran = last_run_settings(applied, inputs)
     last_change = {each.key for x in applied.changes[-1:] for each in x}
-    has_failed = inputs.recorded.rollout is not None or bool(crashing_members(inputs))
     is_in_force = not has_other_settings(inputs)  # earlier releases did not record a restore
     is_adopted_again = any(each.key.startswith("adopted.") for each in differences(ran, file))
-    listed = inputs.observed.membership.names
+    ids = {as_hex(each.id) for each in inputs.entries.values()}
+    listed = {name for name, each in inputs.recorded.member_ids if each in ids or not ids}
 
     def counts(edit: SettingChange) -> bool:
         key = edit.key
@@ -126,7 +133,10 @@ def unreached_settings(inputs: PlanningInput) -> Iterator[SettingChange]:
 
 def raises_quota(edit: SettingChange, inputs: PlanningInput) -> bool:
     is_full = any(each.type is AlarmType.NOSPACE for each in inputs.observed.etcd.alarms)
-    return is_full and "quota" in edit.key
+    statuses = inputs.observed.etcd.answers.values()
+    present = max((max(x.db_size / space.FULL, x.db_size_quota or 0) for x in statuses), default=0)
+    quota = min(each.quota or space.DEFAULT_QUOTA for each in inputs.wanted.members)
+    return is_full and "quota" in edit.key and quota > present
 
 
 def has_other_settings(inputs: PlanningInput) -> bool:

@@ -204,8 +204,10 @@ async def evidence_for_plan(
 
 
 def silent(places: Sequence[StartQuestion], evidence: ClusterEvidence) -> list[StartQuestion]:
-    answering = {plain_name(x.name) for x in evidence.members if isinstance(x.read, Known)}
-    others = (x for x in places if not (evidence.managed and plain_name(x.name) in answering))
+    """A successor's answer says nothing about the host that its predecessor has left."""
+    answering = {each.name for each in evidence.members if isinstance(each.read, Known)}
+    answering |= set(map(plain_name, answering))
+    others = (x for x in places if not (evidence.managed and x.name in answering))
     return [each for each in others if not failed_member(unread(each), evidence).works]
 
 

@@ -12,8 +12,11 @@ from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.repair_picture import Move
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.state.generations import SettingChange
+from etcdpilot.model.state.observation import Observation
 from etcdpilot.planning.checks.applied_files import differences
+from etcdpilot.planning.checks.data import crashing_members, lost_data
 from etcdpilot.planning.converge import side_effects
 from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.repair.goal import (
@@ -49,7 +52,8 @@ def goal_of(
     cluster: SelectedCluster,
     state: StateFolder,
     inputs: PlanningInput,
-    displaced: Collection[str] = (),
+    displaced: Collection[str],
+    diagnosis: Diagnosis,
 ) -> RepairGoal:
     file, generation = cluster.wanted.file, state.read(GENERATION)
     if file is None or not is_tracked(cluster.wanted):
@@ -58,7 +62,8 @@ def goal_of(
         edits = unreached_settings(inputs)
         return RepairGoal(cluster, (), tuple(x for x in edits if not raises_quota(x, inputs)))
     present = settings_of(file.text)
-    settings = goal_settings(present, generation.file, inputs, displaced)
+    has_failed = is_change_at_fault(diagnosis, inputs)
+    settings = goal_settings(present, generation.file, inputs, displaced, has_failed=has_failed)
     if settings == present:
         return RepairGoal(cluster)
     is_from_hosts = cluster.wanted.abilities.needs_host
@@ -73,14 +78,31 @@ def goal_of(
     return RepairGoal(cluster, differences(reached, present), kept)
 
 
-def displaced_members(goal: RepairGoal, diagnosis: Diagnosis) -> set[str]:
-    """Name the members that have a new address in the file, and cannot work at their old one."""
+def is_change_at_fault(diagnosis: Diagnosis, inputs: PlanningInput) -> bool:
+    """Tell whether etcd rejects an option, or a member with sound data fails during a rollout."""
+    failed = failed_members(diagnosis.evidence)
+    if any(each.fault is StartFault.OPTION for member in failed for each in member.faults):
+        return True
+    failing = crashing_members(inputs) | {each.name for each in failed if each.faults}
+    failing -= {*lost_data(inputs), *(each.name for each in failed if each.is_spoiled)}
+    return inputs.recorded.rollout is not None and bool(failing)
+
+
+def displaced_members(goal: RepairGoal, diagnosis: Diagnosis, of_file: PlanningInput) -> set[str]:
+    """Name the members whose data is at their new address in the file, and that cannot work at
+    their old one. An empty host is never the cure: the old one may have the only copy."""
     assert diagnosis.inputs is not None
-    observed = diagnosis.inputs.observed
+    ids = dict(of_file.recorded.member_ids)
+
+    def with_own_data(observed: Observation) -> set[str]:
+        return {x for x, host in observed.reachable.items() if host.data.member_id == ids.get(x)}
+
     moved = {found[1] for each in goal.left if (found := ADDRESS.fullmatch(each.key))}
-    stopped = {x for x, on in observed.reachable.items() if on.data.has_member and not on.is_up}
-    stopped -= {each.name for each in failed_members(diagnosis.evidence) if each.faults}
-    return moved - stopped - set(map(plain_name, voting(observed)))
+    faults = ((x.name, each) for x in failed_members(diagnosis.evidence) for each in x.faults)
+    unbound = {name for name, x in faults if x.fault in (StartFault.PORT, StartFault.OPTION)}
+    staying = with_own_data(diagnosis.inputs.observed) - unbound
+    staying |= set(map(plain_name, voting(diagnosis.inputs.observed)))
+    return (moved & with_own_data(of_file.observed)) - staying
 
 
 @dataclass(frozen=True)

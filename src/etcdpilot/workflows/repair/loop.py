@@ -53,6 +53,7 @@ SETTLING_SECONDS = 8.0  # for members that have just started
 LOADING_SECONDS = 45.0  # for those with a new database
 LOCK_SECONDS = 40.0  # the lock of a killed command lasts for 30
 PAUSE_SECONDS = 3.0
+ALARMS = ("DATA-004", "DATA-005")
 DECLINED = ("REF-001", "REF-002")
 LATE_TOPICS = {"REF-043": Topic.DATA_LOSS} | dict.fromkeys(ABOUT_HISTORIES, Topic.HISTORY)
 
@@ -169,7 +170,8 @@ class RepairLoop:
         """Show each cause once. One step may make the edits of several findings."""
         edits, shown = set(step.remedy.edits), self.run.report.causes
         cured = (x for x in diagnosis.findings if edits.intersection(member_edits(x.remedy)))
-        for cause in (step.cause, *cured):
+        alarms = (x for x in diagnosis.findings if x.rule in ALARMS)  # writes are refused
+        for cause in (*alarms, step.cause, *cured):
             if (cause.rule, cause.where) not in shown:
                 shown[cause.rule, cause.where] = cause
                 self.run.user.show_finding(replace(cause, remedy=""))

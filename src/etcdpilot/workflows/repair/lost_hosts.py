@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import replace
 
 from etcdpilot.libs.snapshot.table_values import StoredMember
-from etcdpilot.model.advice import REPAIR_ON_HOSTS, Remedy
+from etcdpilot.model.advice import REPAIR_ON_HOSTS, Command, Remedy
 from etcdpilot.model.next_step import ManualTask, NextStep, Question, Topic
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.sightings import Sightings
@@ -16,6 +16,10 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.repair.rebuild import Rebuild
 
 ALL_HOSTS = Remedy("Name the hosts of all members:", REPAIR_ON_HOSTS)
+REJOIN_INSTEAD = Remedy(
+    "If they have a quorum, let this member rejoin. To see how:",
+    Command("doctor --endpoints URL", selects=False),
+)
 
 
 def unless_alive(question: Question, sightings: Sightings, ways: Remedy) -> Question:
@@ -43,7 +47,10 @@ async def probed_external(question: Question, evidence: ClusterEvidence) -> Ques
 
 
 async def require_left_out_lost(
-    rebuild: Rebuild, left_out: Collection[str], stored: Iterable[StoredMember]
+    rebuild: Rebuild,
+    left_out: Collection[str],
+    stored: Iterable[StoredMember],
+    ways: Remedy = ALL_HOSTS,
 ) -> str:
     """Return what could not be probed. Raises Refused if a member runs that a rebuild lacks."""
     members = rebuild.members.values()
@@ -55,5 +62,5 @@ async def require_left_out_lost(
     shells = {each.place.host or "this machine": each.run_script for each in members}
     sightings = await look_from(shells, {x: set(known.get(x, ())) - taken for x in left_out})
     if sightings.alive:
-        raise sightings.refusal(ALL_HOSTS)
+        raise sightings.refusal(ways)
     return sightings.caution

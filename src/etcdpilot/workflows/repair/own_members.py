@@ -191,7 +191,7 @@ class OwnMembers:
         command, cluster = repair.command or REPAIR, self.goal.cluster
         dialog = run.dialog(saves=command.verb not in RESTORES)
         if run.dry_run and command.verb in RESTORES:  # even its plan would copy the data
-            return run.user.tell(repair.remedy, "")
+            return run.user.tell(repair.label, "")
         async with AsyncExitStack() as files:
             change = await self.change_for(repair, run, files)
             change = run.as_repair(self.limited(change, repair), repair)

@@ -67,10 +67,8 @@ async def own_platform(
     goal = RepairGoal(cluster)
     async with AsyncExitStack() as stack:
         for _ in range(0 if obstacle_before_goal(context, diagnosis) else 2):
-            earlier, goal = (
-                goal,
-                goal_of(cluster, state, of_file, displaced_members(goal, diagnosis)),
-            )
+            earlier, displaced = goal, displaced_members(goal, diagnosis, of_file)
+            goal = goal_of(cluster, state, of_file, displaced, diagnosis)
             if goal.basis == earlier.basis:
                 break
             context = await stack.enter_async_context(goal.cluster.open())
@@ -83,7 +81,9 @@ async def own_platform(
             operations += (OpenOperation.of_restore(rest),)  # interrupted in its last checks
         picture = own_picture(diagnosis, inputs, operations, run.attempts if run else Attempts())
         hosts = [str(each[1]) for each in (run.options if run else ()) if each[0] == NEW_HOST[0]]
-        ways = OwnWays(diagnosis, inputs, operations, hosts)
+        ways = OwnWays(
+            diagnosis, inputs, operations, hosts, {x.name: x.host for x in cluster.wanted.members}
+        )
         machine = inputs.wanted.abilities.machine
         yield OwnMembers(goal, context, diagnosis, inputs, picture, ways, machine)
 

@@ -1,6 +1,6 @@
 """Says how each move is made for the members of a cluster file, and what it must ask."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain
 
@@ -60,6 +60,7 @@ class OwnWays:
     inputs: PlanningInput
     operations: Sequence[OpenOperation]
     new_hosts: Sequence[str]
+    hosts_in_file: Mapping[str, str]
 
     def of(self, move: Move, picture: Picture) -> Iterator[NextStep]:
         cause, name = cause_of(self.diagnosis, move), next(iter(move.members), "")
@@ -107,6 +108,8 @@ class OwnWays:
 
     def without_host(self, cause: Finding, name: str, picture: Picture) -> Iterator[NextStep]:
         wanted, old = self.inputs.wanted, retired(name)
+        offered = (*self.new_hosts, self.hosts_in_file.get(name))
+        taken = {each.host for each in wanted.members}
         remove = Repair.by(cause, Command("member remove {}", name))
         if name not in wanted.names or wanted.abilities.follows_manager:
             yield remove
@@ -116,8 +119,9 @@ class OwnWays:
             host = wanted.machine(old).host
             purpose = f"Take the move back. The member still works on {host}"
             yield Repair.by(cause, Command("member replace {} {}", name, host), purpose)
-        elif free := [x for x in self.new_hosts if all(x != each.host for each in wanted.members)]:
-            yield Repair.by(cause, Command("member replace {} {}", name, free[0]))
+        elif free := [each for each in offered if each and each not in taken]:
+            purpose = f"Replace it on {free[0]}. It copies the data from the others"
+            yield Repair.by(cause, Command("member replace {} {}", name, free[0]), purpose)
         else:
             move = replace(
                 Repair.by(cause, Command("member replace {} HOST", name)), options=(NEW_HOST,)

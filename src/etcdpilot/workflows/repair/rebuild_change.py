@@ -35,7 +35,7 @@ from etcdpilot.state.records import Identity
 from etcdpilot.workflows.change.inventory import NOT_READ
 from etcdpilot.workflows.context.cluster_context import ClusterContext, with_lock
 from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.lost_hosts import require_left_out_lost
+from etcdpilot.workflows.repair.lost_hosts import ALL_HOSTS, REJOIN_INSTEAD, require_left_out_lost
 from etcdpilot.workflows.repair.rebuild import NewCluster, Rebuild
 from etcdpilot.workflows.repair.remains import NO_CLUSTER, Remains
 from etcdpilot.workflows.repair.volume_change import follow
@@ -92,8 +92,8 @@ class RebuildChange:
         best, source, lost = await self.source_from(remains)
         peer_urls = self.peer_urls(remains, best, source)
         stored = remains.results[best].members if best else ()
-        lost_members = () if self.is_directory else self.left_out
-        if caution := await require_left_out_lost(self.rebuild, lost_members, stored):
+        ways = REJOIN_INSTEAD if self.is_directory else ALL_HOSTS
+        if caution := await require_left_out_lost(self.rebuild, self.left_out, stored, ways):
             self.run.user.tell(caution)
         self.ask(
             f"{listed(tuple(remains.members))} will be rebuilt from {source.name} at revision {source.revision}. "
