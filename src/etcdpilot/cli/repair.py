@@ -27,6 +27,7 @@ PATH = click.Path(exists=True, resolve_path=True)
 @click.option("--delete-history", is_flag=True, help="Allow compacting all old revisions.")
 @click.option("--new-ca", is_flag=True, help="Allow a new CA. Clients then need new certificates.")
 @click.option("--new-password", is_flag=True, help="Allow a new password for root.")
+@click.option("--allow-interruption", is_flag=True, help="Allow finishing a change of TLS.")
 @click.option("--backup", type=PATH, help="If data is lost, take the keys from this backup.")
 @click.option(
     "--data-dir", type=FOLDER, help="Repair only this data of a stopped member, in place."

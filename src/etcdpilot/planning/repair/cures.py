@@ -20,6 +20,7 @@ from etcdpilot.planning.checks.lifetimes import untrusted_refusals
 from etcdpilot.planning.checks.ownership import unreachable_refusals
 from etcdpilot.planning.checks.versions import version_refusals
 from etcdpilot.planning.commands.apply import converging_plan, preliminary_plan, with_differences
+from etcdpilot.planning.commands.rotation import LEAF, files_of_kind
 from etcdpilot.planning.commands.up import opt_outs_of_a_move
 from etcdpilot.planning.converge.encryption import tls_migration_refusals
 from etcdpilot.planning.converge.existing_cluster import change_steps
@@ -100,13 +101,21 @@ def rejoin_plan(inputs: PlanningInput, old_id: str, name: str = "") -> Plan:
     if name and name not in members.voters and is_clear and not inputs.observed.etcd.alarms:
         member = inputs.wanted.member(name)
         peers = {each: entry.peer_urls for each, entry in after.entries.items()}
-        steps += authority_steps(after)
+        steps += (*authority_steps(after), *overdue_certificates(after))
         steps += join(member, peers | {name: member.advertise_peer_urls}, after)
         refusals += (*certificate_refusals(after), *tls_migration_refusals(after))
         refusals += (*occupied_host_refusals(after), *version_refusals(after))
         refusals += data_refusals(after, formed=True, only_starting=True)
     warnings = (*removal_warnings(inputs, tuple(steps)), *client_warnings(inputs, tuple(steps)))
     return with_differences(plan_of(inputs, steps, refusals, warnings), inputs, tuple(steps))
+
+
+def overdue_certificates(inputs: PlanningInput) -> Iterator[WriteFiles]:
+    """A new member would reject what an interrupted rotation has left on its peers."""
+    peers = sorted(inputs.wanted.names.intersection(voting(inputs.observed)))
+    files = {name: files_of_kind(inputs, name, *LEAF) for name in peers if inputs.recorded.rotation}
+    if due := all_changes(inputs, files):
+        yield WriteFiles(tuple(due.items()), because="the rotation of the CAs is not finished")
 
 
 def is_mild(plan: Plan) -> bool:

@@ -98,7 +98,7 @@ class CurePlanner:
         leaving = self.leaving_id(inputs)
         if joins and needs_tls_migration(inputs):
             joins = False
-            if cure is not Cure.REPLACE_HOST:
+            if command == REPAIR:  # the user has allowed it
                 return cures.tls_migration_plan(inputs, names[0])
         return cures.rejoin_plan(inputs, leaving, names[0] if joins else "")
 

@@ -32,6 +32,7 @@ from etcdpilot.planning.checks.data import lost_data
 from etcdpilot.planning.checks.scattered import moved_members
 from etcdpilot.planning.commands.rescue import no_authority_to_sign, rescue_steps
 from etcdpilot.planning.commands.space import disarm_steps
+from etcdpilot.planning.converge.encryption import needs_tls_migration
 from etcdpilot.planning.converge.members import voting
 from etcdpilot.workflows.repair.symptoms import (
     DISK_FAULT,
@@ -95,16 +96,28 @@ class OwnWays:
     def has_fault(self, prefix: str) -> bool:
         return any(each.rule.startswith(prefix) for each in faults_in(self.diagnosis))
 
-    def rejoining(self, cause: Finding, cure: Cure, member: MemberPicture) -> Iterator[Repair]:
+    def rejoining(self, cause: Finding, cure: Cure, member: MemberPicture) -> Iterator[NextStep]:
         name = member.name
         if cure is Cure.REMOVE:
             later = ", and let it rejoin later" if member.stays else ""
             yield Repair.by(cause, REPAIR, f"Remove {name}{later}. The others keep the data")
-            return
-        if member.seat is Seat.VOTER:
+        elif needs_tls_migration(self.inputs):
+            yield self.after_change_of_tls(cause, name)
+        elif member.seat is Seat.VOTER:
             yield Repair.by(cause, Command("member replace {}", name))
         else:
             yield Repair.by(cause, APPLY, f"Let {name} join")
+
+    def after_change_of_tls(self, cause: Finding, name: str) -> NextStep:
+        text = f"{name} cannot join during the change of tls.mode. May the others finish it first?"
+        if self.inputs.wanted.abilities.provisions_volumes:  # its disruption budget must shrink
+            by_hand = Command("member remove {}", name), Command("member add {}", name)
+            return ManualTask(
+                cause, Remedy(text, "If so:", *by_hand), {"topic": Topic.CONSENT.value}
+            )
+        answer = Repair.by(cause, REPAIR, "They restart. With two members, writes pause meanwhile")
+        answer = replace(answer, options=(("--allow-interruption",),))
+        return Question(cause, Topic.CONSENT, text, (answer,))
 
     def without_host(self, cause: Finding, name: str, picture: Picture) -> Iterator[NextStep]:
         wanted, old = self.inputs.wanted, retired(name)
