@@ -38,6 +38,7 @@ from etcdpilot.libs.snapshot.continuation import write_raised
 from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed, Refused
+from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.etcd.comparison import is_quick_to_hash
 from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.reports.health import Health
@@ -273,6 +274,8 @@ async def without_alarms(restore: Restore, context: StepContext) -> None:
     if not observed.alarms:
         return
     client = context.connection.client()
+    if any(each.type is AlarmType.CORRUPT for each in observed.alarms):  # it forbids compacting
+        await client.maintenance.disarm(alarm=AlarmType.CORRUPT)
     answering = list(observed.answers)
     leading = frozenset(leaders(observed))
     context.show_wait("compacting, because the snapshot contains alarms")

@@ -59,7 +59,8 @@ class Cluster:
         async def hash_of_keys(revision, timeout):
             await self.call("hash", name)
             value, compacted = self.hashes[name]
-            return HashOfKeys(self.status(name).header, value, revision, compacted)
+            header = self.status(name).header
+            return HashOfKeys(header, value, revision or header.revision, compacted)
 
         async def read(start, *, limit, revision, serializable, range_end=b"\0", **_):
             await self.call("range", name)

@@ -13,7 +13,7 @@ from etcdpilot.model.next_step import ACCEPT_LOSS, REPAIR
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.copies import DataCopy, judged
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.workflows.repair import chart_members
+from etcdpilot.workflows.repair import chart_pods
 from etcdpilot.workflows.repair.external import foreign_step
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
 from tests.unit.pod_evidence import CRASHED, failing
@@ -27,8 +27,8 @@ SERVING = answering_copies(EVIDENCE)[0]
 def volumes(monkeypatch):
     volumes = Mock(helping=nullcontext, unusable_data=AsyncMock(return_value={"m2": None}))
     volumes.rebuild.members = dict.fromkeys(("m1", "m2", "m3"), Mock(**{"place.peer_urls": ()}))
-    platform = chart_members.ChartMembers
-    monkeypatch.setattr(chart_members, "ChartRepair", lambda *_: volumes)
+    platform = chart_pods.ChartMembers
+    monkeypatch.setattr(chart_pods, "ChartRepair", lambda *_: volumes)
     monkeypatch.setattr(platform, "lock", nullcontext)
     monkeypatch.setattr(platform, "open_quorum", lambda _: nullcontext((None, None)))
     monkeypatch.setattr(platform, "serving", SERVING, raising=False)

@@ -37,16 +37,20 @@ def ages_of(stretches: Sequence[Stretch], now: datetime) -> dict[str, timedelta]
     """Return how long the recording went on after each stretch, by the name of its last segment.
 
     This machine's clock can only make that shorter. A recorder's clock counts neither where it
-    runs backwards, nor where it jumps.
+    runs backwards, nor where it jumps. A stretch with a slow clock may end as late as the next.
     """
     elapsed, ends = timedelta(0), {}
     clock = min(stretches[0].since, now) if stretches else now
+    undated: list[str] = []
     for stretch in stretches:
         for time in (stretch.since, stretch.last.until):
             step = max(min(time, now), clock) - clock
             clock += step
             elapsed += step if step <= CLOCK_JUMP else timedelta(0)
-        ends[stretch.last.name] = elapsed
+        undated.append(stretch.last.name)
+        ends |= dict.fromkeys(undated, elapsed)
+        if stretch.last.until >= clock:
+            undated.clear()
     return {name: elapsed - end for name, end in ends.items()}
 
 

@@ -11,7 +11,7 @@ import math
 import struct
 import time
 from collections.abc import Mapping
-from functools import reduce
+from functools import partial, reduce
 from typing import TYPE_CHECKING
 
 from google_crc32c import extend
@@ -127,11 +127,16 @@ async def hashes_at_one_revision(
 async def etcds_hashes(members: Mapping[str, AnsweringMember], within: float) -> Digests | None:
     """None if they cannot be compared: after a compaction meanwhile, or with etcd before 3.3."""
     revision = min(each.status.revision for each in members.values())
+    # For the revision of a compaction, etcd returns the hash that it stored then. 0 avoids that.
+    is_idle = all(each.status.revision == revision for each in members.values())
     hashes: Digests = {}
     for name, member in members.items():
         limit = within + seconds_for(member.status.most_in_use)
         try:
-            answer = await member.client.maintenance.hash_of_keys(revision, timeout=limit)
+            hash_at = partial(member.client.maintenance.hash_of_keys, timeout=limit)
+            answer = await hash_at(0) if is_idle else None
+            if answer is None or answer.revision != revision:
+                is_idle, answer = False, await hash_at(revision)
             hashes[name] = Known(answer)
         except (Compacted, Unsupported):
             return None

@@ -43,7 +43,7 @@ from etcdpilot.workflows.repair.adoption import discard_if_unused, earlier_adopt
 from etcdpilot.workflows.repair.external import foreign_step
 from etcdpilot.workflows.repair.guesses import question_about_guess, wording_of
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairPlatform, RepairRun
-from etcdpilot.workflows.repair.next_step import ABOUT_HISTORIES
+from etcdpilot.workflows.repair.next_step import ABOUT_HISTORIES, require_choice_honoured
 from etcdpilot.workflows.repair.own_step import own_platform, own_step, without_ca_key
 from etcdpilot.workflows.repair.report import MadeMove
 from etcdpilot.workflows.repair.symptoms import task_for
@@ -180,6 +180,7 @@ class RepairLoop:
         run, file = self.run, self.run.report.cluster_file
         if run.attempts.has_tried(platform, repair):
             raise LeftUnhealthy("The last round has made no progress.", remedy=repair.cause.remedy)
+        require_choice_honoured(repair, platform, run)
         if wording := wording_of(repair.remedy.edits):
             run.user.tell(wording, "")
         self.failure = self.made = None

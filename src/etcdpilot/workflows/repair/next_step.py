@@ -3,11 +3,11 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from etcdpilot.diagnosing.data import comparing_sides
+from etcdpilot.diagnosing.data import comparing_sides, differences_in
 from etcdpilot.diagnosing.histories import sides_of, title_for, way_to_keep
-from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.consent import Consent
-from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.next_step import (
     ACCEPT_LOSS,
     REBUILD,
@@ -23,7 +23,7 @@ from etcdpilot.model.reports.copies import as_shown
 from etcdpilot.model.reports.histories import summary_of, worth_offering
 from etcdpilot.model.sentences import listed
 from etcdpilot.planning.repair.table import moves
-from etcdpilot.workflows.repair.interface import Attempts, RepairPlatform
+from etcdpilot.workflows.repair.interface import Attempts, RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.symptoms import cause_of, task_for
 
 ABOUT_HISTORIES = ("CLU-001", "CLU-002", "DATA-002")
@@ -99,6 +99,7 @@ class StepFinder:
         histories = sides_of(diagnosis.evidence)
         cause = min(diagnosis.findings, key=lambda each: each.rule not in ABOUT_HISTORIES)
         is_empty = all(each.has_no_write for history in histories for each in history)
+        outliers = {x for each in differences_in(diagnosis.evidence) for x in each.outliers}
         answers: list[Repair | ManualTask] = []
         if cause.rule == "DATA-002":
             answers.append(ManualTask(cause, comparing_sides([[x[0].name] for x in histories])))
@@ -116,7 +117,11 @@ class StepFinder:
             if is_empty and set(step.options) <= {REBUILD}:
                 return replace(step, loses="", options=())
             step = replace(step, loses=LOSS, is_offered=kept in worth_offering(histories))
-            answers.append(needing(step, ("--member", kept[0].name)))
+            options: list[Option] = [("--member", kept[0].name)]
+            if step.move.cure is Cure.REBUILD and outliers and kept[0].name not in outliers:
+                options.append(REBUILD)  # who names the majority expects no outage
+                step = replace(step, remedy=Remedy("All members must stop for this.", step.remedy))
+            answers.append(needing(step, *options))
         text = "\n".join(("Which data is the right one?", *map(summary_of, histories)))
         return Question(cause, Topic.HISTORY, text, tuple(answers))
 
@@ -142,3 +147,22 @@ def needing(answer: Repair | ManualTask, *options: Option) -> Repair | ManualTas
         return answer
     own = (each for each in answer.options if each != REBUILD)
     return replace(answer, options=tuple(dict.fromkeys((*options, *own))))
+
+
+def require_choice_honoured(repair: Repair, platform: RepairPlatform, run: RepairRun) -> None:
+    """Refuse to discard the data that --member names. An equal log does not prove equal values."""
+    cure, names = repair.move
+    if cure is Cure.DISARM:
+        names = platform.picture.names(lambda each: not each.works)
+    elif cure not in (Cure.REMOVE, Cure.REJOIN):
+        return
+    for copy in platform.diagnosis.evidence.copies:
+        if copy.name in names and ("--member", copy.name) in run.options and not copy.has_no_write:
+            folder = copy.place.data if copy.place else "DIR"
+            remedy = Remedy(
+                "To keep the data of the others, leave --member out.",
+                "Otherwise save this member's data on its host, and restore that:",
+                Command("recover data {} --out kept.db", folder, selects=False),
+            )
+            what = f"{copy.name} is named by --member, but could only rejoin without its data."
+            raise Refused(what, remedy=remedy, code="REF-001").with_facts(topic=Topic.HISTORY.value)

@@ -260,6 +260,11 @@ class OwnWays:
     ) -> Iterator[ManualTask]:
         """Yield nothing if only a maintenance is left, or the work of other commands."""
         faults = [x for x in faults_in(self.diagnosis) if x.rule not in OF_OTHER_COMMANDS]
+        desired = self.diagnosis.evidence.desired
+        if desired and self.operations:
+            faults = [
+                x for x in faults if all(x.rule != each.code for each in desired.plan.refusals)
+            ]
         held = sorted(dict(self.diagnosis.evidence.stops).keys() & set(idle))
         members = self.inputs.observed.membership
         is_blocked = set(idle) - set(held) or members.learners or self.inputs.observed.etcd.alarms

@@ -163,12 +163,14 @@ class RebuildChange:
     async def source_from(self, remains: Remains) -> tuple[str, RestoreSource, list[str]]:
         """Return the best member, the snapshot to use, and what that loses."""
         is_split = self.settle_history(remains)
-        named = [each for each in remains.found if each.name == remains.named]
+        keeps = self.repair.consent.keeps  # another member of that side may have got further
+        side = keeps if remains.named in keeps else (remains.named,)
+        named = [each for each in remains.found if each.name in side]
         member = best_source(named or remains.found, ())
         remains.named = remains.named if named and len(remains.members) > 1 else None
         best = member if remains.named else best_source(remains.found, remains.backups)
         if is_split:
-            best = remains.keep_only((named[0].name,))
+            best = remains.keep_only(tuple(each.name for each in named))
             remains.given_up = {}  # their data is set aside where it is
         name = member.name if member else ""
         voters = [x.name for x in remains.results[name].members if not x.is_learner] if name else []
