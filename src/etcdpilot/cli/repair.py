@@ -26,15 +26,15 @@ PATH = click.Path(exists=True, resolve_path=True)
 @click.option("--accept-guess", is_flag=True, help="Allow corrections that are only likely.")
 @click.option("--delete-history", is_flag=True, help="Allow compacting all old revisions.")
 @click.option("--new-ca", is_flag=True, help="Allow a new CA. Clients then need new certificates.")
-@click.option("--new-password", is_flag=True, help="Allow a new password for root.")
-@click.option("--allow-interruption", is_flag=True, help="Allow finishing a change of TLS.")
+@click.option("--reset-password", is_flag=True, help="Allow a new password for root.")
+@click.option("--finish-change", is_flag=True, help="Allow finishing a change of TLS.")
 @click.option("--backup", type=PATH, help="If data is lost, take the keys from this backup.")
 @click.option(
     "--data-dir", type=FOLDER, help="Repair only this data of a stopped member, in place."
 )
 @click.option("--wal-dir", type=FOLDER, help="With --data-dir: the member's separate WAL.")
 @click.option("--etcd-dir", type=FOLDER, help="For an adoption: directory with etcd's binaries.")
-@click.option("--ca-key", type=PATH, help="The key of the CA, for new certificates.")
+@click.option("--ca-key", type=PATH, help="The key of the cluster's CA, for new certificates.")
 @click.option("--tools-image", default="", help="With --pods: an image with sh and GNU coreutils.")
 @invocation.shared(invocation.ENDPOINTS)
 def repair(

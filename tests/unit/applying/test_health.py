@@ -59,6 +59,8 @@ class Cluster:
         async def hash_of_keys(revision, timeout):
             await self.call("hash", name)
             value, compacted = self.hashes[name]
+            if revision and revision == self.compacted:  # etcd stored its hash then
+                value = 11
             header = self.status(name).header
             return HashOfKeys(header, value, revision or header.revision, compacted)
 
@@ -112,6 +114,11 @@ async def test_keys_are_read_if_a_compaction_makes_the_hashes_incomparable(same)
     if not same:
         del cluster.keys["c"][b"/0007"]
     assert (await cluster.proof()).holds == same
+
+
+async def test_the_hash_from_a_compaction_hides_no_later_damage():
+    cluster = Cluster(SMALL, compacted=9, hashes={"a": (11, 9), "b": (11, 9), "c": (12, 9)})
+    assert (await cluster.proof()).why.startswith("c differs from the others")
 
 
 async def test_a_member_that_only_lags_has_the_same_data():

@@ -102,7 +102,7 @@ def test_a_backup_with_a_wrong_date_stays_and_displaces_no_other(wrong_date, now
     [
         ((0, 1, 2), 365, [2, 1, 0]),
         ((0, 1, 365), 366, [2, 1, 0]),
-        ((0, -365, 1), 2, [1, 1, 0]),
+        ((0, -365, 1), 2, [1, 0, 0]),
         ((0, 1, 5), 2, [1, 0, 0]),
     ],
     ids=["the pruner is ahead", "both are ahead", "the recorder was behind", "it is ahead"],

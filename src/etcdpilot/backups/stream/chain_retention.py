@@ -39,7 +39,7 @@ def ages_of(stretches: Sequence[Stretch], now: datetime) -> dict[str, timedelta]
     This machine's clock can only make that shorter. A recorder's clock counts neither where it
     runs backwards, nor where it jumps. A stretch with a slow clock may end as late as the next.
     """
-    elapsed, ends = timedelta(0), {}
+    elapsed, ends = timedelta(0), dict[str, timedelta]()
     clock = min(stretches[0].since, now) if stretches else now
     undated: list[str] = []
     for stretch in stretches:

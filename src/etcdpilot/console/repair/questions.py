@@ -38,7 +38,7 @@ def ask_on_terminal(question: Question) -> Repair:
     for answer in question.offered:
         is_numbered = isinstance(answer, Repair) and len(repairs) > 1
         start = f"  {repairs.index(answer) + 1}. " if is_numbered else "  "  # type: ignore[arg-type]
-        label = answer.label if isinstance(answer, Repair) else None
+        label = answer.label if isinstance(answer, Repair) and not answer.consent.keeps else None
         click.echo(wrapped(start, label or answer.remedy, err=True), err=True)
     with prompting():
         if len(repairs) > 1:

@@ -34,8 +34,9 @@ from etcdpilot.kube.interface import STATEFUL_SET
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import Busy, EtcdpilotError, Refused, SpecError, StalePlanError
-from etcdpilot.model.next_step import ManualTask, first_repair
+from etcdpilot.model.next_step import ManualTask, Repair, first_repair
 from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.status import Status
 from etcdpilot.model.reports.survivors import RECOVER_QUORUM
 from etcdpilot.model.spec.pods import CLUSTER_LABEL
@@ -321,9 +322,8 @@ class Round:
         """A spec that is refused, or whose change waits, must not keep stopped members down."""
         if self.status is None or self.status.next_step is None:
             return
-        repair = first_repair(self.status.next_step.remedy)
-        lacks_voter = not self.status.quorum.is_complete
-        can_start = repair == Command("up") or (lacks_voter and repair == Command("apply"))
+        step = self.status.next_step
+        can_start = isinstance(step, Repair) and step.move.cure is Cure.START
         is_refused = any(each.reason == "Refused" for each in self.problems)
         valid = self.report.status["validGeneration"]
         waits = self.report.status.get("appliedGeneration", valid) != valid and not self.changed

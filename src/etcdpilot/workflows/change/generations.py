@@ -13,7 +13,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.codec import encode
-from etcdpilot.model.errors import HostFailed, LockLost
+from etcdpilot.model.errors import HostFailed, LockLost, SpecError
 from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.model.state.generations import (
     CAS,
@@ -92,9 +92,10 @@ class StageGenerations:
         wanted, state = self.context.wanted, self.context.state
         if wanted.backup is None or not wanted.backup.recovery_key or state.command == "destroy":
             return
-        restore = unfinished(state)
-        if restore and restore.is_elsewhere and not has_switched(state, restore):
-            return  # a clone's copy would still have the original's ID, and outrank its copies
+        with suppress(SpecError):  # `down` works with a damaged record
+            restore = unfinished(state)
+            if restore and restore.is_elsewhere and not has_switched(state, restore):
+                return  # a clone's copy would have the original's ID, and outrank its copies
         now = digests_of_parts(state)
         if self.context.identity.formed and any(self.copied.get(x) != now[x] for x in parts):
             from etcdpilot.workflows.change.state_in_backups import renew_state_copy

@@ -77,7 +77,8 @@ def own_member(
 ) -> MemberPicture:
     wanted, members = inputs.wanted, inputs.observed.membership
     seat = Seat.LEARNER if name in members.learners else Seat.OUT
-    seat = Seat.VOTER if name in members.voters else seat
+    if name in members.voters or not members.voters:  # with kubeadm, no list may be recorded
+        seat = Seat.VOTER
     member = MemberPicture(
         name, HostState.UP, ServiceState.WORKS, Data.SOUND, seat, name in wanted.names
     )

@@ -168,7 +168,9 @@ def entry_step(platform: OwnMembers) -> NextStep | None:
         if Command("recover password") not in known.remedy.commands:
             return known
         text = "Is the password of root lost? A new one locks out whoever uses the old one."
-        new = replace(Repair.by(cause, Command("recover password")), options=(("--new-password",),))
+        new = replace(
+            Repair.by(cause, Command("recover password")), options=(("--reset-password",),)
+        )
         return Question(cause, Topic.STATE, text, (known, new), denial.remedy)
     return None
 

@@ -67,8 +67,9 @@ class OwnWays:
         cause, name = cause_of(self.diagnosis, move), next(iter(move.members), "")
         match move.cure:
             case Cure.START:
-                yield Repair.by(cause, APPLY)
-                yield Repair.by(cause, Command("up"))
+                starts = [APPLY, Command("up")]  # a resource has no record of how it last ran
+                starts = starts[::-1] if self.inputs.wanted.is_from_resource else starts
+                yield from (Repair.by(cause, each) for each in starts)
                 yield from self.renewals(cause) if self.has_fault("TLS-") else ()
             case Cure.SET_ASIDE:
                 yield Repair.by(cause, APPLY, "Stop the old members, and rename their data")
@@ -116,7 +117,7 @@ class OwnWays:
                 cause, Remedy(text, "If so:", *by_hand), {"topic": Topic.CONSENT.value}
             )
         answer = Repair.by(cause, REPAIR, "They restart. With two members, writes pause meanwhile")
-        answer = replace(answer, options=(("--allow-interruption",),))
+        answer = replace(answer, options=(("--finish-change",),))
         return Question(cause, Topic.CONSENT, text, (answer,))
 
     def without_host(self, cause: Finding, name: str, picture: Picture) -> Iterator[NextStep]:
