@@ -116,7 +116,7 @@ def rolling_plan(
     """The proof of `plan_of` covers the members that answer, and `running` the others."""
     silent = [each for each in members if not each.correction.was_working]
     refusals = []
-    may_have_quorum = running.answering - running.leaderless + running.unseen >= running.needed
+    may_have_quorum = running.answering + running.unseen >= running.needed
     if silent and may_have_quorum and running.tolerance <= 0 and running.voters > 2:
         refusals.append(
             Refusal(

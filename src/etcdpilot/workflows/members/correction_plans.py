@@ -41,7 +41,6 @@ async def plan_corrections(context: ClusterContext, edits: Sequence[MemberEdit])
     listed = (each.options.get("initial-cluster", "").count("=") for each in members)
     size = len(inputs.observed.membership.voters) or max(len(members), *listed)
     running = Quorum(size, sum(each.may_vote for each in members), unseen=size - len(members))
-    running = replace(running, leaderless=[*standings.values()].count(Standing.NO_LEADER))
 
     started = {x for step in context.done if isinstance(step, CorrectMembers) for x in step.members}
     waiting = [x for x in members if x.correction.edits and x.correction.name not in started]
