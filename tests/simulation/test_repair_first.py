@@ -49,9 +49,11 @@ def test_the_replacement_of_one_of_two_lost_members_leads_to_that_of_the_other(b
     user = begin(members=5)
     fault(user, loss, 0)
     fault(user, loss, 1)
-    refused = user.type_literally(followable(user, user.type("doctor"))[0])
-    assert refused.code == 3 and "etcd-0 cannot join while etcd-1" in refused.text
-    assert user.type_literally(followable(user, refused)[0]).code == 0, user.transcript[-1]
+    result = user.type_literally(followable(user, user.type("doctor"))[0])
+    if loss == "lose":
+        assert result.error["facts"]["topic"] == "lost-host"
+        result = user.type_literally(followable(user, result)[0])
+    assert result.code == 0, user.transcript[-1]
     assert len(voters(user)) == len(user.world.processes) == 5
 
 
@@ -100,8 +102,8 @@ def test_a_restart_that_needs_a_lost_member_suggests_its_replacement(begin):
     user = begin()
     fault(user, "lose", 0)
     edit(user, "option", 0)
-    advice = followable(user, user.type("apply"))[-1]
-    assert advice[:3] == ("member", "replace", "etcd-0")
+    advice = followable(user, user.type("apply"))[0]
+    assert advice[:4] == ("repair", "--lost", "etcd-0", "--new-host")
     assert user.type_literally(advice).code == 0, user.transcript[-1]
 
 
@@ -115,9 +117,7 @@ def test_a_change_that_blocks_a_replacement_is_named_with_its_old_value(begin, s
         old = document.setdefault(section, {}).get(key, "mutual")
         document[section][key] = new
     replace = f"member replace etcd-0 {HOSTS[3]}"
-    assert f"set {section}.{key} to {old}" in " ".join(
-        user.type(replace).text.replace("`", "").split()
-    )
+    assert user.type(replace).error["facts"]["present"][f"{section}.{key}"] == old
     with user.site.editing() as document:
         document[section][key] = old
     assert user.type(replace).code == 0, user.transcript[-1]

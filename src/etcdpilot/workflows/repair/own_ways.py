@@ -49,7 +49,7 @@ LOSSES = {
 }
 NEW_CA = "Every client needs a new certificate."
 APPLY = Command("apply")
-MENDING = ("apply", "defrag", "member update", "pki renew", "restart")
+MENDING = ("apply", "defrag", "member update", "pki renew", "restart", "up")
 RESTARTED = "HOST-003"
 # What `apply` has left undone, or cannot do. A repair only names these.
 OF_OTHER_COMMANDS = ("TOOL-001", "TOOL-002", "TOOL-003")
@@ -156,6 +156,8 @@ class OwnWays:
             text = "The members may work again with the old CA. May the rescue stop them?"
             yield Question(cause, Topic.CONSENT, text, (answer,))
             return
+        if self.inputs.wanted.abilities.follows_manager:  # this also restarts its control plane
+            yield Repair.by(cause, Command("pki rescue"))
         if not self.inputs.wanted.issues_certificates:
             yield Repair.by(cause, APPLY, "Install the new certificates")
         if self.inputs.observed.membership.quorum.holds:
