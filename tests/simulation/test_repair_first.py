@@ -52,7 +52,7 @@ def test_the_replacement_of_one_of_two_lost_members_leads_to_that_of_the_other(b
     result = user.type_literally(followable(user, user.type("doctor"))[0])
     if loss == "lose":
         assert result.error["facts"]["topic"] == "lost-host"
-        result = user.type_literally(followable(user, result)[0])
+        result = user.type_literally(followable(user, result)[-1])
     assert result.code == 0, user.transcript[-1]
     assert len(voters(user)) == len(user.world.processes) == 5
 

@@ -85,7 +85,9 @@ class OwnMembers:
         require_no_refusals(plan)
         if repair.move.cure in (Cure.REPLACE_HOST, Cure.SET_ASIDE):
             return True
-        return bool(plan.steps) and not (repair.move.cure is Cure.START and self.is_in_vain(plan))
+        return bool(plan.steps) and not (
+            repair.move.cure is Cure.START and self.is_in_vain(plan, repair)
+        )
 
     async def as_advice(self, step: NextStep) -> NextStep:
         """Name `repair` in place of a command that would do more than its move, or be refused."""
@@ -162,16 +164,19 @@ class OwnMembers:
         has_room = any(is_worth_it(x, Worth()) for x in self.inputs.observed.etcd.answers.values())
         return bool(last and last.error and last.command == "recover nospace" and not has_room)
 
-    def is_in_vain(self, plan: Plan) -> bool:
+    def is_in_vain(self, plan: Plan, repair: Repair) -> bool:
         """Tell whether a plan only starts members that are known to fail, or to find no quorum."""
         steps = [each.step for each in plan.steps]
         others = (each for each in steps if not isinstance(each, StartMembers))
-        if not all(isinstance(each, EnableServices) for each in others):
+        corrects = not all(isinstance(each, EnableServices) for each in others)
+        if corrects and (is_narrow(repair) or not plan.start.quorum.holds):
             return False
         failed = failed_members(self.diagnosis.evidence)
         failing = {x.name for x in failed if x.faults and x.faults[0].fault not in PASSING}
         for start in (each for each in steps if isinstance(each, StartMembers)):
             waiting = set() if plan.start.quorum.holds else set(start.running) - set(start.silent)
+            if not is_narrow(repair):  # `up` would only wait for them
+                waiting = set(start.running)
             if set(start.members) - failing - waiting:
                 return not start.after(plan.start).quorum.holds
         return True
