@@ -225,7 +225,7 @@ def test_a_sound_majority_is_started_and_the_damaged_member_is_replaced(cluster:
     cross_link(member_of(cluster, "etcd-2"))
     before = cluster.identities()
     refused = cluster.run("recover", "data", "--yes", code=3).err
-    assert cluster.identities() == before and suggested(refused, "apply")
+    assert cluster.identities() == before and suggested(refused, "repair")
     failed = cluster.run("apply", "--yes", code=6).err
     assert "etcdpilot member replace etcd-2" in failed
     until(lambda: list(cluster.states().values()).count("voting") == 2, 60)

@@ -69,7 +69,7 @@ class OwnWays:
             case Cure.START:
                 starts = [APPLY, Command("up")]  # a resource has no record of how it last ran
                 starts = starts[::-1] if self.inputs.wanted.is_from_resource else starts
-                yield from (Repair.by(cause, each) for each in starts)
+                yield from (Repair.by(cause, each, "Start what is down") for each in starts)
                 yield from self.renewals(cause) if self.has_fault("TLS-") else ()
             case Cure.SET_ASIDE:
                 yield Repair.by(cause, APPLY, "Stop the old members, and rename their data")
