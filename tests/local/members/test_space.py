@@ -145,7 +145,7 @@ def test_a_full_cluster_is_repaired_after_its_dead_member_was_removed(folder: Fo
     assert "etcdpilot apply" in refused.err  # it still has its data
     shutil.rmtree(folder.path / "members/etcd-2/data")
     refused = folder.run("recover", "nospace", "--yes", code=3)
-    assert "etcdpilot member remove etcd-2" in refused.err, refused.err
+    assert "etcdpilot repair" in refused.err, refused.err
     folder.run("member", "remove", "etcd-2", "--yes", code=1)  # the alarm is still raised
     folder.run("recover", "nospace", "--keep-revisions", "2", "--yes")
     folder.run("ctl", "--", "put", "/new", "1")

@@ -15,6 +15,7 @@ from etcdpilot.model.repair_picture import (
     ServiceState,
 )
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.rollout import ChangedMember
@@ -92,6 +93,8 @@ def own_member(
     is_silent = place in silent_hosts(inputs) or place not in inputs.observed.reachable
     if members.quorum.holds and role_of(name) is MemberRole.RETIRED:  # the user has given it up
         return member._replace(service=ServiceState.FAILS)
+    if standing is Standing.NEVER_STARTED and not (member.stays or members.quorum.holds):
+        return member._replace(service=ServiceState.DOWN, data=Data.UNUSABLE)
     if is_silent and not (is_held and members.quorum.holds):
         return member._replace(host=HostState.SILENT, service=ServiceState.DOWN, data=Data.UNKNOWN)
     if failed and failed.seen.unmounted:

@@ -28,7 +28,7 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.steps.steps import StopMembers
-from etcdpilot.planning.checks.data import lost_data
+from etcdpilot.planning.checks.data import host_name, lost_data
 from etcdpilot.planning.checks.scattered import moved_members
 from etcdpilot.planning.commands.rescue import no_authority_to_sign, rescue_steps
 from etcdpilot.planning.commands.space import disarm_steps
@@ -181,6 +181,7 @@ class OwnWays:
                 yield ManualTask(fault, Remedy(fault.remedy))
         if self.inputs.wanted.names <= set(lost):
             yield ManualTask(cause, Remedy(ON_NEW_MEMBERS))
+        lost = tuple(x for x in lost if x in dict(self.inputs.observed.hosts))  # else added by hand
         recover = Command("recover quorum").option("--member", picture.kept)
         if not picture.kept and damaged_members(picture, self.inputs):
             recover = Command("recover data")
@@ -289,4 +290,5 @@ class OwnWays:
 def damaged_members(picture: Picture, inputs: PlanningInput) -> set[str]:
     """Name the members that have data, and cannot start with it."""
     unusable = set(picture.names(lambda each: each.data is Data.UNUSABLE))
+    unusable = {x for x in unusable if host_name(x, inputs.observed) in inputs.observed.reachable}
     return unusable - lost_data(inputs).keys() - set(moved_members(inputs))
