@@ -65,6 +65,7 @@ SLOW_UNIT_TESTS = (
     "tests/unit/project/test_suggested_commands.py",
     "tests/unit/project/test_terms.py",
     "tests/unit/workflows/test_command_table.py",
+    "tests/unit/workflows/test_rebuild_order.py",
     "tests/unit/workflows/test_thousand_days.py",
 )
 WITH_REAL_MEMBERS = ("tests/local/", "tests/hosts/", "tests/kubernetes/")

@@ -254,7 +254,7 @@ def test_each_stake_alone_needs_the_gate(stake):
     [
         (HostKind.SSH, True, {A}, [A, B]),
         (HostKind.SSH, False, {A}, [A, B, C]),
-        (HostKind.SSH, False, set(), [B]),
+        (HostKind.SSH, False, set(), [A, B, C]),
         (HostKind.KUBERNETES, True, {A}, [A]),
     ],
 )
@@ -262,11 +262,13 @@ async def test_the_gate_reads_only_the_data_that_matters(
     monkeypatch, kind, has_quorum, starting, read
 ):
     evidence = cluster_evidence() if has_quorum else replace(cluster_evidence(), members=())
-    inventory = Mock(places_of=Mock(return_value=[]), take=AsyncMock())
+    inventory = Mock(places_of=Mock(return_value=[]), take=AsyncMock(return_value=()))
     monkeypatch.setattr(gate, "look_at_members", AsyncMock(return_value=evidence))
     monkeypatch.setattr(gate, "Inventory", Mock(return_value=inventory))
     wanted = Mock(abilities=cluster(kind=kind).abilities, names=NAMES, former_names=())
-    await gate.evidence_for_plan(Mock(wanted=wanted), Stakes(frozenset(starting), frozenset({B})))
+    await gate.evidence_for_plan(
+        Mock(wanted=wanted, volume_copies=()), Stakes(frozenset(starting), frozenset({B}))
+    )
     inventory.places_of.assert_called_once_with(read)
 
 
