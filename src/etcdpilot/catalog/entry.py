@@ -66,6 +66,8 @@ class CatalogEntry:
     methods: str = ""  # of gRPC, for which etcd's metrics count it with that code
     quotes_line: bool = False  # the meaning needs the line beside it
     at_info: bool = False  # it is harmless, and counts also at the level `info`
+    is_step: bool = False  # it is normal, and a fault only as long as `until` does not follow
+    by_probes: bool = False  # a member also logs it when it refuses one of etcdpilot's checks
 
     def can_follow(self, cause: CatalogEntry) -> bool:
         names = {cause.id, cause.cure, cause.kind.name.lower()}

@@ -4,21 +4,28 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
+from datetime import UTC, datetime
 
-from etcdpilot.catalog.entry import CatalogEntry, MessageKind, entries
+from etcdpilot.catalog.entry import MessageKind, entries
 from etcdpilot.catalog.lookup import LONGEST, Match, recognise, recognise_part
-from etcdpilot.libs.log_formats import LogRecord, parse_record, unwrap
+from etcdpilot.catalog.tally import MessageTally
+from etcdpilot.libs.log_formats import Envelope, LogRecord, parse_record, unwrap, whole_entries
+from etcdpilot.libs.log_times import LogTime, parse_time
 from etcdpilot.libs.systemd_failures import failure_in
 
 VARIANTS = 10  # of one entry, or of unknown lines at one level; the last one takes all further ones
-SOURCES = 100
+SAYS_LITTLE = (MessageKind.UNKNOWN, MessageKind.GENERIC, MessageKind.HARMLESS)
 INFO = re.compile(r'[^{]*\{"level":"(?:info|debug)",[^{]*?"msg":"([^"]*)')
-STACK = re.compile(r"\s|goroutine |created by |Traceback |[\w./%@-]+\.\(\*|[\w./%@-]+(?:\(.*\))?$")
-ALARMING = re.compile(
-    r"\b(?:error|failed|fatal|panic|cannot|could not|invalid|unable|rejected)\b", re.I
+STACK = re.compile(
+    r'\s*(?:goroutine |created by |Traceback |File "|at \S+\(|\S+\.go:\d+(?: \+0x|$)'
+    r"|[\w./%@-]+\.\(\*|(?!\S*(?:Error|Exception)\b)[\w./%@-]+(?:\(.*\))?$|$)"
 )
-NUMBER = re.compile(r"\b[a-f]*\d\w*")
+ALARMING = re.compile(
+    r"(?:\b(?:failed|fatal|panic|cannot|could not|invalid|unable|rejected)|error|exception)\b", re.I
+)
+VARYING = re.compile(r'\b[a-f]*\d\w*|/[^\s,]+|(?<=[ =])"[^" ]*"')  # numbers, keys and names
+REFUSED = re.compile(r"rejected connection(?: on (client|peer))?|ignoring common name")
 OF_UNIT = re.compile(
     r"(?>\S*?(?:etcd|k3s|rke2|k0s))\S*\.service|Failed (?:at|with|to load) |Main process |[sS]tart "
     r"|\(?(?:code=\w+, )?status=\d"
@@ -27,77 +34,36 @@ OF_UNIT = re.compile(
 PEER = re.compile(r"(?:peer|peer-id|remote-member-id|member|dial|read|write)\W+([0-9a-f]{12,16})")
 
 
-@dataclass(slots=True)
-class MessageTally:
-    """Counts the lines with one meaning. `lasting` has the last time for each source and peer of
-    which no later line shows that it is over."""
-
-    match: Match
-    example: str
-    line: int
-    until: str
-    first: str
-    level: str  # of its first line
-    last: str = ""
-    count: int = 0
-    sources: set[str] = field(default_factory=set)
-    lasting: dict[tuple[str, str], str] = field(default_factory=dict)
-
-    @property
-    def entry(self) -> CatalogEntry:
-        return self.match.entry
-
-    @property
-    def kind(self) -> MessageKind:
-        """A refused handshake stops only its caller, who can be anybody."""
-        is_handshake = self.entry.cure == "handshakes" and self.entry.kind is MessageKind.FAILURE
-        return MessageKind.WARNING if is_handshake else self.entry.kind
-
-    @property
-    def is_aside(self) -> bool:
-        """Tell whether it is an unknown line that its program does not even call a warning."""
-        return self.kind is MessageKind.UNKNOWN and self.level == "info"
-
-    @property
-    def is_over(self) -> bool:
-        return not self.lasting
-
-    def can_follow(self, cause: MessageTally) -> bool:
-        return self.is_over == cause.is_over and self.entry.can_follow(cause.entry)
-
-    def add(self, time: str, origin: tuple[str, str]) -> None:
-        self.count += 1
-        if not self.first or is_before(time, self.first):
-            self.first = time
-        if time and not is_before(time, self.last):
-            self.last = time
-        if origin not in self.lasting and max(len(self.lasting), len(self.sources)) >= SOURCES:
-            origin = ("…", "")
-        self.sources.add(origin[0])
-        if not is_before(time, self.lasting.get(origin, "")):
-            self.lasting[origin] = time
-
-
 class LogSummary:
-    def __init__(self, lines: Iterable[str], *, is_message: bool = False) -> None:
-        """`is_message`: somebody asks about this very line, so it counts at any level."""
+    def __init__(
+        self, lines: Iterable[str], *, is_message: bool = False, since: datetime | None = None
+    ) -> None:
+        """`is_message`: somebody asks about this very line, so it counts at any level. Lines before
+        `since` are left out, if their time has a zone."""
         self.lines = 0
         self.has_levels = False
         self.is_message = is_message
+        self._since = since
+        self._now = datetime.now(UTC)
         self._is_continued = False
         self._variants: dict[str, dict[str, MessageTally]] = {}
         self._tallies: list[MessageTally] = []
-        for line in lines:
-            self.lines += 1
+        for line, length in whole_entries(lines):
             self._read(line)
+            self.lines += length
 
     def ordered(self) -> list[MessageTally]:
-        """Return what lasts before what is over, and causes before their consequences."""
-        waiting = sorted(self._tallies, key=lambda x: (x.is_aside, x.is_over, x.kind.value))
+        """Return what lasts, what is over, probes, and unknown lines. Causes come directly before
+        their consequences."""
+        waiting = [x for x in self._tallies if not (x.entry.is_step and x.is_over)]
+        waiting.sort(key=lambda x: x.rank)
         result = []
         while waiting:
-            result.append(next(x for x in waiting if not any(map(x.can_follow, waiting))))
-            waiting.remove(result[-1])
+            tally = waiting[0]
+            while cause := next(filter(tally.can_follow, waiting), None):
+                tally = cause
+            result.append(tally)
+            waiting.remove(tally)
         return result
 
     def _read(self, line: str) -> None:
@@ -109,14 +75,14 @@ class LogSummary:
         is_rest, self._is_continued = self._is_continued, envelope.is_partial
         record = parse_record(envelope)
         self.has_levels |= bool(record.level)
-        is_indented = line[:1].isspace() and not envelope.time
-        is_stack = not record.level and (is_indented or STACK.match(record.words))
+        is_stack = not record.level and STACK.match(record.words)
         if not self.is_message and (is_rest or is_stack):
             return
-        if match := self._match(record):
-            is_about_peer = "peer-active" in (match.entry.id, match.entry.until)
-            peer = PEER.search(envelope.text) if is_about_peer else None
-            self._count(match, record, (envelope.source[:100], peer[1] if peer else ""))
+        match = self._match(record)
+        # Such as source code in a traceback, or etcd's list of its options.
+        is_indented = not record.level and (envelope.text if envelope.time else line)[:1].isspace()
+        if match and not (is_indented and match.entry.kind in SAYS_LITTLE):
+            self._count(match, record, envelope)
 
     def _match(self, record: LogRecord) -> Match | None:
         if record.level == "info" and not self.is_message:
@@ -132,26 +98,39 @@ class LogSummary:
             return Match(entries()["unknown"], (), is_fallback=True)
         return None
 
-    def _count(self, match: Match, record: LogRecord, origin: tuple[str, str]) -> None:
-        entry, time = match.entry, record.time[:40]
-        group, variant = entry.id, match.sentence
+    def _count(self, match: Match, record: LogRecord, envelope: Envelope) -> None:
+        entry, time = match.entry, parse_time(record.time[:40], self._now)
+        if self._since and time.at and not time.lacks and time.at < self._since:
+            return
+        peer = PEER.search(envelope.text) if "peer-active" in (entry.id, entry.until) else None
+        origin = (envelope.source[:100], peer[1] if peer else "")
+        self._tally_for(match, record, time).add(time, origin, envelope.text[:LONGEST])
+        for tally in self._tallies if entry.at_info else ():
+            if tally.until == entry.id:
+                tally.end(time, origin)
+
+    def _tally_for(self, match: Match, record: LogRecord, time: LogTime) -> MessageTally:
+        entry, refusal = match.entry, REFUSED.search(record.words)
+        refused = (refusal[1] or "caller") if refusal else ""
+        group, variant = entry.id, match.sentence + refused
         if entry.kind is MessageKind.UNKNOWN:
-            group, variant = record.level, NUMBER.sub("", record.words[:200])
+            group, variant = record.level, VARYING.sub("", record.words[:300])[:150]
         variants = self._variants.setdefault(group, {})
         if variant not in variants and len(variants) >= VARIANTS:
             variant = "…"
             match = Match(entry, ("…", "…"), match.is_fallback)
         if variant not in variants:
-            ends_with_start = record.level == "fatal" or entry.cure == "no-answer"
-            until = entry.until or ("serves" if ends_with_start else "")
-            variants[variant] = MessageTally(
-                match, record.words, self.lines, until, time, record.level
+            until = entry.until or ("serves" if entry.cure == "no-answer" else "")
+            tally = MessageTally(
+                match, record.words, self.lines + 1, until, record.level, refused, time, time
             )
-            self._tallies.append(variants[variant])
-        variants[variant].add(time, origin)
-        for tally in self._tallies if entry.at_info else ():
-            if tally.until == entry.id and not is_before(time, tally.lasting.get(origin, "")):
-                tally.lasting.pop(origin, None)
+            tally.is_probe = bool(refused) and entry.by_probes and not self.is_message
+            variants[variant] = tally
+            self._tallies.append(tally)
+        tally = variants[variant]
+        if record.level == "fatal":
+            tally.level, tally.until = "fatal", tally.until or "serves"
+        return tally
 
 
 def recognise_unit_line(line: str) -> Match | None:
@@ -181,8 +160,3 @@ def hides_the_cause(match: Match, record: LogRecord) -> bool:
     if match.entry.kind is MessageKind.GENERIC and match.is_fallback:
         return bool(re.search(r": \S| \(", record.words.removeprefix("panic: ")))
     return match.entry.kind is MessageKind.HARMLESS and record.level == "fatal"
-
-
-def is_before(time: str, other: str) -> bool:
-    """Compare times of one format and year or month, because logs may be reversed or joined."""
-    return time[:5] == other[:5] and time < other

@@ -10,7 +10,8 @@ from typing import Any
 import click
 
 from etcdpilot.catalog.entry import MessageKind, entries
-from etcdpilot.catalog.log_summary import LogSummary, MessageTally
+from etcdpilot.catalog.log_summary import LogSummary
+from etcdpilot.catalog.tally import MessageTally
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import UNSELECTED, remedy_fields
 from etcdpilot.model.sentences import clean
@@ -48,8 +49,8 @@ def tally_document(tally: MessageTally, tallies: list[MessageTally]) -> dict[str
         "example": safe_line(tally.example),
         "line": tally.line,
         "count": tally.count,
-        "first": tally.first or None,
-        "last": tally.last or None,
+        "first": tally.first.text or None,
+        "last": tally.last.text or None,
         "sources": sorted(filter(None, tally.sources)),
         "over": tally.is_over,
         "follows": [each.entry.id for each in tallies if tally.can_follow(each)],
@@ -66,7 +67,7 @@ def tally_lines(
     yield click.style(wrapped(f"{number}{label}: ", safe_line(tally.match.sentence)), bold=True)
     if summary.lines > 1:
         yield f"Line {tally.line}: {safe_line(tally.example)}"
-        times = " to ".join(dict.fromkeys((tally.first, tally.last)))
+        times = " to ".join(dict.fromkeys((tally.first.text, tally.last.text)))
         facts = (
             "Once" if tally.count == 1 else f"{tally.count} times",
             times,

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
 COLOUR = re.compile(r"\x1b\[[0-9;]*[mK]")
@@ -19,17 +20,25 @@ STRING = r'"(?:[^"\\]|\\.)*+"'
 FIELD = re.compile(r'"([\w-]+)": ?"((?:[^"\\]|\\.)*+)')
 # k0s puts each line of its etcd into one of its own.
 K0S = re.compile(rf'time="[^"]*" level=\w+ msg=({STRING}) component=etcd\b')
-# In this order: capnslog, zap's console, logrus, klog, Python and raft, gRPC, and Go itself.
-FORMATS = (
-    rf"(?P<time>{TIME}) (?P<level>[CEWNID]) \| (?:[\w/]+: )?",
-    r"(?P<time>\d\S+)\t(?P<level>\w+)\t(?:\S+\t)??\S+\.go:\d+\t",
-    r'time="(?P<time>[^"]*)" level=(?P<level>\w+) msg=',
-    r"(?P<level>[FEWI])(?P<time>\d{4} [\d:.]+) +\d+ \S+\] ",
-    rf"(?:raft)?(?P<time>{TIME}) [- \[]*(?P<level>(?i:critical|error|warn\w*|info|debug))[-:\] ]+",
-    rf"(?P<level>ERROR|WARNING|INFO): (?P<time>{TIME}) ",
-    r"(?P<time>)(?=(?P<level>panic|fatal|Error)(?: error)?: )",
-)
-HEADS = tuple(map(re.compile, FORMATS))
+PAIR = re.compile(rf"(?<!\S)([\w-]+)=({STRING}|\S*)")
+LEVEL = r"(?P<level>(?i:crit\w*|fatal|panic|error|warn\w*|notice|info|debug))"
+FORMATS = {
+    "capnslog": rf"(?P<time>{TIME}) (?P<level>[CEWNID]) \| (?:[\w/]+: )?",
+    "zap": r"(?P<time>\d\S+)\t(?P<level>\w+)\t(?:\S+\t)??\S+\.go:\d+\t",
+    "etcdpilot": r"(?P<time>[\d.]*) +d?(?P<level>fatal|panic|error|warn|info|debug)  +",
+    "raft": rf"raft(?P<time>{TIME}) {LEVEL}: ",
+    "grpc": rf"{LEVEL}: (?P<time>{TIME}) ",
+    "logrus": r'(?:time="(?P<time>[^"]*)" )?level=(?P<level>\w+) msg=',
+    "logrus on a terminal": r"(?P<level>FATA|PANI|ERRO|WARN|INFO|DEBU)\[(?P<time>[^]]*)\] ",
+    "klog": r"(?P<level>[FEWI])(?P<time>\d{4} [\d:.]+) +\d+ \S+\] ",
+    "python, java, nginx": rf"(?P<time>{TIME}) (?:\[[^]]*\] )??[- \[]*{LEVEL}[-:\] ]+",
+    "milvus": rf"\[(?P<time>{TIME}[^]]{{0,7}})\] \[{LEVEL}\] ",
+    "bitnami": rf"(?:etcd)? ?(?P<time>[\d:.]+) {LEVEL} +==> ",
+    "go": r"(?P<time>)(?=(?P<level>panic|fatal|Error)(?: error)?: )",
+}
+HEADS = {name: re.compile(each) for name, each in FORMATS.items()}
+INSIDE_JSON = re.compile(r'\s*(?:"|[][{}],?\s*$|\d+,?\s*$)')
+ENTRY_LINES = 200
 LEVELS = {"C": "fatal", "F": "fatal", "P": "fatal", "E": "error", "W": "warn"}
 PRIORITIES = dict(zip("01234", "FFFEW", strict=True))
 DETAILS = ("environment-variable", "alarm", "error", "err", "panic")
@@ -47,6 +56,22 @@ class LogRecord(NamedTuple):
     words: str  # the message and its error
     level: str  # fatal, error, warn or info; empty if the line has none
     time: str  # as the log has it
+    form: str = ""  # a key of FORMATS
+
+
+def whole_entries(lines: Iterable[str]) -> Iterator[tuple[str, int]]:
+    """Join JSON that is indented, as by jq. Yield each entry with its number of lines."""
+    begun: list[str] = []
+    for line in lines:
+        if begun and (line == begun[0] or len(begun) > ENTRY_LINES or not INSIDE_JSON.match(line)):
+            yield "".join(map(str.strip, begun)), len(begun)
+            begun = []
+        if begun or line.strip() == "{":
+            begun.append(line)
+        else:
+            yield line, 1
+    if begun:
+        yield "".join(map(str.strip, begun)), len(begun)
 
 
 def unwrap(line: str) -> Envelope:
@@ -82,15 +107,26 @@ def journal_entry(fields: dict[str, Any]) -> Envelope:
 
 
 def parse_record(envelope: Envelope) -> LogRecord:
-    words, level, time = envelope.text, envelope.level, ""
-    if head := next(filter(None, (each.match(words) for each in HEADS)), None):
-        words, tab, rest = words[head.end() :].partition("\t{")
-        words = message_of(fields_of("{" + rest) | {"msg": words}) if tab else words
-        level, time = head["level"], head["time"]
-    elif "msg" in (fields := fields_of(words)):
-        words, time = message_of(fields), str(fields.get("ts", ""))
+    words, level, time, form = envelope.text, envelope.level, "", ""
+    for name, pattern in HEADS.items():
+        if head := pattern.match(words):
+            words = message_in(words[head.end() :], name)
+            level, time, form = head["level"], head["time"] or "", name
+            break
+    if not form and "msg" in (fields := fields_of(words)):
+        words, time, form = message_of(fields), str(fields.get("ts", "")), "zap"
         level = str(fields.get("level", level)).replace("dpanic", "panic")
-    return LogRecord(words, level and LEVELS.get(level[0].upper(), "info"), envelope.time or time)
+    level = level and LEVELS.get(level[0].upper(), "info")
+    return LogRecord(words, level, envelope.time or time, form)
+
+
+def message_in(text: str, form: str) -> str:
+    """Return the message and its error, without the other fields that follow it."""
+    if form == "etcdpilot" and (first := PAIR.search(text)):
+        pairs = {name: value.strip('"').replace('\\"', '"') for name, value in PAIR.findall(text)}
+        return message_of(pairs | {"msg": text[: first.start()].rstrip()})
+    words, tab, rest = text.partition("\t{")
+    return message_of(fields_of("{" + rest) | {"msg": words}) if tab else words
 
 
 def fields_of(line: str) -> dict[str, Any]:
@@ -98,7 +134,7 @@ def fields_of(line: str) -> dict[str, Any]:
     if "{" not in line:
         return {}
     try:
-        return dict(json.loads(line[line.index("{") :]))
+        return dict(json.loads(line[line.index("{") :].rstrip(",]")))
     except (ValueError, RecursionError):
         return dict(FIELD.findall(line))
 

@@ -126,7 +126,7 @@ def test_only_a_later_start_of_the_same_member_ends_a_failure(lines, is_over):
 def test_many_unknown_lines_are_counted_and_do_not_hide_a_fatal_one():
     code, found = explain(*(zap("error", "z" * n) for n in range(1, 200)), zap("fatal", "odd"))
     assert (code, sum(each["count"] for each in found)) == (1, 200)
-    assert len(found) < 15 and found[-1]["example"] == "odd"
+    assert len(found) < 15 and found[0]["example"] == "odd"
 
 
 def test_a_sound_log_has_no_fault_and_another_text_is_unknown():

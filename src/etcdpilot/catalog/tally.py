@@ -1,0 +1,126 @@
+"""Counts the lines of a log that have one meaning, and judges what can have caused them."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+
+from etcdpilot.catalog.entry import CatalogEntry, MessageKind
+from etcdpilot.catalog.lookup import Match
+from etcdpilot.libs.log_times import LogTime
+
+SOURCES = 100
+NEAR = 300  # seconds between a cause and its consequence
+PAUSE = 60  # seconds without a line, after which another episode begins
+PROBES = 10  # refusals in a minute; a real peer or client retries more often
+REMOTE_HOST = re.compile(r"(?<![\d.])(?!127\.|0\.)(\d+\.\d+\.\d+\.\d+|\[\w+:[\w:]+\]):\d")
+NOT_CONNECTED = re.compile(r"connect: |dial tcp \S+ i/o timeout")
+
+
+@dataclass(slots=True)
+class MessageTally:
+    """`lasting` has the last time for each source and peer of which no later line shows that it is
+    over. Without `until`, no line can show that."""
+
+    match: Match
+    example: str
+    line: int
+    until: str
+    level: str  # of its first line; fatal if any line is
+    refused: str  # "client", "peer" or "caller", if the member has turned one away
+    first: LogTime
+    last: LogTime
+    count: int = 0
+    episodes: int = 1
+    is_probe: bool = False  # no more than etcdpilot's own checks leave in a log
+    sources: set[str] = field(default_factory=set)
+    hosts: set[str] = field(default_factory=set)  # the addresses that its lines name
+    lasting: dict[tuple[str, str], LogTime] = field(default_factory=dict)
+    _recent: dict[str, list[LogTime]] = field(default_factory=dict)
+
+    @property
+    def entry(self) -> CatalogEntry:
+        return self.match.entry
+
+    @property
+    def kind(self) -> MessageKind:
+        """A refused handshake stops only its caller, who can be anybody."""
+        is_handshake = self.refused or self.entry.cure == "handshakes"
+        if is_handshake and self.entry.kind is MessageKind.FAILURE:
+            return MessageKind.WARNING
+        return self.entry.kind
+
+    @property
+    def is_aside(self) -> bool:
+        """Tell whether it is an unknown line that its program does not even call a warning."""
+        return self.kind is MessageKind.UNKNOWN and self.level == "info"
+
+    @property
+    def is_leftover(self) -> bool:
+        """Tell whether it is an unknown line with which its program has not ended."""
+        return self.kind is MessageKind.UNKNOWN and self.level != "fatal"
+
+    @property
+    def is_over(self) -> bool:
+        return not self.lasting
+
+    @property
+    def rank(self) -> tuple[int, ...]:
+        """Sort what matters most to the front."""
+        is_vague = self.match.is_fallback or self.entry.is_step
+        is_ending = self.level == "fatal" and not is_vague
+        kind = MessageKind.CLIENT if self.kind is MessageKind.GENERIC else self.kind
+        standing = (self.is_aside, self.is_leftover, self.is_probe, self.is_over)
+        return (*standing, not is_ending, kind.value, self.kind is MessageKind.GENERIC, is_vague)
+
+    def can_follow(self, cause: MessageTally) -> bool:
+        if cause.is_probe or cause.is_leftover or self.is_over != cause.is_over:
+            return False
+        return self.entry.can_follow(cause.entry) and self._is_near(cause) and self._meets(cause)
+
+    def _is_near(self, cause: MessageTally) -> bool:
+        """A crash and an alarm are logged once, and last."""
+        lasts = cause.level == "fatal" or cause.entry.cure in ("quota", "compare-data")
+        has_ended = not lasts and self.first.seconds_after(cause.last) > NEAR
+        return not has_ended and cause.first.seconds_after(self.last) <= PAUSE
+
+    def _meets(self, cause: MessageTally) -> bool:
+        """Tell whether both can be about the same process or connection."""
+        if self.kind in (MessageKind.GENERIC, MessageKind.INTERNAL):
+            return not (cause.refused or self.sources.isdisjoint(cause.sources))
+        if cause.refused == "client" and self.entry.cure in ("network", "quorum"):
+            return False
+        if cause.refused and NOT_CONNECTED.search(self.example):
+            return False
+        is_connection = self.entry.cure == "network" or self.entry.cure == cause.entry.cure
+        if is_connection and self.hosts and cause.hosts and self.sources == cause.sources:
+            return not self.hosts.isdisjoint(cause.hosts)
+        return True
+
+    def add(self, time: LogTime, origin: tuple[str, str], text: str) -> None:
+        self.count += 1
+        self._extend_to(time)
+        if origin not in self.lasting and max(len(self.lasting), len(self.sources)) >= SOURCES:
+            origin = ("…", "")
+        self.sources.add(origin[0])
+        if time.seconds_after(self.lasting.get(origin, time)) >= 0:
+            self.lasting[origin] = time
+        if len(self.hosts) < SOURCES and self.kind is not MessageKind.UNKNOWN:
+            self.hosts.update(REMOTE_HOST.findall(text))
+        if self.is_probe:
+            recent = self._recent.setdefault(origin[0], [])
+            recent.append(time)
+            self.is_probe = len(recent) <= PROBES or abs(time.seconds_after(recent.pop(0))) > PAUSE
+
+    def end(self, time: LogTime, origin: tuple[str, str]) -> None:
+        if time.seconds_after(self.lasting.get(origin, time)) >= 0:
+            self.lasting.pop(origin, None)
+
+    def _extend_to(self, time: LogTime) -> None:
+        """Logs may be reversed or joined. Both ends of the range keep one format."""
+        before, after = self.first.seconds_after(time), time.seconds_after(self.last)
+        self.episodes += max(before, after) > PAUSE
+        if before > 0 or not self.first.text:
+            self.first = time
+        if after > 0 or (time.text and self.last.at is None):
+            self.last = time
