@@ -94,7 +94,7 @@ def happen(user, name, pick):
             user.say("the store has an earlier version of the state again")
             shutil.copy(kept[pick % len(kept)], present)
             user.notes.add("store changed")
-        case "store away":
+        case "store away" if not (site.home / "team-away").exists():
             user.say("the store is not mounted")
             store.rename(site.home / "team-away")
 

@@ -93,13 +93,14 @@ def with_failed_starts(found: list[Finding], evidence: ClusterEvidence) -> list[
         if not evidence.managed or (x.changed_file and x.data.has_wal)
         if isinstance(x.seen.log, Known) or isinstance(x.seen.data, Known)
     ]
+    causes += (suspended(x, evidence) for x in failed if x.seen.resume and not evidence.managed)
     if not causes and not stopped:
         return found
     own = {each.where: each for each in reversed((*causes, *stopped))}
     own |= {f"{x.entry.id:x}": own[x.name] for x in failed if x.entry and x.name in own}
     # That a member is stopped explains no more than the finding that it does not answer.
     at = next((i for i, each in enumerate(found) if each.rule in (DOWN, NO_ANSWER)), len(found))
-    rest = [following(each, own, has_fault=bool(faults)) for each in found]
+    rest = [following(each, own, has_fault=bool(causes)) for each in found]
     return [each for each in (*causes, *rest[:at], *stopped, *rest[at:]) if each is not None]
 
 
@@ -197,6 +198,13 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
         remedy = Remedy(warning, removal, reloading(member), remedy)
     what = f"The member is down: {member.asked.obstacle or how}."
     return Finding(DOWN, severity_of(member, evidence), member.name, what, data, remedy)
+
+
+def suspended(member: FailedMember, evidence: ClusterEvidence) -> Finding:
+    resume = Command.shell("{}", member.seen.resume)
+    remedy = Remedy(f"{on_host(member)}, resume it:", resume, edits=service_edits(member))
+    what, why = "The member hangs: its process is suspended.", "It neither votes nor answers."
+    return Finding(DOWN, severity_of(member, evidence), member.name, what, why, remedy)
 
 
 def is_unfounded(evidence: ClusterEvidence) -> bool:
@@ -513,7 +521,7 @@ def readdressing(old: str, member: FailedMember, evidence: ClusterEvidence) -> A
     """Replace an address that its machine lacks. The one at which it was reached is a guess."""
     options, new = member.asked.options, member.asked.host
     names = [name for name, urls in options.items() if f"//{old}:" in urls]
-    if re.fullmatch(r"[\d.]+", new) and new != old:
+    if names and re.fullmatch(r"[\d.]+", new) and new != old:
         changes = {name: options[name].replace(f"//{old}:", f"//{new}:") for name in names}
         return change_options(installed_as(member.asked, evidence), changes, is_guess=True)
     places = listed(tuple(f"`{name}`" for name in names)) if names else "its options"

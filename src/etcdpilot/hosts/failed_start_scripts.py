@@ -155,10 +155,15 @@ if inode=$(stat -L -c %i -- "$data/member/snap/db" 2>/dev/null); then
     for pid in $(sed -n "s/^[0-9]*: FLOCK .* \([0-9]*\) [0-9a-f:]*:$inode .*/\1/p" /proc/locks 2>/dev/null); do
         [ -r "/proc/$pid/fd" ] || say locked yes
         for open in "/proc/$pid/fd"/*; do
-            [ "$open" -ef "$data/member/snap/db" ] && say locked yes && break
+            [ "$open" -ef "$data/member/snap/db" ] || continue
+            say locked yes
+            grep -qs '^State:.T' "/proc/$pid/status" && say suspended "kill -CONT $pid"
+            break
         done
     done
 fi
+[ -n "$engine" ] && [ "$("$engine" inspect -f '{{.State.Paused}}' "$container")" = true ] &&
+    say suspended "$engine unpause $container"
 [ -z "$engine" ] && sockets=$(ss -Hltnp 2>/dev/null) && say sockets "$sockets"
 exit 0
 """

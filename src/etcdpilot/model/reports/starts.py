@@ -245,5 +245,6 @@ class StartEvidence:
     unit: UnitReport = field(default_factory=UnitReport)
     is_read_only: bool = False  # the file system of its data, outside its sandbox
     unmounted: str = ""  # a mount point above its data that the host declares, but does not use
+    resume: tuple[str, ...] = ()  # if its process is suspended: the command that continues it
     is_detached: bool = False  # the database that its process has open is not at its path
     restarts: int = 0  # by systemd, the kubelet or a container engine, since the last command

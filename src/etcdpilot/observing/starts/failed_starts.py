@@ -94,6 +94,7 @@ def evidence_in(said: dict[str, list[str]], asked: StartQuestion) -> StartEviden
         unit=unit,
         is_read_only=bool(said["mounted"]),
         unmounted=min(said["unmounted"], default=""),
+        resume=tuple(min(said["suspended"], default="").split()),
         is_detached=bool(said["detached"]),
         restarts=int((said["restarts"] or ["0"])[0]),
     )

@@ -90,6 +90,10 @@ def certificates_for_restore(inputs: PlanningInput, *, new_authority: bool) -> P
     return plan_of(inputs, steps, warnings=(afterwards,), without=WITHOUT)
 
 
+def can_renew_while_running(inputs: PlanningInput) -> bool:
+    return inputs.observed.membership.quorum.holds and not any(no_authority_to_sign(inputs))
+
+
 def is_last_phase(step: Step) -> bool:
     return isinstance(step, AdvanceCaRotation) and step.to is RotationPhase.DONE
 
@@ -105,7 +109,7 @@ def needs_operator_first(inputs: PlanningInput) -> bool:
 def rescue_steps(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Step]:
     wanted, observed = inputs.wanted, inputs.observed
     names, under_way = authority_names(wanted), is_under_way(inputs.recorded)
-    begins = new_authority and not under_way and not observed.membership.quorum.holds
+    begins = new_authority and not under_way and not can_renew_while_running(inputs)
     files = every_file(inputs) if begins else files_due(inputs)
     if begins:
         yield AdvanceCaRotation(names, RotationPhase.RESCUING)
@@ -198,7 +202,7 @@ def no_rescue_now(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Ref
     yield from too_few_hosts(wanted, observed)
     under_way = is_under_way(recorded)
     can_renew = bool(files_due(inputs)) and not expired_adopted(inputs)
-    if observed.membership.quorum.holds and not under_way and (can_renew or new_authority):
+    if can_renew_while_running(inputs) and not under_way and (can_renew or new_authority):
         yield Refusal(
             f"{wanted.name} is running, and a rescue would stop all members.",
             f"{observed.membership.quorum.answering} of {observed.membership.quorum.voters} voters answer.",

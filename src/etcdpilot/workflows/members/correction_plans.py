@@ -90,7 +90,7 @@ async def describe(
 
     start = await examine(member.machine.run, question_about(member), with_data=False)
     has_served = isinstance(start.log, Known) and start.log.value.has_served
-    takes_no_part = standings.get(name) in (Standing.NO_LEADER, Standing.DOWN)
+    takes_no_part = standings.get(name) in (Standing.NO_LEADER, Standing.DOWN) or start.resume
     has_process = (await ForeignMember(member).process()).isdigit()
     return CorrectionFacts(
         correction,
