@@ -9,12 +9,16 @@ from etcdpilot.catalog.lookup import stops_with
 from etcdpilot.lint.releases import Releases, failing, named
 from etcdpilot.lint.settings import EtcdStart, Setting, SettingSource
 from etcdpilot.lint.texts import Edit, LintFinding
-from etcdpilot.model.addresses import bracketed
+from etcdpilot.model.addresses import bracketed, is_address
 from etcdpilot.model.etcd.etcd_option_table import LONGEST_ELECTION
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS
 from etcdpilot.model.findings import Severity
 
 LOOPBACK = ("127.0.0.1", "::1", "localhost")
+LISTENERS = {
+    "advertise-client-urls": "listen-client-urls",
+    "initial-advertise-peer-urls": "listen-peer-urls",
+}
 WAYS = ("initial-cluster", "discovery", "discovery-srv", "discovery-endpoints")
 
 
@@ -60,6 +64,29 @@ def unusable_addresses(start: EtcdStart, releases: Releases) -> Iterator[LintFin
             )
 
 
+def only_on_loopback(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
+    """Report an advertised address that cannot reach the listener. A name may mean loopback."""
+    for advertise, listen in LISTENERS.items():
+        setting, hosts = start.find(advertise), list(map(host, start.urls(listen)))
+        if not start.find(listen) and start.is_complete and start.is_service:
+            hosts = ["localhost"]  # etcd's default; an image may have another
+        outside = [url for url in start.urls(advertise) if _is_outside(host(url))]
+        if setting and outside and hosts and set(hosts) <= set(LOOPBACK):
+            yield setting.finding(
+                "LINT-004",
+                f"has {outside[0]}, but nothing listens there: {listen} has only loopback",
+                "Connections to the advertised address are refused, unless a proxy forwards them.",
+                f"Add {outside[0]} to {listen}, or listen on 0.0.0.0.",
+                severity=Severity.WARNING,
+                at_value=True,
+            )
+
+
+def _is_outside(name: str) -> bool:
+    is_local = name in (*LOOPBACK, *EVERY_ADDRESS) or name.startswith("127.")
+    return is_address(name) and not is_local
+
+
 def reachable(url: str, start: EtcdStart) -> str:
     """The URL with this member's own address in place of 0.0.0.0, if another option has it."""
     if host(url) not in EVERY_ADDRESS:
@@ -90,6 +117,14 @@ def own_entry(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
     advertised = start.find("initial-advertise-peer-urls")
     if not urls:
         yield from _not_listed(start, listed, name)
+    elif _has_namesakes(start, urls):
+        yield listed.finding(
+            "LINT-004",
+            f"gives the name {name} to several hosts",
+            "etcd takes them for one member with several URLs, and a new member does not start.",
+            "Give each member its own name, in its option name and in initial-cluster on all hosts.",
+            at_value=True,
+        )
     elif not advertised and start.is_complete and urls != ["http://localhost:2380"]:
         value = ",".join(urls)
         yield listed.finding(
@@ -120,6 +155,13 @@ def own_entry(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
                 edits=(edit,),
                 at_value=True,
             )
+
+
+def _has_namesakes(start: EtcdStart, urls: list[str]) -> bool:
+    """One member may have several addresses, but then it advertises them or listens on them."""
+    own = (*start.urls("initial-advertise-peer-urls"), *start.urls("listen-peer-urls"))
+    hosts = set(map(host, urls))
+    return len(hosts) > 1 and bool(own) and not hosts <= set(map(host, own))
 
 
 def _not_listed(start: EtcdStart, listed: Setting, name: str) -> Iterator[LintFinding]:

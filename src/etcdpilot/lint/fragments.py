@@ -59,9 +59,15 @@ class Fragment:
 
 
 SECTION = re.compile(r"^[ \t]*\[(?:Unit|Service|Install)\][ \t]*$", re.MULTILINE)
-VARIABLE = re.compile(r"^ETCD_[A-Z0-9_]+=[^\n]*$", re.MULTILINE)
+VARIABLE = re.compile(r"(?<!\\\n)^[ \t]*ETCD_[A-Z0-9_]+=[^\n]*$", re.MULTILINE)
 FENCE = re.compile(
     r"^[ \t]*(```++|~~~++)(?!diff)[^\n]*\n(.*?)(?:^[ \t]*\1|\Z)", re.MULTILINE | re.DOTALL
+)
+# A block of Markdown without a fence: after an empty line or a heading, and no item or sentence.
+INDENTED = re.compile(
+    r"(?:\A|^(?:#.*|[ \t]*)\n)(?![ \t]*(?:[-*+]|\d+\.) |[ \t]*+\w+ .* [a-z]+[.:]$)"
+    r"((?: {4}|\t)[ \t]*+\S.*\n?(?:\n*+(?: {4}|\t)[ \t]*+\S.*\n?)*+)",
+    re.MULTILINE,
 )
 PROGRAMS = (
     r"(?:sudo|etcd|etcdctl|etcdutl|systemctl|cfssl|curl|wget|cat|mkdir|install|export|yum|dnf|apt|apt-get"
@@ -118,7 +124,10 @@ def fragments(document: Document, kind: FragmentKind | None = None) -> tuple[Fra
     blocks = list(FENCE.finditer(text))
     if name.endswith((".md", ".markdown")) or (blocks and not text.startswith("#!")):
         found = [each for block in blocks for each in _block(views, block.start(2), block.end(2))]
-        for loose in LOOSE.finditer(FENCE.sub(lambda block: blank(block[0]), text)):
+        prose = FENCE.sub(lambda block: blank(block[0]), text)
+        for indented in INDENTED.finditer(prose):
+            found += _block(views, indented.start(1), indented.end(1))
+        for loose in LOOSE.finditer(INDENTED.sub(lambda block: blank(block[0]), prose)):
             found += _block(views, loose.start(), loose.end())
     else:
         if is_procfile(name):

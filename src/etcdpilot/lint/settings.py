@@ -30,6 +30,7 @@ _OWN = (
 OF_MEMBERS = re.compile(
     rf"(?<![\w${{(-])(?:--?(?:{_OWN})|ETCD_(?i:{_OWN.replace('-', '_')}))(?![\w-])"
 )
+MARGIN = re.compile(r"""^[ \t]*+(?=["'\w])""", re.MULTILINE)
 REFERENCE = re.compile(r"\$\{(\w+)\}|^\$(\w+)$")
 
 
@@ -143,14 +144,15 @@ class EtcdStart:
         if not self.settings:
             return ()
         lines = self.settings[-1].place.whole_lines
+        margin = min(MARGIN.findall(self.fragment.own_text), key=len, default="")
         if self.settings[-1].source is SettingSource.CONFIG:
-            return (Edit(lines.behind, f"{name}: {value}\n"),)
+            return (Edit(lines.behind, f"{margin}{name}: {value}\n"),)
         if self.settings[-1].source is SettingSource.FLAG:  # in the manifest of a pod
             item = re.match(r"[ \t]*- (?=[\"']?-)", lines.text)
             return (Edit(lines.behind, f"{item[0]}--{name}={value}\n"),) if item else ()
         if self.fragment.kind is not FragmentKind.ENVIRONMENT:
             return ()
-        return (Edit(lines.behind, f'{variable(name)}="{value}"\n'),)
+        return (Edit(lines.behind, f'{margin}{variable(name)}="{value}"\n'),)
 
 
 def _added_flag(last: Place, flag: str) -> Edit:

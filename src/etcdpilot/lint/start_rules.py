@@ -35,6 +35,7 @@ START_RULES: tuple[Rule, ...] = (
     value_rules.gateway_off,
     option_rules.stray_words,
     cluster_rules.own_entry,
+    cluster_rules.only_on_loopback,
     cluster_rules.missing_members,
     cluster_rules.several_ways,
     cluster_rules.advertised_clients,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import subprocess
+from textwrap import indent
 
 import pytest
 
@@ -156,3 +157,48 @@ def test_an_alias_within_its_own_anchor_is_refused():
 def test_a_release_may_be_named_with_a_v(tmp_path):
     path = saved(tmp_path, "a.service", start("--enable-v2"))
     assert [run("--etcd", release, path).exit_code for release in ("v3.5", "v3.6")] == [0, 1]
+
+
+@pytest.mark.parametrize(
+    "block",
+    [
+        "name: a\ndata-dir: /data\nlisten-peer-url: http://10.0.0.1:2380",
+        "ETCD_NAME=a\n\nETCD_LISTEN_PEER_URL=http://10.0.0.1:2380",
+        "$ etcd --data-dir /data \\\n  --listen-peer-url http://10.0.0.1:2380",
+        "[Service]\nExecStart=/usr/bin/etcd --data-dir /data --listen-peer-url http://10.0.0.1:2380",
+    ],
+)
+def test_an_indented_block_is_checked_like_a_fenced_one(block):
+    texts = (f"Use:\n\n{indent(block, '    ')}\n\nDone.\n", f"Use:\n```\n{block}\n```\n")
+    indented, fenced = ([(x.place.line, x.what) for x in found_in(text, "a.md")] for text in texts)
+    assert indented == fenced != []
+
+
+@pytest.mark.parametrize(
+    ("listen", "advertise", "is_wrong"),
+    [("127.0.0.1", "10.0.0.1", True), ("0.0.0.0", "10.0.0.1", False), ("127.0.0.1", "own", False)],
+)
+def test_an_advertised_address_needs_more_than_a_listener_on_loopback(listen, advertise, is_wrong):
+    text = (
+        f"etcd --listen-client-urls http://{listen}:1 --advertise-client-urls http://{advertise}:1"
+    )
+    assert any("nothing listens" in each.what for each in found_in(text, "a.sh")) == is_wrong
+
+
+def test_a_suggested_line_stays_in_its_indented_block():
+    text = "Use:\n\n    name: a\n    data-dir: /d\n    initial-cluster: a=http://10.0.0.1:2380\n"
+    assert (
+        corrected(text, "a.md") == f"{text}    initial-advertise-peer-urls: http://10.0.0.1:2380\n"
+    )
+
+
+def test_an_indented_paragraph_of_a_list_is_no_command():
+    assert found_in("1.  Start it.\n\n    etcd needs --name and a disk.\n", "a.md") == []
+
+
+def test_one_name_for_several_hosts_is_named_and_not_corrected():
+    one, two = "http://10.0.0.1:2380", "http://10.0.0.2:2380"
+    start = f"etcd --data-dir /d --name a --initial-cluster a={one},a={two} --initial-advertise-peer-urls"
+    (finding,) = found_in(f"{start} {one}", "a.sh")
+    assert "the name a" in finding.what and not finding.edits
+    assert found_in(f"{start} {one},{two}", "a.sh") == []
