@@ -2,7 +2,7 @@
 
     python -m bench.explain [--rounds 1]
 
-A log of 200 MB may take 100 MB of memory, and 12 times as long as one of 20 MB.
+A log of 200 MB may take 50 MB of memory, and 12 times as long as one of 20 MB.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from pathlib import Path
 from bench.harness import ETCDPILOT, Report, command_line, cost, in_turns, scratch
 
 SIZES = {"small": 20 * 10**6, "large": 200 * 10**6}
-MEBIBYTES, GROWTH = 95, 12
+MEBIBYTES, GROWTH = 47, 12
 LETTERS = str.maketrans("0123456789", "ghijklmnop")
 
 
@@ -35,10 +35,24 @@ def unknown_line(number: int) -> str:
     return f"E0301 10:00:00.123456       1 controller.go:97] the widget {word} does not fit its frame\n"
 
 
+def indented_entry(number: int) -> str:
+    return f'{{\n  "level": "warn",\n  "msg": "slow fdatasync",\n  "took": "{number:0200}s"\n}}\n'
+
+
+def neighbours_line(number: int) -> str:
+    host = f"10.{number >> 16}.{number >> 8 & 255}.{number & 255}"
+    return (
+        f'Mar 01 10:00:00 n{number} k3s[7]: time="2026-03-01T10:00:00Z" level=info msg="Failed to '
+        f'test data store connection: dial tcp {host}:2379: connect: connection refused"\n'
+    )
+
+
 # How each line is made, and the exit code.
 LOGS: dict[str, tuple[Callable[[int], str], int]] = {
     "a usual journal": (usual_line, 0),
     "different unknown lines": (unknown_line, 1),
+    "indented JSON": (indented_entry, 0),
+    "k3s on many hosts": (neighbours_line, 0),
     "one endless line": (lambda _: "failed to " * 1000, 1),
 }
 

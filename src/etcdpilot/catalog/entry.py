@@ -16,6 +16,7 @@ from __future__ import annotations
 import re
 import tomllib
 from collections.abc import Mapping
+from dataclasses import replace
 from enum import Enum, auto
 from functools import cache
 from pkgutil import get_data
@@ -25,6 +26,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy
 
 FILES = "load clients discovery tls host membership options data peers systemd internal harmless"
+NEIGHBOURS = "kubernetes distributions bitnami applications"
 RANKS = ("always", "phrases", "fallback")
 COMMAND = re.compile(r"`etcdpilot ([^`]+)`")
 
@@ -65,8 +67,9 @@ class CatalogEntry:
     grpc_code: str = ""
     methods: str = ""  # of gRPC, for which etcd's metrics count it with that code
     quotes_line: bool = False  # the meaning needs the line beside it
-    at_info: bool = False  # it is harmless, and counts also at the level `info`
+    at_info: bool = False  # it can end another entry, and counts also at the level `info`
     is_step: bool = False  # it is normal, and a fault only as long as `until` does not follow
+    is_symptom: bool = False  # many causes end in it, so any other message says more
     by_probes: bool = False  # a member also logs it when it refuses one of etcdpilot's checks
 
     def can_follow(self, cause: CatalogEntry) -> bool:
@@ -76,27 +79,46 @@ class CatalogEntry:
 
 @cache
 def entries() -> Mapping[str, CatalogEntry]:
-    """Return all entries by their ID, in the order in which they are tried."""
-    return {each.id: each for name in FILES.split() for each in read_entries(name)}
+    """Return the entries for etcd's own messages by ID, in the order in which they are tried."""
+    return {each.id: each for name in FILES.split() for each in read_entries(f"entries/{name}")}
+
+
+@cache
+def all_entries() -> Mapping[str, CatalogEntry]:
+    """Add the messages of the programs around etcd. A log of etcd alone does not need them."""
+    own = dict(entries())
+    for name, keys in read_tables("neighbours/wordings")["also"].items():
+        phrases = own[name].ranked_phrases + take_phrases(keys)
+        own[name] = replace(own[name], ranked_phrases=phrases)
+    return {
+        x.id: x for name in NEIGHBOURS.split() for x in read_entries(f"neighbours/{name}")
+    } | own
+
+
+def read_tables(name: str) -> dict[str, Any]:
+    return tomllib.loads((get_data(__package__, f"{name}.toml") or b"").decode())
 
 
 def read_entries(name: str) -> list[CatalogEntry]:
-    text = get_data(__package__, f"entries/{name}.toml") or b""
     result = []
-    for cure, table in tomllib.loads(text.decode()).items():
+    for cure, table in read_tables(name).items():
         shared = {key: value for key, value in table.items() if not isinstance(value, dict)}
         result += [parse_entry(x, cure, shared | table[x]) for x in table if x not in shared]
     return result
 
 
-def parse_entry(name: str, cure: str, keys: dict[str, Any]) -> CatalogEntry:
+def take_phrases(keys: dict[str, Any]) -> tuple[tuple[int, str], ...]:
     lists = [keys.pop(rank, "").splitlines() for rank in RANKS]
+    return tuple((rank, x) for rank, phrases in enumerate(lists) for x in phrases)
+
+
+def parse_entry(name: str, cure: str, keys: dict[str, Any]) -> CatalogEntry:
     todo = keys.pop("todo")
     return CatalogEntry(
         id=name,
         cure=cure,
         kind=MessageKind[keys.pop("kind", "failure").upper()],
-        ranked_phrases=tuple((rank, x) for rank, phrases in enumerate(lists) for x in phrases),
+        ranked_phrases=take_phrases(keys),
         todo=parse_advice(todo),
         with_file=parse_advice(keys.pop("with_file", todo)),
         options=tuple(keys.pop("options", "").split()),

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 
 from etcdpilot.catalog.entry import MessageKind, entries
 from etcdpilot.catalog.lookup import LONGEST, Match, recognise, recognise_part
-from etcdpilot.catalog.tally import MessageTally
+from etcdpilot.catalog.tally import NEAR, MessageTally
 from etcdpilot.libs.log_formats import Envelope, LogRecord, parse_record, unwrap, whole_entries
 from etcdpilot.libs.log_times import LogTime, parse_time
 from etcdpilot.libs.systemd_failures import failure_in
@@ -25,6 +25,23 @@ ALARMING = re.compile(
     r"(?:\b(?:failed|fatal|panic|cannot|could not|invalid|unable|rejected)|error|exception)\b", re.I
 )
 VARYING = re.compile(r'\b[a-f]*\d\w*|/[^\s,]+|(?<=[ =])"[^" ]*"')  # numbers, keys and names
+OWN_FORMATS = ("capnslog", "zap", "etcdpilot", "raft", "grpc")
+NEIGHBOURS_FORMATS = ("logrus", "logrus on a terminal", "klog", "milvus")
+COMMON_CURES = (
+    "certificates",
+    "handshakes",
+    "dns",
+    "disks",
+    "limits",
+    "missing-files",
+    "client-api",
+)
+ABOUT_ETCD = re.compile(r"etcd|:23[789]\d|data ?store|transport: |command failed|session", re.I)
+OTHER_SERVICE = re.compile(r"\[talos\]|:(?:6443|9345|102\d\d|5432|8008)\b|to upstream")
+OTHER_PORT = re.compile(r"dial tcp \S{1,255}:(?:644[34]|9345|102\d\d):")
+SYSTEMD = re.compile(r"(?:Start|Stopp)(?:ing|ed) (?!task)|\S+\.service: |-- |\[WARNING\] Depr")
+ROUTINE_PROBES = ("no-client-certificate", "gateway-common-name")
+SAMPLE = 300  # lines
 REFUSED = re.compile(r"rejected connection(?: on (client|peer))?|ignoring common name")
 OF_UNIT = re.compile(
     r"(?>\S*?(?:etcd|k3s|rke2|k0s))\S*\.service|Failed (?:at|with|to load) |Main process |[sS]tart "
@@ -43,6 +60,7 @@ class LogSummary:
         self.lines = 0
         self.has_levels = False
         self.is_message = is_message
+        self.sample: list[str] = []  # its beginning, which shows the program
         self._since = since
         self._now = datetime.now(UTC)
         self._is_continued = False
@@ -51,6 +69,19 @@ class LogSummary:
         for line, length in whole_entries(lines):
             self._read(line)
             self.lines += length
+            if len(self.sample) < SAMPLE:
+                self.sample.append(line[:LONGEST])
+
+    def take_as_excerpt(self) -> None:
+        """Count refusals that fill a log up to its end: a paste is too short for their rate."""
+        for tally in self._tallies:
+            is_recent = all(x.last.seconds_after(tally.last) < NEAR for x in self._tallies)
+            if (
+                is_recent
+                and tally.count * 10 >= self.lines
+                and tally.entry.id not in ROUTINE_PROBES
+            ):
+                tally.is_probe = False
 
     def ordered(self) -> list[MessageTally]:
         """Return what lasts, what is over, probes, and unknown lines. Causes come directly before
@@ -74,25 +105,29 @@ class LogSummary:
         envelope = unwrap(line.replace("\N{NO-BREAK SPACE}", " ").strip())
         is_rest, self._is_continued = self._is_continued, envelope.is_partial
         record = parse_record(envelope)
-        self.has_levels |= bool(record.level)
+        self.has_levels |= bool(record.level) and record.form in OWN_FORMATS
         is_stack = not record.level and STACK.match(record.words)
         if not self.is_message and (is_rest or is_stack):
             return
         match = self._match(record)
         # Such as source code in a traceback, or etcd's list of its options.
-        is_indented = not record.level and (envelope.text if envelope.time else line)[:1].isspace()
+        is_indented = not record.form and (envelope.text if envelope.time else line)[:1].isspace()
         if match and not (is_indented and match.entry.kind in SAYS_LITTLE):
             self._count(match, record, envelope)
 
     def _match(self, record: LogRecord) -> Match | None:
+        is_etcds = record.form in OWN_FORMATS or SYSTEMD.match(record.words)
         if record.level == "info" and not self.is_message:
-            return match_at_info(record.words)
+            match = match_at_info(record.words, neighbours=not is_etcds)
+            return None if match and is_about_another(match, record) else match
         if of_unit := recognise_unit_line(record.words):
             return of_unit
-        match = recognise(record.words)
+        match = recognise(record.words, neighbours=not is_etcds)
+        if match is None and (record.level or self.is_message):  # others write etcd's formats too
+            match = recognise(record.words, neighbours=True)
         if match is None and self.is_message:
             match = recognise_part(record.words)
-        if match and not hides_the_cause(match, record):
+        if match and not (hides_the_cause(match, record) or is_about_another(match, record)):
             return match
         if match or record.level or self.is_message or ALARMING.search(record.words):
             return Match(entries()["unknown"], (), is_fallback=True)
@@ -104,7 +139,12 @@ class LogSummary:
             return
         peer = PEER.search(envelope.text) if "peer-active" in (entry.id, entry.until) else None
         origin = (envelope.source[:100], peer[1] if peer else "")
-        self._tally_for(match, record, time).add(time, origin, envelope.text[:LONGEST])
+        counted = self._tally_for(match, record, time)
+        counted.add(time, origin, envelope.text[:LONGEST])
+        for ending in self._variants.get(counted.until, {}).values():
+            # Talos lists its events by age, with the newest first.
+            if time.lacks == "date" and ending.last.seconds_after(time) > 0:
+                counted.end(ending.last, origin)
         for tally in self._tallies if entry.at_info else ():
             if tally.until == entry.id:
                 tally.end(time, origin)
@@ -114,7 +154,7 @@ class LogSummary:
         refused = (refusal[1] or "caller") if refusal else ""
         group, variant = entry.id, match.sentence + refused
         if entry.kind is MessageKind.UNKNOWN:
-            group, variant = record.level, VARYING.sub("", record.words[:300])[:150]
+            group, variant = f"level {record.level}", VARYING.sub("", record.words[:300])[:150]
         variants = self._variants.setdefault(group, {})
         if variant not in variants and len(variants) >= VARIANTS:
             variant = "…"
@@ -145,14 +185,26 @@ def recognise_unit_line(line: str) -> Match | None:
     return Match(replace(entry, id=name, todo=todo), (failure.sentence,), is_fallback=False)
 
 
-def match_at_info(words: str) -> Match | None:
+def match_at_info(words: str, *, neighbours: bool = False) -> Match | None:
     """Judge a line by its words: etcd 3.4 and k3s also log faults at the level `info`."""
-    match = recognise(words)
+    match = recognise(words, neighbours=neighbours)
     if match and match.entry.kind is MessageKind.HARMLESS:
         return match if match.entry.at_info else None
     if ALARMING.search(words):
         return match or Match(entries()["unknown"], (), is_fallback=True)
-    return None if match is None or match.is_fallback else match  # a step that went well
+    went_well = match and match.is_fallback and not (match.entry.is_symptom or match.entry.is_step)
+    return None if went_well else match
+
+
+def is_about_another(match: Match, record: LogRecord) -> bool:
+    """Tell whether a neighbour reports a common error, such as a missing file, and not of etcd."""
+    if match.entry.cure == "no-answer" and OTHER_PORT.search(record.words):
+        return match.is_fallback
+    is_neighbours = record.form in NEIGHBOURS_FORMATS or OTHER_SERVICE.search(record.words)
+    if not is_neighbours or record.form in OWN_FORMATS or match.entry.id not in entries():
+        return False
+    is_common = match.is_fallback or match.entry.cure in COMMON_CURES
+    return is_common and record.level != "fatal" and not ABOUT_ETCD.search(record.words)
 
 
 def hides_the_cause(match: Match, record: LogRecord) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from functools import cache, lru_cache
 
-from etcdpilot.catalog.entry import RANKS, CatalogEntry, entries
+from etcdpilot.catalog.entry import RANKS, CatalogEntry, all_entries, entries
 from etcdpilot.libs.values import dataclass
 
 LONGEST = 4000  # characters of a message that are searched
@@ -32,9 +32,9 @@ class Match:
         return tuple(dict.fromkeys((*filter(option, names), *self.entry.options)))
 
 
-def recognise(message: str) -> Match | None:
+def recognise(message: str, *, neighbours: bool = False) -> Match | None:
     """Look up a message together with its error, such as `discovery failed: invalid database`."""
-    return _best_match(message[:LONGEST])
+    return _best_match(message[:LONGEST], neighbours)
 
 
 def recognise_part(text: str) -> Match | None:
@@ -51,34 +51,44 @@ def stops_with(name: str, *values: str) -> str:
 
 
 @lru_cache(maxsize=512)
-def _best_match(message: str) -> Match | None:
+def _best_match(message: str, neighbours: bool) -> Match | None:
     words = set(WORD.findall(message.lower()))
-    index = _phrases_by_word()
+    index = _phrases_by_word(neighbours)
     candidates = [
         candidate
         for word in words & index.keys()
         for needed, candidate in index[word]
         if needed <= words
     ]
-    for rank, _, phrase, name in sorted(candidates):
+    for rank, _, phrase, entry in sorted(candidates):
         if found := _pattern(phrase).match(message):
             values = tuple(each.rstrip("\\") for each in found.groups())
-            return Match(entries()[name], values, RANKS[rank] == "fallback")
+            return Match(entry, values, RANKS[rank] == "fallback")
     return None
 
 
-Index = dict[str, list[tuple[set[str], tuple[int, int, str, str]]]]
+Index = dict[str, list[tuple[set[str], tuple[int, tuple[int, int], str, CatalogEntry]]]]
 
 
 @cache
-def _phrases_by_word() -> Index:
+def _phrases_by_word(neighbours: bool) -> Index:
     """File each phrase under its longest word, so that a message is compared with only a few."""
     index: Index = {}
-    phrases = ((x.id, *each) for x in entries().values() for each in x.ranked_phrases)
-    for place, (name, rank, phrase) in enumerate(phrases):
+    known = all_entries() if neighbours else entries()
+    phrases = ((x, *each) for x in known.values() for each in x.ranked_phrases)
+    for number, (entry, rank, phrase) in enumerate(phrases):
+        place = (
+            neighbours and RANKS[rank] == "fallback" and not _is_about_connection(entry),
+            number,
+        )
         words = WORD.findall(phrase.lower())
-        index.setdefault(max(words, key=len), []).append((set(words), (rank, place, phrase, name)))
+        index.setdefault(max(words, key=len), []).append((set(words), (rank, place, phrase, entry)))
     return index
+
+
+def _is_about_connection(entry: CatalogEntry) -> bool:
+    """The error of a connection says more than the neighbour's words around it."""
+    return entry.cure in ("no-answer", "handshakes") and not entry.is_symptom
 
 
 @cache

@@ -67,11 +67,12 @@ class MessageTally:
     @property
     def rank(self) -> tuple[int, ...]:
         """Sort what matters most to the front."""
+        standing = (self.is_aside, self.is_leftover, self.is_probe, self.is_over)
+        is_remark = self.entry.cure in ("ignored-options", "notices")
+        says_little = (is_remark, self.kind is MessageKind.GENERIC, self.entry.is_symptom)
         is_vague = self.match.is_fallback or self.entry.is_step
         is_ending = self.level == "fatal" and not is_vague
-        kind = MessageKind.CLIENT if self.kind is MessageKind.GENERIC else self.kind
-        standing = (self.is_aside, self.is_leftover, self.is_probe, self.is_over)
-        return (*standing, not is_ending, kind.value, self.kind is MessageKind.GENERIC, is_vague)
+        return (*standing, *says_little, not is_ending, self.kind.value, is_vague)
 
     def can_follow(self, cause: MessageTally) -> bool:
         if cause.is_probe or cause.is_leftover or self.is_over != cause.is_over:

@@ -28,8 +28,8 @@ def explain(call: Invocation, code: str | None) -> None:
     """Explain a code such as TLS-003, a message of etcd or its clients, or a log. Without an
     argument, list all codes.
 
-    FILE is a log from journalctl, kubectl, Docker, k3s or a client, and - is standard input. Causes
-    come before their consequences. The exit code is 1 if an error or a warning is unknown."""
+    FILE is a log of etcd, Kubernetes, k3s, Talos, Patroni or another client, and - is standard
+    input. Causes come first. The exit code is 1 if an error or a warning is unknown."""
     if code and (not CODE.fullmatch(code) or os.path.lexists(code)):
         explain_messages(call, code)
         return

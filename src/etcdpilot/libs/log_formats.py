@@ -18,8 +18,10 @@ PREFIX = re.compile(
 )
 STRING = r'"(?:[^"\\]|\\.)*+"'
 FIELD = re.compile(r'"([\w-]+)": ?"((?:[^"\\]|\\.)*+)')
-# k0s puts each line of its etcd into one of its own.
-K0S = re.compile(rf'time="[^"]*" level=\w+ msg=({STRING}) component=etcd\b')
+# k0s puts each line of its etcd into one of its own. A pager may have cut it off.
+K0S = re.compile(
+    rf'time="[^"]*" level=\w+ msg=(?={STRING} component=etcd\b|"\{{\\"level)("(?:[^"\\]|\\.)*+)'
+)
 PAIR = re.compile(rf"(?<!\S)([\w-]+)=({STRING}|\S*)")
 LEVEL = r"(?P<level>(?i:crit\w*|fatal|panic|error|warn\w*|notice|info|debug))"
 FORMATS = {
@@ -33,7 +35,9 @@ FORMATS = {
     "klog": r"(?P<level>[FEWI])(?P<time>\d{4} [\d:.]+) +\d+ \S+\] ",
     "python, java, nginx": rf"(?P<time>{TIME}) (?:\[[^]]*\] )??[- \[]*{LEVEL}[-:\] ]+",
     "milvus": rf"\[(?P<time>{TIME}[^]]{{0,7}})\] \[{LEVEL}\] ",
-    "bitnami": rf"(?:etcd)? ?(?P<time>[\d:.]+) {LEVEL} +==> ",
+    "bitnami": rf"(?:etcd)? ?(?P<time>[\d:.]+) ?{LEVEL} +==> ",
+    "python without a time": r"(?P<time>)(?P<level>CRITICAL|ERROR|WARNING|INFO|DEBUG): ?",
+    "talos": r"(?:EVENTS +)?(?P<level>)(?=\[\w+\]: .*\((?P<time>\w+ ago)\)$)",
     "go": r"(?P<time>)(?=(?P<level>panic|fatal|Error)(?: error)?: )",
 }
 HEADS = {name: re.compile(each) for name, each in FORMATS.items()}
@@ -89,7 +93,7 @@ def unwrap(line: str) -> Envelope:
     else:
         envelope = Envelope(line)
     if inner := K0S.match(envelope.text):
-        return envelope._replace(text=fields_of(f'{{"msg":{inner[1]}}}')["msg"])
+        return envelope._replace(text=fields_of(f'{{"msg":{inner[1]}"}}')["msg"])
     return envelope
 
 

@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 import re
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 
 DATE = re.compile(r"\d{4}-\d\d-\d\d[T ][\d:.,]+(?:Z| ?[+-]\d\d:?\d\d)?")
 WITHOUT_YEAR = re.compile(r"(\d\d|[A-Z][a-z]{2}) *(\d\d?) (\d\d):(\d\d):(\d\d)")
 EPOCH = re.compile(r"(\d{10})(?:\d{3})?(?:\.\d+)?")
+AGO = re.compile(r"(?:(\d{1,5})h)?(?:(\d\d?)m)?(\d\d?)s ago")
 MONTHS = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]
 
 
 class LogTime(NamedTuple):
     text: str = ""  # as the log has it
     at: datetime | None = None  # a time without a zone is read as UTC
-    lacks: str = ""  # "zone" or "year"
+    lacks: str = ""  # "zone", "year" or "date"
 
     def seconds_after(self, other: LogTime) -> float:
         """Return 0 if the two cannot be compared."""
@@ -37,5 +38,8 @@ def parse_time(text: str, now: datetime) -> LogTime:
             return LogTime(text, datetime(year, month, day, hour, minute, second, 0, UTC), "year")
     except ValueError:
         return LogTime(text)
+    if ago := AGO.fullmatch(text):
+        hours, minutes, seconds = map(int, ago.groups("0"))
+        return LogTime(text, now - timedelta(hours=hours, minutes=minutes, seconds=seconds), "date")
     epoch = EPOCH.fullmatch(text)
     return LogTime(text, datetime.fromtimestamp(int(epoch[1]), UTC) if epoch else None)

@@ -7,8 +7,16 @@ from graphlib import TopologicalSorter
 
 import pytest
 
-from etcdpilot.catalog.entry import FILES, MessageKind, entries, read_entries
+from etcdpilot.catalog.entry import (
+    FILES,
+    NEIGHBOURS,
+    MessageKind,
+    all_entries,
+    entries,
+    read_entries,
+)
 from etcdpilot.catalog.lookup import recognise
+from etcdpilot.catalog.programs import programs
 from etcdpilot.libs.log_formats import Envelope, parse_record
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.etcd.etcd_options import option
@@ -19,22 +27,26 @@ from lab.source_messages import RELEASES, Kind, messages_of
 from tests.extent import only_long
 from tests.paths import ROOT
 
-ENTRIES = list(entries().values())
+ENTRIES = list(all_entries().values())
 
 
 def test_every_file_is_read_and_no_id_is_used_twice():
     files = [path.stem for path in (ROOT / "src/etcdpilot/catalog/entries").iterdir()]
     assert sorted(files) == sorted(FILES.split())
-    assert sum(len(read_entries(name)) for name in files) == len(ENTRIES)
+    others = [path.stem for path in (ROOT / "src/etcdpilot/catalog/neighbours").iterdir()]
+    assert sorted(others) == sorted([*NEIGHBOURS.split(), "wordings"])
+    paths = [f"entries/{x}" for x in files] + [f"neighbours/{x}" for x in NEIGHBOURS.split()]
+    assert sum(len(read_entries(name)) for name in paths) == len(ENTRIES)
 
 
 def test_entries_name_only_what_exists():
     names = {name for x in ENTRIES for name in (x.id, x.cure, x.kind.name.lower())}
+    assert {name for x in programs().values() for key in x.todo for name in key.split()} <= names
     for entry in ENTRIES:
         assert set(entry.follows) <= names, entry.id
         assert all(map(option, entry.options)), entry.id
         assert entry.fault in StartFault.__members__, entry.id
-        assert not entry.until or entries()[entry.until].at_info, entry.id
+        assert not entry.until or all_entries()[entry.until].at_info, entry.id
 
 
 def test_nothing_is_a_consequence_of_itself():
@@ -42,12 +54,13 @@ def test_nothing_is_a_consequence_of_itself():
     assert len(list(TopologicalSorter(causes).static_order())) == len(ENTRIES)
 
 
-def test_every_phrase_leads_to_its_own_entry():
+@pytest.mark.parametrize("neighbours", [False, True])
+def test_every_phrase_leads_to_its_own_entry(neighbours):
     astray = {}
-    for entry in ENTRIES:
+    for entry in ENTRIES if neighbours else entries().values():
         for _, phrase in entry.ranked_phrases:
             message = re.sub(r"\{…?\}", "7", phrase).replace("…", " 7 ").removesuffix("$")
-            match = recognise(message)
+            match = recognise(message, neighbours=neighbours)
             if match is None or match.entry is not entry or not match.sentence:
                 astray[phrase] = match and match.entry.id
     assert astray == {}
@@ -79,6 +92,8 @@ def test_a_cause_names_the_option_of_its_line():
 @pytest.mark.parametrize(
     "line",
     [
+        '{"level":"info","msg":"failed to detect default host","error":"operation not permitted"}',
+        '{"level":"info","msg":"some step","error":"address family not supported by protocol"}',
         "[WARNING] Deprecated '--logger=capnslog' flag is set; use '--logger=zap' flag instead",
         '{"level":"warn","msg":"failed to apply request","error":"auth: permission denied"}',
         '{"level":"warn","msg":"failed to lock file","error":"fileutil: file already locked"}',

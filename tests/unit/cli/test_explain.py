@@ -10,18 +10,8 @@ from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
 from etcdpilot.model.errors import SpecError
+from tests.unit.cli.explain_runs import BIND, FAILS, SERVES, TIME, explain, ids, zap
 
-TIME = "2026-03-01T10:00:00Z"
-BIND = "listen tcp 10.0.0.1:2380: bind: address already in use"
-
-
-def zap(level, message, second=0, **fields):
-    head = {"level": level, "ts": f"2026-03-01T10:00:{second:02}Z", "msg": message}
-    return json.dumps(head | fields, separators=(",", ":"))
-
-
-FAILS = zap("fatal", "discovery failed", error=BIND)
-SERVES = zap("info", "ready to serve client requests", 9)
 WORDINGS = (
     FAILS,
     f"2026-03-01 10:00:00.000000 C | etcdmain: {BIND}",
@@ -40,16 +30,6 @@ FORMS = {
     "cri": lambda x: f"{TIME} stderr F {x}",
     "k0s": lambda x: f'{TIME} a k0s[7]: time="t" level=info msg={json.dumps(x)} component=etcd',
 }
-
-
-def explain(*lines, argument="-", saved=str.encode):
-    words = ["explain", argument, "-o", "json"]
-    result = CliRunner().invoke(main, words, saved("\n".join(lines)), catch_exceptions=False)
-    return result.exit_code, json.loads(result.output)["messages"]
-
-
-def ids(*lines, **how):
-    return [each["id"] for each in explain(*lines, **how)[1]]
 
 
 @pytest.mark.parametrize("form", FORMS.values(), ids=FORMS)
@@ -170,7 +150,8 @@ def test_the_usual_info_lines_are_no_fault_and_the_verdict_claims_no_more():
         "a2d1 [logterm: 1, index: 3, vote: 0] rejected MsgVote from 86f8 [logterm: 1, index: 3] at term 2",
     )
     result = CliRunner().invoke(main, ["explain", "-"], "\n".join(zap("info", x) for x in lines))
-    assert (result.exit_code, result.output) == (0, "No known fault was found. Lines read: 4\n")
+    assert result.exit_code == 0
+    assert result.output.startswith("No known fault was found. Lines read: 4\nThese lines do not")
 
 
 def test_a_line_cannot_control_the_terminal_or_show_a_password():

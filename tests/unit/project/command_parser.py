@@ -12,7 +12,8 @@ from pathlib import Path
 import click
 
 import etcdpilot
-from etcdpilot.catalog.entry import entries
+from etcdpilot.catalog.entry import all_entries
+from etcdpilot.catalog.programs import programs
 from etcdpilot.cli.main import main
 from etcdpilot.model.advice import Command, Remedy, ShellSyntax
 from etcdpilot.model.selection import Selection
@@ -90,8 +91,10 @@ def suggested() -> dict[Command, str]:
             for call in calls:
                 if is_whole(call, calls):
                     found |= dict.fromkeys(commands_of(call, scope), f"{path}:{call.lineno}")
-    for entry in entries().values():
-        found |= dict.fromkeys(Remedy(entry.todo, entry.with_file).commands, entry.id)
+    known = programs().values()
+    for entry in all_entries().values():
+        fitted = (each.advice_for(entry) for each in known)
+        found |= dict.fromkeys(Remedy(entry.todo, entry.with_file, *fitted).commands, entry.id)
     return found
 
 

@@ -36,6 +36,8 @@ class FoundCause:
     general_todo: Advice = ""  # without a cluster file
 
 
+# etcd exits with these errors of the system. In an info line, it has done without the call.
+NEVER_AT_INFO = ("addresses", "missing-files", "limits")
 SYSTEMD = re.compile(
     r"(Starting|Started|Stopping|Stopped|Failed to start) |\S+\.service: |See user logs"
 )
@@ -66,6 +68,8 @@ def cause_of(line: str, *, is_last: bool = False) -> FoundCause:
     if match.is_fallback and not (is_last or record.level == "fatal"):
         return FoundCause()
     entry = match.entry
+    if record.level == "info" and entry.cure in NEVER_AT_INFO:
+        return FoundCause()
     quote = f": {words_of(line)[:LONGEST]}" if entry.quotes_line else ""
     return FoundCause(
         match.sentence + quote,
