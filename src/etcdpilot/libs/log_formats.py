@@ -66,7 +66,8 @@ class LogRecord(NamedTuple):
 def whole_entries(lines: Iterable[str]) -> Iterator[tuple[str, int]]:
     """Join JSON that is indented, as by jq. Yield each entry with its number of lines."""
     begun: list[str] = []
-    for line in lines:
+    for coloured in lines:
+        line = COLOUR.sub("", coloured)
         if begun and (line == begun[0] or len(begun) > ENTRY_LINES or not INSIDE_JSON.match(line)):
             yield "".join(map(str.strip, begun)), len(begun)
             begun = []

@@ -122,7 +122,7 @@ def fragments(document: Document, kind: FragmentKind | None = None) -> tuple[Fra
     views, name = Views(document), without_template_suffix(document.name)
     text = views.text
     blocks = list(FENCE.finditer(text))
-    if name.endswith((".md", ".markdown")) or (blocks and not text.startswith("#!")):
+    if name.lower().endswith((".md", ".markdown")) or (blocks and not text.startswith("#!")):
         found = [each for block in blocks for each in _block(views, block.start(2), block.end(2))]
         prose = FENCE.sub(lambda block: blank(block[0]), text)
         for indented in INDENTED.finditer(prose):

@@ -206,8 +206,9 @@ def test_a_log_of_etcd_alone_does_not_load_the_neighbours(monkeypatch):
         f"{json.dumps(json.loads(FAILS), indent=2)}\n" * 2,
         json.dumps([json.loads(FAILS) | {"urls": [{"a": 1}]}] * 2, indent=4),
         f"{json.dumps({'MESSAGE': FAILS}, indent=1, separators=(',', ' : '))}\n" * 2,
+        json.dumps([json.loads(FAILS)] * 2, indent=2).replace("\n", "\n\x1b[1;39m"),
     ],
-    ids=["logs", "jq", "an array", "json-pretty"],
+    ids=["logs", "jq", "an array", "json-pretty", "jq -C"],
 )
 def test_a_log_is_read_after_another_tool_has_formatted_it(text):
     assert explain(text)[1] in (

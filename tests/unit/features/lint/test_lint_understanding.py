@@ -170,7 +170,7 @@ def test_a_release_may_be_named_with_a_v(tmp_path):
 )
 def test_an_indented_block_is_checked_like_a_fenced_one(block):
     texts = (f"Use:\n\n{indent(block, '    ')}\n\nDone.\n", f"Use:\n```\n{block}\n```\n")
-    indented, fenced = ([(x.place.line, x.what) for x in found_in(text, "a.md")] for text in texts)
+    indented, fenced = ([(x.place.line, x.what) for x in found_in(text, "a.MD")] for text in texts)
     assert indented == fenced != []
 
 
