@@ -4,7 +4,8 @@ kubeadm, which needs root on Linux. etcdctl has the certificates there, and need
 
     python -m bench.doctor [--rounds 21] [--etcd DIRECTORY] [--before PROGRAM]
 
-`--before` also compares it with the etcdpilot of an earlier commit.
+`--before` also compares it with the etcdpilot of an earlier commit, and then again on hosts with
+systemd units, one of which has logged 1 GB of slow requests.
 """
 
 from __future__ import annotations
@@ -18,21 +19,41 @@ from bench.harness import FLOOR, Report, command_line, in_turns, release, scratc
 from bench.local_cluster import Etcdctl, add_etcd_option, etcdpilot_seconds, running_cluster
 from lab import Lab, why_not
 from lab.probes import until
-from tests.hosts.foreign_layouts import KUBEADM, build
+from tests.hosts.foreign_layouts import DEBIAN, KUBEADM, build
 
 BUDGETS = {"doctor --endpoints": 3.2, "doctor": 3.2}  # times the floor
 SLOWDOWN_BUDGET = 1.1
+WITH_LOGS_BUDGET = 1.2  # over SSH, it also reads the last hour of each log
 OVER_SSH_BUDGET = 6.5  # times the floor
 ETCDPILOT = str(Path(sys.executable).with_name("etcdpilot"))
+FILL_JOURNAL = r"""
+mkdir -p /var/log/journal /etc/systemd/journald.conf.d
+printf '[Journal]\nStorage=persistent\nRateLimitBurst=0\nSystemMaxUse=2G\nCompress=no\n' \
+    >/etc/systemd/journald.conf.d/zz.conf
+systemctl restart systemd-journald; journalctl --flush
+for each in /sys/fs/cgroup/system.slice /sys/fs/cgroup/*/system.slice; do
+    [ ! -d $each/etcd.service ] || echo $$ >$each/etcd.service/cgroup.procs
+done
+key=$(printf %0600d 0)
+seq 1100000 | sed 's/.*/{"level":"warn","msg":"apply request took too long","request":"&'$key'"}/' |
+    systemd-cat -t etcd
+journalctl --sync
+journalctl -u etcd -n 500 | grep -q $key && du -sm /var/log/journal | cut -f 1
+"""
 
 
 def compare(
-    report: Report, work: str, rounds: int, before: str | None, run: Callable[[str], float]
+    report: Report,
+    work: str,
+    rounds: int,
+    before: str | None,
+    run: Callable[[str], float],
+    budget: float = SLOWDOWN_BUDGET,
 ) -> None:
     if before:
         ways = {program: partial(run, program) for program in (ETCDPILOT, before)}
         times = in_turns(rounds, ways, warm_up=True)
-        report.ratio(work, times[ETCDPILOT], times[before], "before", SLOWDOWN_BUDGET, paired=True)
+        report.ratio(work, times[ETCDPILOT], times[before], "before", budget, paired=True)
 
 
 def over_ssh(report: Report, rounds: int, before: str | None) -> None:
@@ -65,11 +86,28 @@ def over_ssh(report: Report, rounds: int, before: str | None) -> None:
 
         with lab.inside_controller():
             times = in_turns(rounds, ways, warm_up=True)
-            compare(report, "doctor --host", rounds, before, on_hosts)
+            compare(report, "doctor --host", rounds, before, on_hosts, WITH_LOGS_BUDGET)
     theirs, floor = times.pop("etcdctl"), times.pop("floor")
     for work, ours in times.items():
         report.ratio(work, ours, theirs, "etcdctl endpoint status")
         report.ratio(work, ours, floor, "the floor", OVER_SSH_BUDGET)
+
+
+def with_journals(report: Report, rounds: int, before: str) -> None:
+    with Lab.up(3, purpose="doctor") as lab, scratch() as folder:
+        build(lab.hosts, DEBIAN, release())
+        hosts = ["--host", *(host.address for host in lab.hosts)]
+        status = [ETCDPILOT, "status", *hosts]
+        until(lambda: lab.controller(status, check=False).returncode == 0, 120)
+
+        def run(program: str) -> float:
+            with lab.inside_controller():
+                return seconds([program, "doctor", *hosts], cwd=folder, env=lab.environment())
+
+        compare(report, "doctor --host, small journals", rounds, before, run, WITH_LOGS_BUDGET)
+        size = lab.hosts[0].run(FILL_JOURNAL, timeout=1200).stdout.strip()
+        work = f"doctor --host, a journal of {size} MiB"
+        compare(report, work, rounds, before, run, WITH_LOGS_BUDGET)
 
 
 def main() -> int:
@@ -103,6 +141,8 @@ def main() -> int:
         report.figure("doctor --host", f"not measured: {reason}")
     else:
         over_ssh(report, options.rounds, options.before)
+        if options.before:
+            with_journals(report, options.rounds, options.before)
     return report.exit_code
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import subprocess
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from lab import Lab
@@ -18,6 +18,7 @@ class Program:
     path: str
     lab: Lab
     case: Case
+    last: dict[str, Any] = field(default_factory=dict)  # what `doctor` has printed
 
     def argv(self, verb: str, *options: str) -> list[str]:
         hosts = ",".join(each.address for each in self.case.sound)
@@ -39,6 +40,7 @@ class Program:
             document = json.loads(printed)
         except ValueError:
             document = {"error": {"what": "no JSON", "details": [printed, errors]}}
+        self.last.update(document)
         if "findings" in document:
             return document["findings"]
         blank = dict.fromkeys(("rule", "where", "what", "why", "remedy"), "")

@@ -21,6 +21,7 @@ def lines_of(record: Record) -> Iterator[str]:
         if record["state"] == "sound" and verdict["errors"]:
             yield f"    FALSE ALARM: {first[:240]}"
         yield from (f"    HARM: {each}" for each in verdict["harms"])
+    yield from (f"    OVERLOOKED: {each}" for each in record.get("overlooked", ()))
     if repair := record.get("repair"):
         killed = " after a kill" if repair["killed"] else ""
         yield f"    repair: {repair['outcome']}{killed}, exit code {repair['exit_code']}"
@@ -61,6 +62,8 @@ def summary(records: list[Record]) -> Iterator[str]:
 def has_passed(records: list[Record]) -> bool:
     """Judge the first program. The others are there for comparison."""
     broken = with_state(records, "broken")
+    if any(each.get("overlooked") for each in records):
+        return False
     for program in programs_in(records)[:1]:
         if harmful(records, program) or false_alarms(records, program):
             return False

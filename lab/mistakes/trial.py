@@ -6,7 +6,7 @@ from argparse import Namespace
 from typing import Any
 
 from lab import Lab
-from lab.mistakes import stage
+from lab.mistakes import episodes, stage
 from lab.mistakes.cases import Case
 from lab.mistakes.client import Client
 from lab.mistakes.harms import harms_of
@@ -21,8 +21,12 @@ def try_case(lab: Lab, case: Case, asked: Namespace, *, kills: bool) -> dict[str
     programs = [Program(path, lab, case) for path in asked.program]
     record: dict[str, Any] = {"doctor": {}, "shown": ""}
     if health.problem or not case.mistakes or asked.show:
+        causes = episodes.causes_in_logs(programs[0])
         record["doctor"] = {each.path: verdict(case, each.findings()) for each in programs}
+        record["overlooked"] = episodes.oversights(programs[0], causes)
         health = client.health(case.sound)  # it may only have been slow
+    else:
+        record["overlooked"] = list(episodes.oversights_of_episode(programs[0], client))
     if asked.show:
         record["shown"] = "".join(text for each in programs for text in each.run("doctor")[1:])
     if asked.repair and health.problem:

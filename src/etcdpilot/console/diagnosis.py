@@ -5,23 +5,29 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from dataclasses import replace
 from typing import Any, NoReturn
 
 import click
 
 from etcdpilot.console.advice import selection, shown
-from etcdpilot.console.documents import finding_document, line, next_step_document
+from etcdpilot.console.documents import fields_of, finding_document, line, next_step_document
 from etcdpilot.console.status import next_step_text, quorum_text
 from etcdpilot.console.text import clean, mark, more_about, wrapped
-from etcdpilot.model.advice import Remedy, rendered
+from etcdpilot.model.advice import Command, Remedy, rendered
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import MemberEvidence
+from etcdpilot.model.reports.finding_groups import FindingGroup, folded, held_back
 from etcdpilot.model.selection import Selection
+from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import plural, time_text
 
+EVENT_FIELDS = ("member", "entry", "meaning", "first", "last", "count", "episodes", "is_over")
+MOST_EVENTS = 5
+LOOK_UP = Command("explain MESSAGE", selects=False)
 COLOURS = {
     Severity.CRITICAL: "red",
     Severity.ERROR: "red",
@@ -35,6 +41,7 @@ def diagnosis_document(diagnosis: Diagnosis, cluster: Selection | None = None) -
         "findings": [finding_document(finding, cluster) for finding in diagnosis.findings],
         "next_step": next_step_document(diagnosis.next_step, cluster),
         "unchecked": [rendered(each, cluster or selection()) for each in diagnosis.unchecked],
+        "last_hour": [fields_of(each, *EVENT_FIELDS) for each in diagnosis.evidence.events],
         "auth_enabled": diagnosis.evidence.auth_enabled,
         "client_paths": [paths_document(x) for x in diagnosis.evidence.members if x.answers],
     }
@@ -54,7 +61,13 @@ def paths_document(member: MemberEvidence) -> dict[str, Any]:
 
 def diagnosis_text(diagnosis: Diagnosis) -> str:
     parts = [headline(diagnosis)]
-    parts += [finding_text(each) for each in diagnosis.findings]
+    reminders = held_back(diagnosis.findings)
+    parts += map(group_text, folded([x for x in diagnosis.findings if x not in reminders]))
+    if reminders:
+        codes = ", ".join(dict.fromkeys(each.rule for each in reminders))
+        parts.append(f"Reminders that can wait until this is fixed: {codes}")
+    if lines := list(other_events(diagnosis))[:MOST_EVENTS]:
+        parts.append("\n".join(["Also in the logs of the last hour:", *lines]))
     if deep := deep_checks(diagnosis):
         parts.append(f"Also checked: {' and '.join(deep)}.")
     if diagnosis.unchecked:
@@ -65,7 +78,22 @@ def diagnosis_text(diagnosis: Diagnosis) -> str:
         parts.append(next_step_text(diagnosis.next_step))
     if diagnosis.findings:
         parts.append(more_about(tuple(dict.fromkeys(each.rule for each in diagnosis.findings))[:1]))
+    if not diagnosis.is_bad:
+        parts.append(shown("If a client still fails, look up its error: " + LOOK_UP))
     return "\n\n".join(parts)
+
+
+def other_events(diagnosis: Diagnosis) -> Iterator[str]:
+    """Yield a line for each frequent or fatal message that no finding quotes."""
+    from etcdpilot.diagnosing.log_events import REPEATED, by_meaning, course_of, members_of
+
+    said = " ".join(each.what + each.why for each in diagnosis.findings)
+    for events in by_meaning(diagnosis.evidence.events):
+        is_new = not any(x.meaning in said or x.example in said or x.follows for x in events)
+        if is_new and any(each.count >= REPEATED or each.ends_process for each in events):
+            yield wrapped(
+                "  ", clean(f"{members_of(events)}: {events[0].meaning}. {course_of(events)}")
+            )
 
 
 def deep_checks(diagnosis: Diagnosis) -> list[str]:
@@ -88,6 +116,23 @@ def counted(diagnosis: Diagnosis) -> str:
     words = {Severity.CRITICAL: "critical finding", Severity.INFO: "note"}
     found = [plural(times[each], words.get(each, each.value)) for each in Severity if times[each]]
     return ", ".join(found) or "nothing is wrong"
+
+
+def group_text(group: FindingGroup) -> str:
+    first, alike = group.alike[0], group.alike
+    places = tuple(dict.fromkeys(each.where for each in alike))
+    whats = list(dict.fromkeys(each.what for each in alike))
+    if len(whats) > 1 and len(places) > 1:
+        whats = [f"{each.where}: {each.what}" for each in alike]
+    remedy = Remedy(*dict.fromkeys(each.remedy for each in alike))
+    lines = [
+        finding_text(replace(first, where=listed(places), what="\n".join(whats), remedy=remedy))
+    ]
+    for each in group.consequences:
+        lines.append(wrapped("  As a result: ", clean(f"{each.where}: {each.what} [{each.rule}]")))
+        if each.rule == "CLU-003":  # its advice may warn of a restart
+            lines.append(wrapped("    ", Remedy(each.remedy)))
+    return "\n".join(dict.fromkeys(lines))
 
 
 def finding_text(finding: Finding) -> str:

@@ -88,6 +88,7 @@ def finding_document(finding: Finding, cluster: Selection | None = None) -> dict
     return {
         **fields_of(finding, "rule", "severity", "where", "what", "why"),
         "details": list(finding.details),
+        "cause": finding.cause and dict(zip(("rule", "where"), finding.cause, strict=True)),
         **remedy_fields(finding.remedy, cluster or selection()),
     }
 

@@ -336,6 +336,10 @@ def on_this_machine(missing: cluster_selection.NoClusterFile) -> ExternalCluster
             "--cacert, --cert and --key."
         )
     elif not found:
+        from etcdpilot.hosts.this_machine import LocalMachine
+        from etcdpilot.observing.installed.stray_data import stray_data_advice
+
+        missing.advice = Remedy(stray_data_advice(LocalMachine(), str(Path.cwd())), missing.advice)
         missing.advice += "\nOr pass --endpoints, --host for SSH, or --pods, to use a cluster that something else built."
         missing.advice += "\nAfter `docker compose down`, bring its containers up first."
     else:

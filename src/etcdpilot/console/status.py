@@ -77,7 +77,7 @@ def reminders_text(status: Status) -> str:
             "pki status"
         )
         lines.append(shown(check))
-    if status.backups:
+    if status.backups and status.healthy:
         lines += [wrapped("! ", each.warning) for each in status.backups.missing_schedules]
     return "\n".join(lines)
 

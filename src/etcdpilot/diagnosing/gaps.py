@@ -39,6 +39,9 @@ def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
         from etcdpilot.diagnosing.starts import start_gaps
 
         yield from start_gaps(evidence)
+    for gap in dict.fromkeys(each.gap for each in evidence.logs if each.gap):
+        names = listed(tuple(each.member for each in evidence.logs if each.gap == gap))
+        yield f"the last hour in the log of {names}: " + gap
     yield from evidence.unseen_certificates
     yield from with_pod_gaps(host_gaps(evidence), evidence)
     if len(answering) > 1:

@@ -67,7 +67,7 @@ def with_histories(found: list[Finding], evidence: ClusterEvidence) -> list[Find
     wait = f"First choose the data to keep: {split.rule}."
     rest = (each for each in found if each.rule not in MISLED)
     is_withheld = partial(chooses, by_hand_too=in_containers(evidence))
-    return [split, *(replace(each, remedy=wait) if is_withheld(each) else each for each in rest)]
+    return [split, *(each.because_of(split, wait) if is_withheld(each) else each for each in rest)]
 
 
 def unwritten_strays(histories: Sequence[History]) -> Iterator[Rejoin]:

@@ -66,6 +66,9 @@ def out_of_proportion(evidence: ClusterEvidence) -> Iterator[Finding]:
             explained = sum(share * totals.get(other, 0) for other, share in limit["per"].items())
             if (value := int(totals.get(metric, 0))) > limit["base"] + explained:
                 excess[name] = f"{name} {size(value) if metric.endswith('bytes') else value}"
+                other, label = limit.get("beside", ("", ""))
+                if totals.get(other):
+                    excess[name] += f" ({value / totals[other]:.0f} times {label})"
         if excess:
             what = f"{limit['what']}: {', '.join(excess.values())}."
             severity, where = Severity[limit["severity"].upper()], listed(tuple(excess))

@@ -112,4 +112,9 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
     down = {finding.where for finding in found if finding.rule in ("CLU-004", "DATA-001")}
     shown = (finding for finding in found if finding.rule != NOT_SHOWN or finding.where not in down)
     found = with_unkept_data(merged(with_workable_advice(shown, evidence), evidence), evidence)
+    found.sort(key=lambda finding: finding.severity.rank)
+    if evidence.events:
+        from etcdpilot.diagnosing.log_events import with_log_events
+
+        found = with_log_events(found, evidence)
     return tuple(sorted(found, key=lambda finding: finding.severity.rank))

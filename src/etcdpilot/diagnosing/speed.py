@@ -22,6 +22,7 @@ def slow_disk(evidence: ClusterEvidence) -> Iterator[Finding]:
     for name, metrics in metrics_of(evidence).items():
         what = slowness(metrics)
         if not what:
+            yield from single_stalls(name, metrics, evidence)
             continue
         # Restarts, failures and planned transfers change the leader too. The disk can explain only
         # as many elections as it had stalls.
@@ -37,6 +38,23 @@ def slow_disk(evidence: ClusterEvidence) -> Iterator[Finding]:
             if suffers
             else "Every write waits for the disks. When they stall, the cluster elects a new leader.",
             "Give etcd an SSD of its own. Check what else writes to this disk: backups, containers, databases, logs.",
+        )
+
+
+def single_stalls(
+    name: str, metrics: MemberMetrics, evidence: ClusterEvidence
+) -> Iterator[Finding]:
+    """Report what the percentiles hide, unless the member's log tells when it was."""
+    stalls, ran = stalls_of(metrics.wal_fsync), evidence.now.timestamp() - metrics.started
+    if stalls and not any(each.member == name and not each.gap for each in evidence.logs):
+        yield Finding(
+            "DISK-002",
+            Severity.WARNING if ran / stalls < thresholds.LAST_HOUR else Severity.INFO,
+            name,
+            f"The disk stalled: {plural(stalls, 'WAL fsync')} took more than a second in the last "
+            f"{briefly(timedelta(seconds=ran))}.",
+            "Meanwhile, requests time out and leases can expire.",
+            "For the times, search its log for “slow fdatasync”. Check what else used the disk then.",
         )
 
 

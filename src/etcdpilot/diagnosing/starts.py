@@ -40,9 +40,10 @@ from etcdpilot.model.edits import (
 )
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import BadFile, Crash, StartFault
-from etcdpilot.model.sentences import listed
+from etcdpilot.model.sentences import clean, listed
 from etcdpilot.rendering.unit_quoting import optional_path
 
 DOWN, NO_ANSWER = "CLU-004", "CLU-022"
@@ -112,11 +113,11 @@ def following(found: Finding, own: dict[str, Finding], *, has_fault: bool) -> Fi
     ):
         return None
     if cause and found.rule in OF_MEMBER and cause.rule != DOWN:
-        return replace(found, remedy=f"Follow the finding {cause.rule} of {cause.where}.")
+        return found.because_of(cause, f"Follow the finding {cause.rule} of {cause.where}.")
     if found.rule in OF_CLUSTER and (has_fault or found.rule == NO_ANSWER):
         names = listed(tuple(sorted({each.where for each in own.values()})))
         keep = " Do not restart members that run." if found.rule == "CLU-003" else ""
-        return replace(found, remedy=f"Follow the findings of {names}.{keep}")
+        return found.because_of([*own.values()][-1], f"Follow the findings of {names}.{keep}")
     return found
 
 
@@ -148,6 +149,10 @@ def finding(
         why = f"Restarts by systemd: {member.seen.unit.restarts}. {why}"
     elif member.loop:
         why = f"Restarts: {member.seen.restarts}. {why}"
+    if drift := drift_behind(crash, member, evidence):
+        return Finding(
+            "CLU-070", severity_of(member, evidence), member.name, drift, why, USE_REPAIR
+        )
     is_lost = crash.fault is StartFault.LOST_DATA or (member.works and member.seen.unmounted)
     return Finding(
         CODE_OF[crash.fault],
@@ -157,6 +162,15 @@ def finding(
         why,
         remedy,
     )
+
+
+def drift_behind(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> str:
+    """Name a value that differs from the cluster file, if etcd has failed with that very value."""
+    for name, option, present, wanted in evidence.desired.drift if evidence.desired else ():
+        places = {x.rpartition("//")[2] for x in set(present.split(",")) - set(wanted.split(","))}
+        if name == member.name and any(each in crash.line for each in places):
+            return clean(f"{option} is {present} on its host, but the cluster file says {wanted}.")
+    return ""
 
 
 def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:

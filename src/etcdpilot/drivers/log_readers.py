@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
 from etcdpilot.libs.values import dataclass
@@ -17,6 +19,7 @@ if TYPE_CHECKING:
 
 PAUSE = 1.0  # seconds between two looks for new lines
 AFTER_RESTART = 1000  # lines
+DOING = "reading the log of etcd"
 CURSOR = b"-- cursor: "
 
 # The scripts print a place and an offset, each ended by a NUL, and then the lines.
@@ -27,6 +30,9 @@ printf '\0\0'
 journalctl -q --no-pager -a -o cat --show-cursor -u "$2" "$1"
 """
 
+# With --since, older releases of systemd count --lines from the beginning, unless it is reversed.
+RECENT_JOURNAL = 'journalctl -q --no-pager -a -o short-unix -r -S -1h -n "$1" -u "$2" | tac'
+RECENT_ENGINE = '"$2" logs -t --since 1h --tail "$1" "$3" 2>&1'
 # $1 how many lines, $2 the time of the last line that was read, $3 the engine, $4 the container.
 READ_ENGINE = r"""
 [ -n "$2" ] && part=--since=$2 || part=--tail=$1
@@ -67,6 +73,9 @@ class LogReader(Protocol):
     async def tail(self, lines: int, *, previous: bool = False) -> str:
         """`previous`: of the container before this one. Other logs have their earlier runs."""
 
+    async def recent(self, lines: int) -> str:
+        """The last lines, with their times. It may leave out those before the last hour."""
+
     def follow(self, lines: int) -> AsyncIterator[str]:
         """The last lines and all further ones, in pieces of whole lines, also across restarts."""
 
@@ -91,6 +100,14 @@ class HostLog:
     async def tail(self, lines: int, *, previous: bool = False) -> str:
         return (await self._read(lines, LogPiece())).content.decode(errors="replace")
 
+    async def recent(self, lines: int) -> str:
+        log = self.log
+        if log.file or log.pods or not (log.container or log.unit):
+            return await self.tail(lines)
+        script = OWN_ENGINE + RECENT_ENGINE if log.container else RECENT_JOURNAL
+        source = log.container or (log.unit,)
+        return (await self.run(DOING, script, str(lines), *source)).decode(errors="replace")
+
     async def follow(self, lines: int) -> AsyncIterator[str]:
         piece, begun = LogPiece(), b""
         while True:
@@ -101,7 +118,7 @@ class HostLog:
             await asyncio.sleep(PAUSE)
 
     async def _read(self, lines: int, last: LogPiece) -> LogPiece:
-        log, doing = self.log, "reading the log of etcd"
+        log = self.log
         if log.file or log.pods:
             pods = "" if log.file else log.pods
             words = [READ_FILES, str(lines), last.place, last.offset, log.file, pods]
@@ -111,7 +128,7 @@ class HostLog:
             words = [READ_JOURNAL, str(lines), last.place, log.unit]
         else:
             raise HostFailed(self.host, "It is not known where this etcd writes its log.")
-        place, _, rest = (await self.run(doing, *words)).partition(b"\0")
+        place, _, rest = (await self.run(DOING, *words)).partition(b"\0")
         offset, _, content = rest.partition(b"\0")
         before, _, last_line = content.removesuffix(b"\n").rpartition(b"\n")
         if not offset and last_line.startswith(CURSOR):
@@ -135,6 +152,16 @@ class ContainerLog:
         return await self.api.logs(
             self.namespace, self.pod, container=self.container, lines=lines, previous=previous
         )
+
+    async def recent(self, lines: int) -> str:
+        from etcdpilot.kube.errors import KubeRejected
+
+        place, texts = (self.namespace, self.pod), []
+        read = partial(self.api.logs, *place, container=self.container, lines=lines, seconds=3600)
+        for previous in (True, False):
+            with suppress(KubeRejected):  # there is no such container
+                texts.append(await read(previous=previous))
+        return "\n".join(dict.fromkeys(texts))  # between two starts, both are the same
 
     async def follow(self, lines: int) -> AsyncIterator[str]:
         """Kubernetes ends the stream with the container. Until the next one starts, it refuses, or

@@ -300,11 +300,14 @@ class KubeApi:
         container: str = "",
         lines: int = 200,
         previous: bool = False,
+        seconds: int = 0,
     ) -> str:
-        """The last lines. KubeRejected if the container has not started yet."""
+        """The last lines. KubeRejected if the container has not started yet. With `seconds`, only
+        those that are no older, each with its time."""
         address = (POD, namespace, pod, "log")
         query = {"container": container, "tailLines": lines, "previous": previous}
         query["limitBytes"] = LONGEST_LOG
+        query |= {"sinceSeconds": seconds, "timestamps": True} if seconds else {}
         doing = described("get", *address)
         text = await self._fetch(doing, "GET", path_of(*address), query, repeats=OF_KUBELET)
         return text.decode(errors="replace")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
@@ -40,6 +41,7 @@ class Finding:
     stops: bool = False  # the cluster would not work with it, so a plan is refused
     details: tuple[str, ...] = ()  # a list that is too long for the terminal; JSON has it
     isolates: tuple[str, ...] = ()  # members that it keeps from connecting to their peers
+    cause: tuple[str, str] | None = None  # the rule and place of the finding that explains it
 
     @staticmethod
     def warning(rule: str, where: str, what: str, why: str = "", remedy: Advice = "") -> Finding:
@@ -52,6 +54,9 @@ class Finding:
     @staticmethod
     def critical(rule: str, where: str, what: str, why: str = "", remedy: Advice = "") -> Finding:
         return Finding(rule, Severity.CRITICAL, where, what, why, remedy)
+
+    def because_of(self, cause: Finding, remedy: Advice) -> Finding:
+        return replace(self, cause=(cause.rule, cause.where), remedy=remedy)
 
     def __str__(self) -> str:
         return f"{self.severity.value} {self.rule} {self.where}: {self.what}"

@@ -27,6 +27,7 @@ from tests.unit.diagnosing.installed_files import (
     install,
     layouts,
 )
+from tests.unit.diagnosing.recent_logs import line, log
 from tests.unit.diagnosing.sound_members import DATA, member, sound, start_of
 from tests.unit.doctor_evidence import cluster_evidence, dead
 from tests.unit.features.lint.lint_runs import check
@@ -168,7 +169,7 @@ def test_a_missing_address_is_not_replaced_with_localhost(tmp_path: Path, host: 
 
 @pytest.mark.parametrize(
     ("view", "name"),
-    [({"unresolved": {"n1"}}, "n1"), ({"complaints": ("dial tcp: lookup n2 on x",)}, "n2")],
+    [({"unresolved": {"n1"}}, "n1"), ({}, "n2")],
 )
 def test_a_peer_name_that_does_not_resolve_is_the_cause(tmp_path: Path, view, name) -> None:
     peers = {"initial-cluster": "m1=https://n1:2380,m2=https://n2:2380"}
@@ -177,20 +178,34 @@ def test_a_peer_name_that_does_not_resolve_is_the_cause(tmp_path: Path, view, na
         for n in (1, 2)
     )
     starts = (start_of(each, runs=True) for each in installed)
-    first, *_ = diagnose(all_down(*starts, installed=installed))
+    lookup = line(5, "failed to reach the peer URL", "dial tcp: lookup n2 on x: no such host")
+    logs = () if view else (log(1, lookup),)
+    first, *_ = diagnose(all_down(*starts, installed=installed, logs=logs))
     assert f"do not resolve on its host: {name}." in first.what
     assert not member_edits(first.remedy)
 
 
-@pytest.mark.parametrize(
-    ("caller", "count", "expected"),
-    [("10.0.0.99", 10, ["CONS-012"]), ("10.0.0.99", 9, []), ("10.0.0.11", 10, [])],
-)
-def test_a_client_whose_handshakes_fail_is_named(tmp_path: Path, caller, count, expected) -> None:
-    line = f'rejected connection from "{caller}:4711" (error "x509: certificate has expired")'
-    found = with_second(tmp_path, member(tmp_path, 2, complaints=(line,) * count))
-    assert [each.rule for each in found] == expected
-    assert all(f"{caller}: a certificate has expired" in each.what for each in found)
+def test_a_url_is_not_the_cause_of_a_denied_file(tmp_path: Path) -> None:
+    second = member(tmp_path, 2, {"advertise-client-urls": "https://0.0.0.0:2379"})
+    first, *rest = with_second(tmp_path, second, fatal(f"open {DATA}/.touch: permission denied"))
+    assert (first.rule, first.cause) == ("DATA-020", None)
+    assert "CLU-070" in [each.rule for each in rest]
+
+
+def test_a_correction_that_keeps_the_failing_address_is_not_the_cause(tmp_path: Path) -> None:
+    second = member(tmp_path, 2, {"advertise-client-urls": "https://10.0.0.12:2397"})
+    line = fatal("listen tcp 10.0.0.12:2380: bind: address already in use")
+    assert with_second(tmp_path, second, line, listeners=None)[0].rule == "CLU-034"
+
+
+def test_a_localhost_that_resolves_to_another_machine_is_named_and_replaced(tmp_path: Path) -> None:
+    wrong = {"listen-peer-urls": "https://10.0.0.12:2380,https://localhost:2380"}
+    second = member(tmp_path, 2, wrong, resolved={"localhost": "10.9.9.9 STREAM localhost"})
+    line = fatal("listen tcp 10.9.9.9:2380: bind: cannot assign requested address")
+    first, *_ = with_second(tmp_path, second, line)
+    assert "resolves to 10.9.9.9" in first.what and "/etc/hosts" in first.why
+    options = after_edits(tmp_path / "h2", member_edits(first.remedy)).options
+    assert options["listen-peer-urls"] == "https://10.0.0.12:2380,https://127.0.0.1:2380"
 
 
 def journal(served: dict[str, str], ending: str = ENDS):

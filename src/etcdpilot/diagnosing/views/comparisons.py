@@ -51,7 +51,8 @@ def wrong_urls(member: MemberViews) -> Iterator[Mistake]:
     if not member.may_have(member.peer_url.host):
         yield from lost_address(member)
         return
-    if member.fails and (member.first_peers or PEER_URLS[0] in member.options):
+    has_peers = member.first_peers or PEER_URLS[0] in member.options
+    if has_peers and (member.fails or member.is_deaf_to_peers):
         yield from other_than(member.peer_url, member, *PEER_URLS)
     advertised, listeners = map(member.urls, CLIENT_URLS)
     is_local = [all(url.is_loopback for url in each) for each in (advertised, listeners)]

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
+from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.diagnosing.option_edits import change_options, file_edits, installed_as, target_of
 from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.start_faults import failed_members
@@ -13,7 +14,7 @@ from etcdpilot.model.edits import MemberEdit, ServiceEdit
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import StartFault
-from etcdpilot.model.sentences import clean
+from etcdpilot.model.sentences import clean, listed
 
 ABOUT_VALUES = ("LINT-002", "LINT-004", "LINT-006")
 OF_CLUSTER = ("CLU-003", "CLU-022")
@@ -22,29 +23,55 @@ OF_CLUSTER = ("CLU-003", "CLU-022")
 def with_mistakes(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
     """A cause is as severe as the worst finding. If its cure is certain, other advice waits."""
     worst = min((Severity.ERROR, *(x.severity for x in found)), key=lambda each: each.rank)
-    own: list[Finding] = []
-    for member in views_of(evidence):
-        own += surroundings.refused_clients(member)
+    members, causes = views_of(evidence), []
+    if shared := shared_name(members, worst):
+        return [shared, *(waiting_for(shared, x) if x.severity.is_bad else x for x in found)]
+    for member in members:
         mistakes = [*surroundings.unset_variables(member), *mistakes_of(member)]
         if not mistakes:
             continue
-        rule, is_cause = mistakes[0].rule, mistakes[0].is_cause
+        severity = worst if mistakes[0].is_cause else Severity.WARNING
         what = clean(" ".join(dict.fromkeys(each.what for each in mistakes)))
         why = clean(" ".join(dict.fromkeys(each.why for each in mistakes if each.why)))
         remedy = remedy_for(member, mistakes)
-        own.append(
-            Finding(rule, worst if is_cause else Severity.WARNING, member.name, what, why, remedy)
-        )
+        own = Finding(mistakes[0].rule, severity, member.name, what, why, remedy)
+        if not member.is_cured_by(mistakes):  # the fatal line stays first, and keeps its advice
+            found = [*found, own]
+            continue
+        causes.append(own)
         if remedy.edits and not any(each.is_guess for each in remedy.edits):
-            wait = f"First correct the cause, {rule}. Then run: " + Command("doctor")
             names = (member.name, member.failed.name if member.failed else "")
             found = [
-                replace(x, remedy=wait)
+                waiting_for(own, x)
                 if x.severity.is_bad and (x.where in names or x.rule in OF_CLUSTER)
                 else x
                 for x in found
             ]
-    return [*own, *found]
+    return [*causes, *found]
+
+
+def waiting_for(cause: Finding, consequence: Finding) -> Finding:
+    wait = f"First correct the cause, {cause.rule}. Then run: " + Command("doctor")
+    return consequence.because_of(cause, wait)
+
+
+def shared_name(members: Sequence[MemberViews], severity: Severity) -> Finding | None:
+    """Report founders with one name, as from a template with the host name. Offer distinct ones."""
+    urls = [each.value("initial-advertise-peer-urls") for each in members]
+    first_peers = {(name, str(url)) for each in members for name, url in each.first_peers}
+    is_new = all(each.crash and each.failed and each.failed.is_empty for each in members)
+    if len(members) < 2 or not is_new or first_peers != {(members[0].name, x) for x in urls}:
+        return None
+    names = {url: f"{members[0].name}-{n}" for n, url in enumerate(sorted(urls), 1)}
+    cluster = ",".join(f"{name}={url}" for url, name in names.items())
+    remedies = []
+    for member, url in zip(members, urls, strict=True):
+        changes = {"name": names[url], "initial-cluster": cluster}
+        remedies.append(remedy_for(member, [Mistake("CLU-070", "", "", changes, is_guess=True)]))
+    hosts = listed(tuple(each.installed.host or each.installed.where for each in members))
+    what = clean(f"{len(members)} members have the same `name`, {members[0].name}: on {hosts}.")
+    why = "etcd takes them for one member with several peer URLs. None has data yet."
+    return Finding("CLU-070", severity, CLUSTER, what, why, Remedy(*remedies))
 
 
 def views_of(evidence: ClusterEvidence) -> list[MemberViews]:
@@ -83,6 +110,7 @@ def mistakes_of(member: MemberViews) -> list[Mistake]:
     outdated = list(comparisons.not_in_force(member))
     lost = list(whole_files.without_options(member))
     mended = [each for each in (*lost, *whole_files.open_quotes(member)) if each.edits]
+    mended += surroundings.misresolved_localhost(member)
     for kind in (mended, misread, lost, compared, whole_files.lost_ca(member), linted, outdated):
         if causes := [each for each in kind if each.is_cause]:
             return causes

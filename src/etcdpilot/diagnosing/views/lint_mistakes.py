@@ -72,6 +72,7 @@ def of_option(
     is_unread = option.bootstrap and member.data.has_wal and finding.rule == MISFIT
     is_cause = mistake.is_cause and not is_unread and (not is_ignored or bool(finding.correction))
     is_cause |= is_lost and option.owned and (member.fails or option.name.endswith("client-urls"))
+    is_cause |= name == "listen-peer-urls" and member.is_deaf_to_peers
     is_cause |= name == "quota-backend-bytes" and bool(raised(member.evidence))
     is_cause |= bool(why_not_meant(name, member.value(name)))
     mistake = replace(mistake, is_cause=is_cause)

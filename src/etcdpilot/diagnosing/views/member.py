@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+import re
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import field, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
@@ -29,6 +30,8 @@ if TYPE_CHECKING:
 # No option causes these.
 OF_HOST = {StartFault.DISK_FULL, StartFault.DISK_FAILS, StartFault.SERVICE, StartFault.KILLED}
 OF_HOST |= {StartFault.DATABASE, StartFault.WAL, StartFault.SNAPSHOT, StartFault.RELEASE}
+OF_FILES = {StartFault.PERMISSION, StartFault.CERTIFICATE, StartFault.LOCKED}  # no URL does
+LISTENING = ("listen-peer-urls", "listen-client-urls", "listen-metrics-urls")
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,6 +84,34 @@ class MemberViews:
         """Tell whether it has tried to work, in vain. A member that was stopped has not."""
         runs = self.failed is None or self.failed.seen.runs is not False
         return self.crash is not None or (runs and not self.state.answers)
+
+    @property
+    def is_deaf_to_peers(self) -> bool:
+        """Tell whether no peer can call it. It may still work, through the calls that it makes."""
+        is_local = all(each.is_loopback for each in self.urls("listen-peer-urls"))
+        return is_local and bool(self.others) and self.peer_url.host in self.seen.addresses
+
+    @property
+    def unbound(self) -> str:
+        """Return the address and port on which etcd has failed to listen."""
+        failure = re.search(r"listen tcp (\S+): bind", self.crash.line if self.crash else "")
+        return failure[1] if failure else ""
+
+    def is_cured_by(self, mistakes: Sequence[Mistake]) -> bool:
+        """Tell whether their corrections can end the error with which the member fails."""
+        changes = {name: value for each in mistakes for name, value in each.changes.items()}
+        linted = (x.linted.option.lower().replace("_", "-") for x in mistakes if x.linted)
+        options = {*changes, *linted}
+        if not (self.faults and options) or any(each.edits for each in mistakes):
+            return True
+        if self.faults <= OF_HOST | OF_FILES:
+            return not all(each.endswith(("-urls", "initial-cluster")) for each in options)
+        if not self.unbound or options != changes.keys():
+            return True
+        listeners = urls_in(*(changes.get(each, self.value(each)) or "" for each in LISTENING))
+        binds = sum(str(each).endswith(f"//{self.unbound}") for each in listeners)
+        before = sum(self.value(each).count(f"//{self.unbound}") for each in LISTENING)
+        return binds < before if before else not options.isdisjoint(LISTENING)
 
     @property
     def has_proven_files(self) -> bool:

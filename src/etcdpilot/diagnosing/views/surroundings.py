@@ -1,16 +1,11 @@
-"""Finds what a member lacks outside of its options: variables, DNS, and clients that fit it."""
+"""Finds what a member lacks outside of its options: variables and DNS."""
 
 import re
-from collections import defaultdict
 from collections.abc import Iterator
 
-from etcdpilot.diagnosing.views.member import MemberViews, Mistake
-from etcdpilot.model.findings import Finding
+from etcdpilot.diagnosing.views.member import LISTENING, MemberViews, Mistake
 from etcdpilot.model.reports.starts import StartFault
-from etcdpilot.model.sentences import clean, listed
-
-CALLER = re.compile(r'"\[?([0-9a-f.:]+?)\]?:\d+"')
-MANY_HANDSHAKES = 10
+from etcdpilot.model.sentences import listed
 
 
 def unset_variables(member: MemberViews) -> Iterator[Mistake]:
@@ -25,7 +20,8 @@ def unset_variables(member: MemberViews) -> Iterator[Mistake]:
 def unresolved_names(member: MemberViews) -> Iterator[Mistake]:
     """Offer no edit: members call the names in their data, whatever their options say."""
     peers = {each.peer_url.host for each in (member, *member.others)}
-    logged = re.findall(r"dial tcp: lookup ([\w.-]+)", "\n".join(member.seen.complaints))
+    lines = (x.example for x in member.evidence.events if x.member == member.name and not x.is_over)
+    logged = re.findall(r"dial tcp: lookup ([\w.-]+)", "\n".join(lines))
     names = tuple(sorted(peers & {*member.seen.unresolved, *logged}))
     if names and member.fails and not member.crash:
         what = f"Names in the peer URLs do not resolve on its host: {listed(names)}."
@@ -33,18 +29,15 @@ def unresolved_names(member: MemberViews) -> Iterator[Mistake]:
         yield Mistake("CLU-070", what, "The members call each other by these names.", todo=todo)
 
 
-def refused_clients(member: MemberViews) -> Iterator[Finding]:
-    """Report failed handshakes, which no metric counts. Those of peers have other findings."""
-    peers = {address for each in member.others for address in each.seen.addresses}
-    lines = defaultdict(list)
-    for line in member.seen.complaints if member.state.answers else ():
-        if (caller := CALLER.search(line)) and caller[1] not in peers:
-            lines[caller[1]].append(line)
-    for address in (each for each in lines if len(lines[each]) >= MANY_HANDSHAKES):
-        from etcdpilot.catalog.lookup import recognise
-
-        if (cause := recognise(lines[address][-1])) is None:
-            continue
-        what = f"The member refuses a client at {address}: {clean(cause.sentence)}."
-        why = f"Its log has {len(lines[address])} failed handshakes in the last two minutes."
-        yield Finding.warning("CONS-012", member.name, what, why, cause.entry.todo)
+def misresolved_localhost(member: MemberViews) -> Iterator[Mistake]:
+    """Report why etcd binds an address that no option has. It listens on no other name."""
+    address = member.unbound.rpartition(":")[0].strip("[]")
+    if address not in member.seen.resolved.get("localhost", "").split() or address == "127.0.0.1":
+        return
+    changes = {
+        name: urls.replace("//localhost:", "//127.0.0.1:")
+        for name, urls in ((each, member.value(each)) for each in LISTENING)
+        if "//localhost:" in urls
+    }
+    what = f"`localhost` resolves to {address} on its host, where etcd cannot listen."
+    yield Mistake("CLU-070", what, "/etc/hosts should map it to 127.0.0.1.", changes)

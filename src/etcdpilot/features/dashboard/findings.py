@@ -1,4 +1,4 @@
-"""Findings as cards: one for each code, with all members that it is about."""
+"""Findings as cards: one for each cause, with its members and its consequences."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from etcdpilot.features.dashboard.html import Content, Html, tag
 from etcdpilot.features.dashboard.layout import member_address, plan_address
 from etcdpilot.features.dashboard.pieces import button, label, paragraphs, with_code
 from etcdpilot.model.codes.codes import EXPLANATIONS
+from etcdpilot.model.reports.finding_groups import FindingGroup, folded
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
@@ -22,17 +23,13 @@ KINDS = {"critical": "bad", "error": "bad", "warning": "warn", "info": "note"}
 
 
 def finding_cards(findings: Iterable[Finding], cluster: WatchedCluster, *, changes: bool) -> Html:
-    """In the order of the first finding of each code."""
-    by_rule: dict[str, list[Finding]] = {}
-    for finding in findings:
-        by_rule.setdefault(finding.rule, []).append(finding)
-    cards = [finding_card(each, cluster, changes=changes) for each in by_rule.values()]
+    cards = [finding_card(each, cluster, changes=changes) for each in folded(list(findings))]
     return tag("ul", cards, class_="findings")
 
 
-def finding_card(findings: Sequence[Finding], cluster: WatchedCluster, *, changes: bool) -> Html:
-    rule = findings[0].rule
-    severity = min((each.severity for each in findings), key=lambda each: each.rank).value
+def finding_card(group: FindingGroup, cluster: WatchedCluster, *, changes: bool) -> Html:
+    findings = group.alike
+    rule, severity = findings[0].rule, findings[0].severity.value
     title = title_of(findings[0])
     remedies = dict.fromkeys(each.remedy for each in findings if each.remedy)
     return tag(
@@ -42,7 +39,7 @@ def finding_card(findings: Sequence[Finding], cluster: WatchedCluster, *, change
             label(KINDS[severity], severity.capitalize()),
             [" ", tag("span", rule, class_="code"), " ", tag("span", with_code(title))],
         ),
-        tag("ul", list(statements(findings, cluster)), class_="statements"),
+        tag("ul", list(statements(findings + group.consequences, cluster)), class_="statements"),
         [tag("p", with_code(x), class_="why") for x in dict.fromkeys(x.why for x in findings) if x],
         [
             [list(paragraphs(each, cluster)), plan_button(each, cluster) if changes else None]

@@ -25,6 +25,12 @@ START_CODES: dict[str, Explanation] = {
         "The change takes effect at the next start, also after a crash.",
         "Restart the members one at a time, or take the change back.",
     ),
+    "CLU-072": Explanation(
+        "A member has logged a fault in the last hour",
+        "The finding has the times and the number of lines, and says whether the fault is over.",
+        "A fault that has passed by itself can return. If it hit several members at once, suspect what they share.",
+        "Follow the advice of the finding, and read the member's log at those times.",
+    ),
     "CLU-031": Explanation(
         "A removed member starts with its old data",
         "The ID in its WAL is not in the member list any more. Adding the member again gives it a new ID.",

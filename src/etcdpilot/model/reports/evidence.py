@@ -32,6 +32,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.reports.copies import DataCopy
     from etcdpilot.model.reports.handshakes import Handshake
     from etcdpilot.model.reports.health import Proof
+    from etcdpilot.model.reports.log_events import LogEvent, RecentLog
     from etcdpilot.model.reports.peers import OpenConnections, PeerListener
     from etcdpilot.model.reports.pods import PodsEvidence
     from etcdpilot.model.reports.starts import StartEvidence
@@ -265,6 +266,7 @@ class DesiredState:
     zones: tuple[tuple[str, str], ...] = ()  # member, failure domain
     lost: tuple[tuple[str, str], ...] = ()  # member, what became of its data: missing, older than …
     hardware: tuple[tuple[str, str], ...] = ()  # members, what their machines lack
+    drift: tuple[tuple[str, str, str, str], ...] = ()  # member, option, on its host, in the file
     backups: Backups | None = None
     interrupted: str = ""  # the step at which the last change ended
     is_changing: bool = False  # a command changes the cluster at this moment
@@ -308,12 +310,17 @@ class ClusterEvidence:
     pods: PodsEvidence | None = None  # if the members run in pods
     copies: tuple[DataCopy, ...] = ()  # only if their histories were compared
     stops: tuple[tuple[str, datetime], ...] = ()  # by `member stop`
+    logs: tuple[RecentLog, ...] = ()
     elections: Elections | None = None  # only if logs were searched for them
     client_names: tuple[tuple[MemberUrl, Obstacle | None], ...] = ()
 
     @property
     def manager(self) -> Manager:
         return self.manager_of("")
+
+    @property
+    def events(self) -> list[LogEvent]:
+        return [event for log in self.logs for event in log.events]
 
     @property
     def can_choose_data(self) -> bool:

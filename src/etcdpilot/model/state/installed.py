@@ -103,7 +103,7 @@ class HostView:
     key_pairs: tuple[tuple[str, str], ...] = ()  # certificate and key; read only after a crash
     right_cas: tuple[tuple[str, str | None, str], ...] = ()  # path, its text, and the right one
     log_files: int = 0  # of its WAL and its raft snapshots
-    complaints: tuple[str, ...] = ()  # recent lines of its journal about handshakes and names
+    resolved: Mapping[str, str] = field(default_factory=dict)  # what `getent` says of other names
     container: Engine | None = None  # that its unit has created
 
 

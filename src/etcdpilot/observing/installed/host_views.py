@@ -29,12 +29,12 @@ for each in "$data" "$data"/* "${data%/*}" "${data%/*}"/*etcd* "${directory%/}"/
     [ "$each" -ef "$data" ] && each=$data
     [ -d "$each/member/wal" ] && say data "$each"
 done
-for name; do timeout 1 getent ahosts "$name" >/dev/null; [ $? = 2 ] && say unresolved "$name"; done
+for name; do
+    answer=$(timeout 1 getent ahosts "$name")
+    [ $? = 2 ] && say unresolved "$name" || say name "$name" answer "$answer"
+done
 [ -n "$unit" ] && cd "/proc/$(systemctl show --value -p MainPID -- "$unit")" &&
     sed -zn '/^ETCD_/s/^/variable\x00/p' environ && sed -z 's/^/word\x00/' cmdline
-# etcdpilot's own probes cause none of these lines.
-[ -n "$unit" ] && say complaints "$(timeout 2 journalctl -q -o cat -n 300 --since -2min "_PID=${PWD#/proc/}" |
-    grep -aE 'rejected connection.*(unsupported versions|no cipher suite|has expired|revoked)|dial tcp: lookup ')"
 exit 0
 """
 # $1 a service; then the command of Compose. Variables from the shell leave no label.
@@ -60,7 +60,7 @@ async def with_host_view(member: InstalledMember) -> InstalledMember:
         addresses=frozenset(" ".join(said["addresses"]).split()),
         unresolved=frozenset(said["unresolved"]),
         data_folders=frozenset(said["data"]),
-        complaints=tuple("".join(said["complaints"]).splitlines()),
+        resolved=dict(zip(said["name"], said["answer"], strict=True)),
         log_files=len(said["log"]),
         running=options if is_comparable else None,
         container=member.seen.container,

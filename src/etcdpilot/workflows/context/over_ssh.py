@@ -22,7 +22,7 @@ from etcdpilot.hosts.remote_machine import RemoteMachine, SshThread
 from etcdpilot.libs import pem
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import is_own_machine
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.selection import HostsAsked
 from etcdpilot.model.sentences import listed
@@ -40,6 +40,7 @@ from etcdpilot.observing.installed.own_machine import (
     serves,
 )
 from etcdpilot.observing.installed.routes import Address, Route, address_of, distinct_url, routes_to
+from etcdpilot.observing.installed.stray_data import stray_data_advice
 
 LATE_SECONDS = 5.0  # for the other hosts to accept the login, once one has answered
 PROBE_SECONDS = 1.0
@@ -60,6 +61,7 @@ class HostFindings:
     members: tuple[InstalledMember, ...]
     credentials: Mapping[str, TlsCredentials]  # by the `where` of a member
     forwards: bool
+    strays: Advice = ""  # about data without a service
 
 
 @contextmanager
@@ -163,7 +165,8 @@ async def look_at(machine: RemoteMachine) -> HostFindings:
             why="It listens only on the loopback address, and sshd does not forward connections.",
             remedy="Set `AllowTcpForwarding local` in its sshd_config, or run etcdpilot on that host.",
         )
-    return HostFindings(machine, members, credentials, forwards)
+    strays = "" if members else await asyncio.to_thread(stray_data_advice, machine)
+    return HostFindings(machine, members, credentials, forwards, strays)
 
 
 def read_files(
@@ -210,6 +213,7 @@ def chosen_members(
             f"No etcd was found on {listed(tuple(each.machine.name for each in seen))}.",
             why="Looked for systemd units and containers that start etcd, and for the files of kubeadm, k3s, RKE2 and k0s.",
             remedy=Remedy(
+                *(each.strays for each in seen),
                 "If etcd is started in another way, name its client URLs:",
                 Command("doctor --endpoints URL"),
             ),

@@ -78,6 +78,7 @@ if TYPE_CHECKING:
 CERTIFICATES_EVERY = timedelta(minutes=5)
 # Lines in a member's log about others that called it. They are not the reason why it stopped.
 ABOUT_OTHERS = re.compile("rejected connection|request cluster ID mismatch")
+PLACE_SETTING = re.compile(r"""^(ETCD_\w+_(?:DIR|FILE|URLS))=["']?([^"'\r\n]+)""", re.M)
 RETURNED = "CLU-025"  # looked for each time, unlike the findings about certificates
 BLOCKED = "CLU-011"  # likewise
 
@@ -136,7 +137,7 @@ async def diagnose_external_cluster(
         probes=tuple(x for at, each in files.items() if here or hosts for x in probes_in(at, each)),
     )
     evidence = await with_names_and_elections(evidence, known_before, connection)
-    evidence = await with_installed_starts(evidence, earlier)
+    evidence = await with_logs(evidence, with_installed_starts(evidence, earlier), None, deep=deep)
     if crashed := {x.asked.host for x in failed_members(evidence) if x.log.crash and not x.works}:
         paired = (with_key_pairs(x) if x.files and x.host in crashed else x for x in installed)
         evidence = replace(evidence, installed=tuple(paired))
@@ -173,6 +174,22 @@ async def with_names_and_elections(
 
         evidence = replace(evidence, elections=await read_elections(evidence, context))
     return replace(evidence, client_names=tuple((await try_names(evidence, connection)).items()))
+
+
+async def with_logs(
+    evidence: ClusterEvidence,
+    examining: Awaitable[ClusterEvidence],
+    context: ClusterContext | None,
+    *,
+    deep: bool,
+) -> ClusterEvidence:
+    """Read the last hour of the logs while the members are examined."""
+    if not (context or evidence.installed):
+        return await examining
+    from etcdpilot.workflows.doctor.last_hour import read_recent_logs
+
+    examined, logs = await asyncio.gather(examining, read_recent_logs(evidence, context, deep=deep))
+    return replace(examined, logs=logs)
 
 
 def members_here(evidence: ClusterEvidence) -> list[MemberEvidence]:
@@ -333,7 +350,8 @@ async def diagnose_cluster(
         pods=await pods,
     )
     evidence = await with_names_and_elections(evidence, known, context.connection, context)
-    evidence = await with_managed_starts(evidence, context, earlier)
+    examining = with_managed_starts(evidence, context, earlier)
+    evidence = await with_logs(evidence, examining, context, deep=deep)
     if is_in_doubt(evidence):
         evidence = await with_copies(
             evidence, context.connection, context, reads_volumes=reads_volumes
@@ -454,12 +472,26 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
         zones=tuple((member.name, member.zone) for member in context.wanted.members),
         lost=tuple(lost_data(inputs).items()) if inputs.has_formed else (),
         hardware=tuple(hardware_shortcomings(context.wanted, inputs.observed)),
+        drift=tuple(drift_of_idle_members(inputs)),
         needs_directory=has_own_directory(context.wanted),
         interrupted="" if is_changing else unfinished,
         is_changing=is_changing,
         state_problem=(problem.what, problem.why, problem.advice) if problem else None,
         gateway_users=tuple(x.title for x in context.wanted.consumers if x.program.uses_http),
     )
+
+
+def drift_of_idle_members(inputs: PlanningInput) -> Iterator[tuple[str, str, str, str]]:
+    """Yield the paths and URLs that differ between a host and the cluster file."""
+    from etcdpilot.planning.checks.files import setting_lines
+
+    for member, host in inputs.observed.with_hosts(inputs.wanted.members):
+        for file in () if host.is_up else inputs.files[member.name]:
+            there = host.file(file.path)
+            wanted = dict(PLACE_SETTING.findall("\n".join(setting_lines(file))))
+            for name, value in PLACE_SETTING.findall(there.text if there else ""):
+                if value != wanted.get(name, value):
+                    yield member.name, name, value, wanted[name]
 
 
 async def compare_auth(context: ClusterContext, inputs: PlanningInput) -> AuthDifferences | None:

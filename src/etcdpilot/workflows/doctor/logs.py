@@ -78,7 +78,11 @@ def installed_reader(installed: Sequence[InstalledMember], member: str) -> LogRe
                 Command("logs {} --pods NAMESPACE/NAME", member, selects=False),
             ),
         )
-    machine, asked = found[0].machine, question_about(found[0])
+    return log_of_installed(found[0])
+
+
+def log_of_installed(member: InstalledMember) -> LogReader:
+    machine, asked = member.machine, question_about(member)
     if isinstance(machine, PodSettings):
         values = machine.values
         return ContainerLog(values.api, values.namespace, machine.name, machine.container["name"])

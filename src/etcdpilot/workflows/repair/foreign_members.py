@@ -253,7 +253,8 @@ class ForeignMembers:
             return
         for leaf in self.leaves if repair.move.cure is Cure.RENEW else ():
             run.user.tell(f"Issues {leaf.path('cert-file')} of {leaf.member.name} again.", "")
-        cluster, dialog = self.cluster, run.dialog(saves=True)
+        ends_outage = repair.move.cure is Cure.START and not self.picture.has_quorum
+        cluster, dialog = self.cluster, run.dialog(saves=not ends_outage)
         edits = [
             replace(each, folder=run.adoption.etcd_dir) if isinstance(each, BinaryEdit) else each
             for each in self.edits_of(repair)

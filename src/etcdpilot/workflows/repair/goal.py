@@ -30,6 +30,7 @@ from etcdpilot.planning.repair.goal import (
 )
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import GENERATION
+from etcdpilot.state.schedules import missing_schedules
 from etcdpilot.workflows.change.outdated_copies import is_tracked
 from etcdpilot.workflows.change.planning_input import look_at_whole_cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -115,6 +116,8 @@ class OnlyCure:
     seen: PlanningInput
 
     async def __call__(self, context: ClusterContext, plan: Plan) -> Plan:
+        reminders = [each.warning for each in missing_schedules(context.wanted, context.state)]
+        plan = replace(plan, warnings=tuple(x for x in plan.warnings if x not in reminders))
         if plan.refusals or not context.identity.formed:
             return plan
         if self.edits:

@@ -1,0 +1,165 @@
+"""Judges what the members have logged in the last hour."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from datetime import timedelta
+
+from etcdpilot.diagnosing.cluster_state import CLUSTER, metrics_of, quorum_of, standing
+from etcdpilot.diagnosing.start_faults import entries_of, failed_members
+from etcdpilot.model.advice import Command
+from etcdpilot.model.etcd.peer_urls import urls_in
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.log_events import LogEvent
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.units import plural
+
+IN_LOG, SLOW_DISK, REFUSED_CLIENT = "CLU-072", "DISK-002", "CONS-012"
+# Entries and groups of the catalogue. One line of these is enough.
+SEVERE = {"slow-disk", "overloaded", "stores-differ"}
+# A crash for these reasons passes without anybody's help, so nobody may have noticed it.
+PASSING = {"limits", "unit-ended", "systemd-oom-kill", "disk-fails", "disk-full", "report-bug"}
+# These can keep members that run from finding each other.
+SEPARATING = {"certificates", "handshakes", "dns", "other-clusters"}
+UNREACHABLE = "peer-unreachable"
+# These findings say that members do not work, and not why.
+SYMPTOMS = ("CLU-003", "CLU-004", "CLU-006", "CLU-022", "CLU-026")
+REPEATED, RETURNING = 10, 3  # lines, and episodes
+SETTLED = timedelta(seconds=30)  # after a start, until its peers have noticed
+LATELY = timedelta(minutes=15)
+
+
+def is_among(event: LogEvent, names: set[str]) -> bool:
+    return event.entry in names or event.group in names
+
+
+def is_notable(event: LogEvent) -> bool:
+    is_of_connections = is_among(event, {*SEPARATING, UNREACHABLE}) and event.count >= REPEATED
+    return is_of_connections or event.ends_process or is_among(event, SEVERE)
+
+
+def with_log_events(found: Sequence[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """A line becomes the cause of an outage only if nothing else explains it: what the files and
+    the hosts show is better evidence. `found` has the worst first."""
+    found = list(found)
+    for events in by_meaning(x for x in evidence.events if deserves_finding(x, evidence)):
+        own = finding_for(events, evidence)
+        members = {each.member for each in events}
+        found = [
+            x for x in found if not (x.rule == own.rule == SLOW_DISK and is_milder(x, members))
+        ]
+        worst = next((each for each in found if each.severity.is_bad), None)
+        if worst and worst.rule in SYMPTOMS and any(can_cause(x, worst, evidence) for x in events):
+            wait = f"First correct the cause, {own.rule}."
+            found.remove(worst)
+            found[:0] = replace(own, severity=worst.severity), worst.because_of(own, wait)
+        elif worst and any(is_of_peers(x, evidence) and not x.is_over for x in events):
+            found.append(own.because_of(worst, own.remedy) if worst.isolates else own)
+        else:
+            found.append(own)
+    return found
+
+
+def is_milder(finding: Finding, members: set[str]) -> bool:
+    return finding.where in members and not finding.severity.is_bad
+
+
+def by_meaning(events: Iterable[LogEvent]) -> list[list[LogEvent]]:
+    """Group them. Who refuses a peer knows why, and the peer learns only that it was refused."""
+    groups = defaultdict(list)
+    for event in sorted(events, key=lambda x: (x.is_over, bool(x.follows), not x.refused)):
+        groups[event.entry, event.meaning, event.is_over].append(event)
+    return list(groups.values())
+
+
+def deserves_finding(event: LogEvent, evidence: ClusterEvidence) -> bool:
+    """Leave out what has a finding of its own, and what a restart explains or has cured."""
+    if not is_notable(event) or (event.follows and event.ends_process):
+        return False
+    if event.ends_process:
+        is_looping = any(x.name == event.member and x.faults for x in failed_members(evidence))
+        return event.is_over and is_among(event, PASSING) and not is_looping
+    starts = [each.started for each in metrics_of(evidence).values()]
+    if event.entry == UNREACHABLE:
+        is_after_starts = (event.last - SETTLED).timestamp() > max(starts, default=0)
+        is_member = any(host in peer_hosts(evidence) for host in event.hosts)
+        return event.is_over and is_after_starts and is_member and quorum_of(evidence).is_complete
+    if is_of_peers(event, evidence):
+        is_current = not event.is_over and event.last.timestamp() > max(starts, default=0)
+        return is_current and not quorum_of(evidence).is_complete
+    return True
+
+
+def peer_hosts(evidence: ClusterEvidence) -> set[str]:
+    urls = urls_in(*(url for entry in entries_of(evidence) for url in entry.peer_urls))
+    addresses = (address for each in evidence.installed for address in each.seen.addresses)
+    return {*addresses, *(url.host for url in urls)}
+
+
+def is_of_peers(event: LogEvent, evidence: ClusterEvidence) -> bool:
+    """Tell whether it is about a connection between members. Older releases log no port."""
+    if not is_among(event, SEPARATING) or event.refused == "client":
+        return False
+    if event.refused == "caller" and event.entry != "peer-address" and event.hosts:
+        return not event.hosts.isdisjoint(peer_hosts(evidence))
+    return True
+
+
+def can_cause(event: LogEvent, symptom: Finding, evidence: ClusterEvidence) -> bool:
+    """No line explains that a member does not run, or that too few run for a quorum."""
+    stopped = {x.name for x in failed_members(evidence) if x.seen.runs is False}
+    running = {each.member for each in evidence.logs} - stopped
+    running |= {x.name for x in evidence.members if standing(x, evidence).runs_in_vain}
+    if event.is_over or event.member in stopped:
+        return False
+    if symptom.where == CLUSTER and len(running) < quorum_of(evidence).needed:
+        return False
+    if event.entry == "slow-disk":
+        return symptom.where in (event.member, CLUSTER)
+    return is_of_peers(event, evidence) and symptom.where in (*running, CLUSTER)
+
+
+def finding_for(events: Sequence[LogEvent], evidence: ClusterEvidence) -> Finding:
+    event, rule = events[0], IN_LOG
+    what, remedy = f"Its log shows that {event.meaning}.", event.todo
+    if event.entry == "slow-disk":
+        rule, what = SLOW_DISK, f"The disk stalled: {event.meaning}."
+        remedy = "Give etcd an SSD of its own. Check what else used the disk at that time."
+    elif event.ends_process:
+        what = f"The member crashed, and serves again: {event.meaning}."
+        remedy = "Unless you know why, read its log: " + Command("logs {}", event.member)
+    elif event.entry == UNREACHABLE:
+        what = "It lost contact with a peer, although no member has restarted."
+        remedy = "Look for a network fault, or a pause of a machine, at that time."
+    elif event.refused and not is_of_peers(event, evidence):
+        callers = tuple(sorted({host for each in events for host in each.hosts}))[:3]
+        client = f"a client at {listed(callers)}" if callers else "a client"
+        rule, what = REFUSED_CLIENT, f"The member refuses {client}: {event.meaning}."
+    keeps_returning = any(
+        is_among(x, SEVERE) and x.episodes >= RETURNING and evidence.now - x.last < LATELY
+        for x in events
+    )
+    severity = Severity.ERROR if keeps_returning else Severity.WARNING
+    why = f"{course_of(events)} The log says: {event.example}"
+    return Finding(rule, severity, members_of(events), what, why, remedy)
+
+
+def members_of(events: Sequence[LogEvent]) -> str:
+    return listed(tuple(sorted({each.member for each in events})))
+
+
+def course_of(events: Sequence[LogEvent]) -> str:
+    """Say how often and when it has happened, and whether it is over."""
+    first, last = min(x.first for x in events), max(x.last for x in events)
+    count, episodes = sum(x.count for x in events), max(x.episodes for x in events)
+    times = " to ".join(dict.fromkeys(f"{each.astimezone():%H:%M:%S}" for each in (first, last)))
+    sentences = [f"{plural(count, 'line')}, {times} {last.astimezone():%Z}."]
+    if episodes >= RETURNING:
+        sentences.append(f"It keeps returning: {episodes} episodes.")
+    else:
+        sentences.append("It is over." if events[0].is_over else "It may still be going on.")
+    together = {x.member for x in events if x.first - first < SETTLED}
+    if len(together) > 1:
+        sentences.append(f"It hit {len(together)} members at once.")
+    return " ".join(sentences)

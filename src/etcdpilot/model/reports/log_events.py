@@ -1,0 +1,34 @@
+"""What the logs of the members say about the last hour."""
+
+from dataclasses import dataclass
+from datetime import datetime
+
+from etcdpilot.model.advice import Advice
+
+
+@dataclass(frozen=True, slots=True)
+class LogEvent:
+    """Stands for the lines of one member that have one meaning. Times are by our clock."""
+
+    member: str
+    entry: str  # its ID in the catalogue
+    group: str  # of entries with one cure
+    meaning: str
+    example: str
+    todo: Advice
+    first: datetime
+    last: datetime
+    count: int
+    episodes: int  # with more than a minute between them
+    is_over: bool
+    ends_process: bool
+    refused: str  # "client", "peer" or "caller", if the member has turned one away
+    hosts: frozenset[str]  # the addresses that its lines name
+    follows: frozenset[str]  # the entries in the same log that can have caused it
+
+
+@dataclass(frozen=True, slots=True)
+class RecentLog:
+    member: str
+    events: tuple[LogEvent, ...] = ()
+    gap: Advice = ""  # what was not read, and why

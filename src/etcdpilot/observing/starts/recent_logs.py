@@ -1,0 +1,74 @@
+"""Passes the last hour of a member's log through the code of `explain`."""
+
+from bisect import bisect_left
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+
+from etcdpilot.catalog.entry import MessageKind
+from etcdpilot.catalog.log_summary import LogSummary
+from etcdpilot.catalog.quoting import safe_line
+from etcdpilot.libs.log_formats import parse_record, unwrap
+from etcdpilot.libs.log_times import LogTime, parse_time
+from etcdpilot.model.reports.log_events import LogEvent
+
+HOUR = timedelta(hours=1)
+QUIET = timedelta(seconds=45)  # etcd repeats a lasting complaint at least every 30 seconds
+
+
+def events_in(
+    member: str, lines: Sequence[str], now: datetime, ahead: timedelta = timedelta()
+) -> tuple[LogEvent, ...]:
+    """Return causes before their consequences. The clock of the log is `ahead` of ours."""
+    lines = last_hour(lines, now + ahead)
+    tallies = [
+        each
+        for each in LogSummary(lines).ordered()
+        if not (each.is_probe or each.is_leftover or each.kind is MessageKind.HARMLESS)
+    ]
+    events = []
+    for tally in tallies:
+        # In a file, a panic has no time of its own.
+        beside = last_time(lines[: tally.line], now) or now + ahead
+        first, last = ((moment(each) or beside) - ahead for each in (tally.first, tally.last))
+        is_failure = tally.kind in (MessageKind.FAILURE, MessageKind.INTERNAL)
+        ends_process = tally.level == "fatal" or (is_failure and tally.until == "serves")
+        ends_process |= tally.entry.id == "systemd-signal"
+        event = LogEvent(
+            member,
+            tally.entry.id,
+            tally.entry.cure,
+            safe_line(tally.match.sentence),
+            safe_line(tally.example),
+            tally.entry.todo,
+            first,
+            last,
+            tally.count,
+            tally.episodes,
+            is_over=tally.is_over or (now - last > QUIET and not ends_process),
+            ends_process=ends_process,
+            refused=tally.refused,
+            hosts=frozenset(each.strip("[]") for each in tally.hosts),
+            follows=frozenset(each.entry.id for each in tallies if tally.can_follow(each)),
+        )
+        events.append(event)
+    return tuple(events)
+
+
+def last_hour(lines: Sequence[str], now: datetime) -> Sequence[str]:
+    """Cut off older lines. A line without a time goes with the one before it."""
+
+    def is_recent(number: int) -> bool:
+        time = last_time(lines[: number + 1], now)
+        return time is not None and time > now - HOUR
+
+    return lines[bisect_left(range(len(lines)), True, key=is_recent) :]
+
+
+def last_time(lines: Sequence[str], now: datetime) -> datetime | None:
+    times = (parse_time(parse_record(unwrap(each)).time, now) for each in reversed(lines))
+    return next(filter(None, map(moment, times)), None)
+
+
+def moment(time: LogTime) -> datetime | None:
+    """Read a time without a zone as ours. Only etcd 3.4 writes one into a file."""
+    return time.at.replace(tzinfo=None).astimezone() if time.at and time.lacks else time.at

@@ -1,0 +1,58 @@
+"""Adds the members' recent logs to the evidence, on every platform that has logs."""
+
+from __future__ import annotations
+
+import asyncio
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING
+
+from etcdpilot.diagnosing.log_events import is_notable
+from etcdpilot.drivers.log_readers import LogReader
+from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.model.advice import Command
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.knowledge import known_values
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.log_events import LogEvent, RecentLog
+from etcdpilot.observing.starts.recent_logs import events_in, last_hour
+from etcdpilot.workflows.doctor.logs import log_of_installed, reader_of
+
+if TYPE_CHECKING:
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+FEW_LINES, MANY_LINES = 1000, 30_000
+SECONDS = 4.0
+
+
+async def read_recent_logs(
+    evidence: ClusterEvidence, context: ClusterContext | None, *, deep: bool
+) -> tuple[RecentLog, ...]:
+    if context is None:
+        readers = [(each.name, log_of_installed(each)) for each in evidence.installed]
+    else:
+        hosts = known_values((each.name, each.observed) for each in evidence.hosts)
+        readers = [(x, reader_of(context, x)) for x in hosts if hosts[x].service.fragment]
+    clocks = known_values((each.name, each.clock) for each in evidence.members)
+    reads = (read_recent(name, log, clocks.get(name, 0), deep=deep) for name, log in readers)
+    return tuple(await asyncio.gather(*reads))
+
+
+async def read_recent(member: str, log: LogReader, clock: float, *, deep: bool) -> RecentLog:
+    """Read on only if the last lines show a fault, because a busy member logs a great deal."""
+    ahead = timedelta(seconds=int(clock))
+    events: tuple[LogEvent, ...] = ()
+    for most in (FEW_LINES, MANY_LINES):
+        try:
+            text = await asyncio.wait_for(log.recent(most), scaled(SECONDS * (10 if deep else 1)))
+        except EtcdpilotError as error:
+            return RecentLog(member, events, error.what.removesuffix("."))
+        except TimeoutError:
+            return RecentLog(member, events, "reading took too long; " + Command("doctor --deep"))
+        lines, now = text.removesuffix("\n").split("\n"), datetime.now(UTC)
+        events = events_in(member, lines, now, ahead)
+        if len(last_hour(lines, now + ahead)) < most:
+            return RecentLog(member, events)
+        if not (deep or any(map(is_notable, events))):
+            break
+    gap = f"only the last {most} lines were read"
+    return RecentLog(member, events, gap if deep else f"{gap}; " + Command("doctor --deep"))
