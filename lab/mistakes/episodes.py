@@ -63,7 +63,9 @@ def causes_in_logs(program: Program) -> set[str]:
     logs = (lab.host(x.host).run("journalctl -q -a -u etcd").stdout for x in program.case.sound)
     file = lab.home / "journals.log"
     file.write_text("".join(logs) or "none")
-    done = lab.run_etcdpilot([program.path, "explain", str(file), "-o", "json"], timeout=120)
+    done = lab.run_etcdpilot(
+        [program.path, "explain", str(file), "-o", "json"], cwd=lab.home, timeout=120
+    )
     messages = json.loads(done.stdout).get("messages", ())
     return {x["id"] for x in messages if x["kind"] != "unknown" and not x.get("probe")}
 

@@ -1,6 +1,5 @@
 """`doctor --host` finds causes in the journals, and prefers what the files show."""
 
-from tests.hosts.site import Site
 import json
 
 import pytest
@@ -11,6 +10,7 @@ from tests.extent import only_long
 from tests.hosts.foreign_layouts import KUBERNETES
 from tests.hosts.host_option import selecting
 from tests.hosts.printed_remedies import SETTINGS
+from tests.hosts.site import Site
 from tests.hosts.test_repair_command import USUAL, WIPE, Broken
 
 pytestmark = pytest.mark.timeout(400)

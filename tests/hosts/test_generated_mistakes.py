@@ -70,6 +70,12 @@ def test_a_missing_unit_or_a_wrong_certificate_is_healed_after_an_answer(tmp_pat
 
 
 @only_long
+def test_a_guess_is_kept_if_it_reveals_a_second_mistake(tmp_path):
+    (record,) = records_of(tmp_path, "--seed", "63010", "--repair")
+    assert record["repair"]["answered"]["outcome"] == "healed"
+
+
+@only_long
 def test_nobody_is_asked_to_choose_between_clusters_without_a_write(tmp_path):
     case = "--seed 60042 --mistake data/started-alone --size 3 --no-tls --moment first --on all"
     (record,) = records_of(tmp_path, *case.split(), "--repair")

@@ -132,3 +132,17 @@ def test_successors_with_their_names_do_not_hide_the_writes_of_returned_members(
         ),
     )
     assert run.ending == HEALTHY and "--member" in run.transcript, run.transcript
+
+
+def test_a_serving_cluster_whose_ca_key_is_lost_gets_a_new_ca(site):
+    variant = Variant(origin="adopted", tls="own", members=3, release="3.6.16", selection="-f")
+    actions = (
+        Action("lose", pick=5),
+        Action("adopt", pick=48, then="advice"),
+        Action("state share", pick=44, killed_at=31, then="advice"),
+        Action("lose", pick=36),
+        Action("store damaged", pick=22),
+        Action("repair", pick=49, then="advice"),
+    )
+    run = live(site, Sequence(variant, actions, hosts_return=True))
+    assert run.ending == HEALTHY and "$ etcdpilot pki rescue" in run.transcript, run.transcript

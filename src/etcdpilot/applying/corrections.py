@@ -16,6 +16,7 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.starts import StartFault, StartQuestion
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers, RecordCorrections
 from etcdpilot.observing.members.member_status import ask_only
@@ -56,7 +57,8 @@ async def restart_or_roll_back(
     error = None
     for correction, failure in zip(corrections, failures, strict=True):
         member = member_of(correction, context)
-        if failure and correction.must_work and not correction.rejoins:
+        is_wrong = failure and correction.must_work and not correction.rejoins
+        if is_wrong and not await shows_next_fault(correction, member):
             error = await roll_back(correction, failure, context)
         await member.finish()
         context.uncorrected.pop(correction.name)
@@ -64,6 +66,21 @@ async def restart_or_roll_back(
         for waiting in context.uncorrected.values():
             await member_of(waiting, context).finish()
         raise error
+
+
+async def shows_next_fault(correction: MemberCorrection, member: ForeignMember) -> bool:
+    """Tell whether systemd now starts a member that was down, and etcd refuses an option that the
+    correction has not touched. A rollback would hide that again."""
+    from etcdpilot.observing.installed.edited_members import after_edits
+    from etcdpilot.observing.starts.failed_starts import examine
+
+    before = member.installed
+    if correction.was_working or after_edits(before, correction.edits).options != before.options:
+        return False
+    asked = StartQuestion(correction.name, {}, correction.data, before.log)
+    log = (await examine(before.machine.run, asked, with_data=False)).log
+    crash = log.value.crash if isinstance(log, Known) else None
+    return crash is not None and crash.fault is StartFault.OPTION
 
 
 async def roll_back(

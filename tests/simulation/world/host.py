@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from etcdpilot.applying.hung_members import ACTIVITY
-from etcdpilot.drivers.log_readers import READ_JOURNAL
+from etcdpilot.drivers.log_readers import READ_JOURNAL, RECENT_JOURNAL
 from etcdpilot.drivers.systemd import SIZE
 from etcdpilot.hosts import data_files, v2_store
 from etcdpilot.hosts.connection_errors import unreachable
@@ -115,6 +115,7 @@ class MemoryHost:
             OF_OTHERS: b"",
             TRY_SERVICE: b"",
             GLANCE: b"",
+            RECENT_JOURNAL: b"",
             ACTIVITY: b"0",
             FIRST_BYTES: b"\x7fE",
             v2_store.CHECK_AS_ROOT: b"none",

@@ -111,10 +111,13 @@ async def locked_cluster(
 ) -> AsyncIterator[HeldLock]:
     """Hold the lock while the block runs. Refused names who holds it, or if the endpoints belong to
     several clusters. `file` is locked while etcd refuses writes, and `tell` is called with that."""
-    refuse_several_clusters(await ask(connection))
+    observed = await ask(connection)
+    refuse_several_clusters(observed)
+    # The lease would expire while its renewal waits for a member that accepts and never answers.
+    answering = {x: each for x, each in connection.endpoints.items() if x in observed.answers}
     async with AsyncExitStack() as stack:
         own = ClusterConnection(
-            connection.endpoints,
+            answering if len(answering) > 1 else connection.endpoints,
             connection.credentials,
             user=connection.user,
             password=connection.password,

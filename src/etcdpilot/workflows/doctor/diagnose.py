@@ -472,7 +472,7 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
         zones=tuple((member.name, member.zone) for member in context.wanted.members),
         lost=tuple(lost_data(inputs).items()) if inputs.has_formed else (),
         hardware=tuple(hardware_shortcomings(context.wanted, inputs.observed)),
-        drift=tuple(drift_of_idle_members(inputs)),
+        drift=tuple(drift_of_places(inputs)),
         needs_directory=has_own_directory(context.wanted),
         interrupted="" if is_changing else unfinished,
         is_changing=is_changing,
@@ -481,12 +481,12 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
     )
 
 
-def drift_of_idle_members(inputs: PlanningInput) -> Iterator[tuple[str, str, str, str]]:
+def drift_of_places(inputs: PlanningInput) -> Iterator[tuple[str, str, str, str]]:
     """Yield the paths and URLs that differ between a host and the cluster file."""
     from etcdpilot.planning.checks.files import setting_lines
 
     for member, host in inputs.observed.with_hosts(inputs.wanted.members):
-        for file in () if host.is_up else inputs.files[member.name]:
+        for file in inputs.files[member.name]:
             there = host.file(file.path)
             wanted = dict(PLACE_SETTING.findall("\n".join(setting_lines(file))))
             for name, value in PLACE_SETTING.findall(there.text if there else ""):

@@ -137,7 +137,7 @@ class MemoryKube:
             raise KubeUnreachable(SERVER, f"The node of {pod} does not answer.")
         return sandbox
 
-    async def logs(self, namespace, pod, *, container="", lines=200, previous=False):
+    async def logs(self, namespace, pod, *, container="", lines=200, previous=False, seconds=0):
         sandbox = self.sandbox(namespace, pod)
         return "" if sandbox.started and not previous else sandbox.log
 
