@@ -8,6 +8,7 @@ import time
 from collections.abc import Iterator
 from random import Random
 
+from etcdpilot.catalog.entry import entries
 from lab import Lab
 from lab.mistakes.client import Client
 from lab.mistakes.installation import Member
@@ -15,6 +16,7 @@ from lab.mistakes.judge import is_error
 from lab.mistakes.program import Program
 from lab.mistakes.stage import wait_for
 
+STEPS = {each.id for each in entries().values() if each.is_step}  # they may end between two looks
 BETWEEN = 62  # seconds, after which a fault counts as another episode
 
 
@@ -67,7 +69,7 @@ def causes_in_logs(program: Program) -> set[str]:
         [program.path, "explain", str(file), "-o", "json"], cwd=lab.home, timeout=120
     )
     messages = json.loads(done.stdout).get("messages", ())
-    return {x["id"] for x in messages if x["kind"] != "unknown" and not x.get("probe")}
+    return {x["id"] for x in messages if x["kind"] != "unknown" and not x["probe"]} - STEPS
 
 
 def oversights(program: Program, causes: set[str]) -> list[str]:

@@ -12,15 +12,13 @@ import click
 from etcdpilot.catalog.entry import MessageKind, all_entries
 from etcdpilot.catalog.log_summary import COMMON_CURES, LogSummary
 from etcdpilot.catalog.programs import LoggingProgram, program_of
+from etcdpilot.catalog.quoting import safe_line
 from etcdpilot.catalog.right_values import right_value
 from etcdpilot.catalog.tally import MessageTally
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import UNSELECTED, Advice, remedy_fields
-from etcdpilot.model.sentences import clean
 
-SHOWN = 400  # characters of a line
 SUBJECT = re.compile(r"^((?:one of |an internal check of )?)it(s)?\b")
-PASSWORD = re.compile(r"(://[^/\s:@]*:)[^/\s]+(?=@)|(password[=:] ?)\S+", re.I)
 
 
 def show_summary(summary: LogSummary, *, as_json: bool) -> bool:
@@ -141,9 +139,3 @@ def tally_lines(
         yield wrapped("   Options of etcd to check: ", ", ".join(tally.match.options)).lstrip()
     lead = "If it returns" if tally.is_over else "What to do"
     yield wrapped("   ", f"{'If a caller fails' if tally.is_probe else lead}: " + advice).lstrip()
-
-
-def safe_line(text: str) -> str:
-    """Return one short line without control characters and passwords."""
-    line = PASSWORD.sub(r"\1\2***", " ".join(text.split()))
-    return clean(line if len(line) <= SHOWN else f"{line[:SHOWN]}…")
