@@ -41,7 +41,7 @@ from etcdpilot.workflows.doctor.diagnose import diagnose_cluster, diagnose_exter
 from etcdpilot.workflows.doctor.unopened import diagnose_unopened
 from etcdpilot.workflows.repair.adoption import discard_if_unused, earlier_adoption
 from etcdpilot.workflows.repair.external import foreign_step
-from etcdpilot.workflows.repair.guesses import question_about_guess, wording_of
+from etcdpilot.workflows.repair.guesses import is_guess, question_about_guess, wording_of
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.next_step import ABOUT_HISTORIES, require_choice_honoured
 from etcdpilot.workflows.repair.own_step import own_platform, own_step, without_ca_key
@@ -54,6 +54,7 @@ LOADING_SECONDS = 45.0  # for those with a new database
 LOCK_SECONDS = 40.0  # the lock of a killed command lasts for 30
 PAUSE_SECONDS = 3.0
 ALARMS = ("DATA-004", "DATA-005")
+UNREACHABLE_FROM_HERE = "CLU-018"
 DECLINED = ("REF-001", "REF-002")
 LATE_TOPICS = {"REF-043": Topic.DATA_LOSS} | dict.fromkeys(ABOUT_HISTORIES, Topic.HISTORY)
 
@@ -95,9 +96,7 @@ class RepairLoop:
             run.user.tell(f"An earlier repair has adopted this cluster. Using {file}")
             run.report.cluster_file = str(file)
         elif step is None:
-            for finding in diagnosis.findings:  # such as data beside an empty cluster
-                if any(each.is_guess for each in member_edits(finding.remedy)):
-                    run.user.show_finding(finding)
+            self.show_doubts(diagnosis)
             return True
         elif diagnosis.quorum.may_be_electing and not (self.settled_at or isinstance(step, Repair)):
             self.settled_at = time.monotonic() + PAUSE_SECONDS
@@ -106,6 +105,14 @@ class RepairLoop:
         else:
             time.sleep(PAUSE_SECONDS)
         return False
+
+    def show_doubts(self, diagnosis: Diagnosis) -> None:
+        """Show what speaks against a success, such as data beside an empty cluster."""
+        for finding in diagnosis.findings:
+            if finding.rule == UNREACHABLE_FROM_HERE or is_guess(finding):
+                self.run.user.show_finding(finding)
+        for gap in diagnosis.evidence.unseen_certificates:
+            self.run.user.tell(f"Not checked: {gap}")
 
     async def look(
         self, cluster: SelectedCluster | ForeignCluster
