@@ -1,9 +1,14 @@
 """Runs commands with `--host`, and reads their findings."""
 
 import json
+import shlex
+import sys
+from pathlib import Path
 
+from lab.forking import ETCDPILOT
 from lab.probes import until
 
+ROOT = Path(__file__).parents[2]
 OF_A_BUSY_MACHINE = {"CLU-012", "CLU-013", "CLU-019", "CLU-020", "DISK-002", "HOST-001", "HOST-002"}
 
 
@@ -22,6 +27,12 @@ def problems(printed):
 
 def problems_over_ssh(site, hosts):
     return problems(site.run("doctor", *selecting(hosts), "-o", "json", code=None).stdout)
+
+
+def run_there(host, *words):
+    if host.run(f"test -x {ETCDPILOT}", check=False).returncode:
+        host.share(Path(sys.base_prefix), ROOT, Path(sys.prefix))
+    return host.run(f"cd /root; {shlex.join((str(ETCDPILOT), *words))}", check=False)
 
 
 def lines_of(finding):

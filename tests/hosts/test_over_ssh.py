@@ -3,13 +3,10 @@ commands also run on the hosts themselves."""
 
 import re
 import shlex
-import sys
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
-from lab.forking import ETCDPILOT
 from lab.probes import until
 from tests.extent import LONG, only_long
 from tests.hosts.adopted_clusters import ETCD, NEW
@@ -20,12 +17,12 @@ from tests.hosts.host_option import (
     lines_of,
     problems,
     problems_over_ssh,
+    run_there,
     selecting,
     wait_until_healthy,
 )
 from tests.hosts.site import Site
 
-ROOT = Path(__file__).parents[2]
 KUBECTL = "kubectl --kubeconfig /etc/kubernetes/admin.conf"
 ON_LOOPBACK = replace(
     ETCDADM,
@@ -44,12 +41,6 @@ def finding_about(site, hosts, where):
 
 def run_advice(host, finding):
     host.run(lines_of(finding)[0])
-
-
-def run_there(host, *words):
-    if host.run(f"test -x {ETCDPILOT}", check=False).returncode:
-        host.share(Path(sys.base_prefix), ROOT, Path(sys.prefix))
-    return host.run(f"cd /root; {shlex.join((str(ETCDPILOT), *words))}", check=False)
 
 
 def test_a_user_with_sudo_reaches_an_etcd_on_the_loopback_address(three_hosts, tmp_path):

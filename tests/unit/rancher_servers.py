@@ -43,10 +43,10 @@ class Server:
 def follow(steps: Remedy, chosen: Server, others: list[Server]) -> None:
     """`chosen` is the server that is reset, or that works."""
     places = {
-        "on every server": [chosen, *others],
-        "On the one with": [chosen],
+        "On each host": [chosen, *others],
+        "On the host that has": [chosen],
         "On a server that works": [chosen],
-        "other server": others,
+        "other host": others,
         "if it still runs": others,
         "on that machine": others,
     }

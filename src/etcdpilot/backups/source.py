@@ -9,21 +9,22 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.etcd.answers import MemberStatus
-from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.knowledge import Known, Unknown, known_values
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.state.membership import LAGGING
 from etcdpilot.observing.members.member_status import denial, note_cluster, require_login
 
 ANSWER_SECONDS = 3.0
+Statuses = Mapping[str, Known[MemberStatus] | Unknown]
 
 
-async def choose_source(connection: ClusterConnection) -> str:
+async def choose_source(connection: ClusterConnection, statuses: Statuses | None = None) -> str:
     """The member to take a snapshot from: healthy, up to date, and not the leader if possible.
 
     Works without a quorum, too: running members still provide snapshots, until they restart.
     ClusterFailed if no member answers; Refused if they belong to different clusters.
     """
-    statuses = await statuses_of(connection)
+    statuses = statuses or await statuses_of(connection)
     answers = {name: status.value for name, status in statuses.items() if isinstance(status, Known)}
     candidates = {name: status for name, status in answers.items() if not status.is_learner}
     if not candidates:
@@ -53,13 +54,19 @@ async def choose_source(connection: ClusterConnection) -> str:
     return max(candidates, key=lambda name: worth(candidates[name], foremost))
 
 
+def other_leaders(statuses: Statuses, source: str) -> list[str]:
+    """Name the leaders that `source` does not follow. Separate clusters can have the same ID."""
+    answers = known_values(statuses.items())
+    return [x for x, y in answers.items() if y.is_leader and y.leader != answers[source].leader]
+
+
 def worth(status: MemberStatus, foremost: int) -> tuple[bool, bool, bool, int]:
     corrupt = any("corrupt" in error.lower() for error in status.errors)
     lagging = foremost - status.raft_applied_index > LAGGING
     return not corrupt, not lagging, not status.is_leader, status.raft_applied_index
 
 
-async def statuses_of(connection: ClusterConnection) -> Mapping[str, Known[MemberStatus] | Unknown]:
+async def statuses_of(connection: ClusterConnection) -> Statuses:
     async def of(name: str) -> Known[MemberStatus] | Unknown:
         try:
             member = connection.client().at(connection.endpoints[name])

@@ -22,6 +22,7 @@ from etcdpilot.model.reports.copies import may_set_aside
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import DAMAGES, StartFault
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.embedded_etcd import Embedded, Rancher
 
 MOUNT_FIRST = "If its disk is not mounted, or `data-dir` has changed, correct that and start it. That loses nothing."
 APART = "It is not in the member list. If it is a separate cluster, look at its host alone."
@@ -187,6 +188,8 @@ def adding(member: FailedMember) -> Command:
 def joining(member: FailedMember, evidence: ClusterEvidence, change: Command | None) -> Remedy:
     """`change` puts it into the member list; None if it is there already."""
     manager, name = evidence.manager_of(member.asked.name), member.asked.name
+    if isinstance(manager, Embedded) and member.entry is None:
+        return manager.rejoining((name,))
     if manager.owns_members:
         return Remedy(change or Command("member replace {}", member.name))
     others = (each for each in entries_of(evidence) if each != member.entry)
@@ -294,7 +297,10 @@ def last_resort(
         "Otherwise:",
     )
     best = max(damaged, key=lambda each: max(each.data.logged, each.data.applied), default=None)
-    if best is None:
+    needs_all_copies = isinstance(manager, Embedded) and (best is None or voters > 1)
+    if needs_all_copies or isinstance(manager, Rancher):
+        steps = manager.recovery
+    elif best is None:
         steps = Remedy(
             "No member has data of its own. Restore the newest backup; later writes are lost.",
             manager.restoring,

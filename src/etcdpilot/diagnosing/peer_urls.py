@@ -12,6 +12,7 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.sentences import clean, quoted
+from etcdpilot.model.spec.embedded_etcd import Embedded
 from etcdpilot.model.state.member_state import Port
 
 
@@ -21,7 +22,8 @@ def real_peer_url(member: MemberEvidence, evidence: ClusterEvidence) -> MemberUr
     Without the member's options, a listed URL that is only silent proves nothing: peers may have a
     network of their own.
     """
-    if member.entry is None or not member.answers:
+    is_embedded = isinstance(evidence.manager, Embedded)  # its options are those of its last start
+    if member.entry is None or not (member.answers or (is_embedded and quorum_of(evidence).holds)):
         return None
     listed, options = member.entry.peer_urls, with_files(evidence).get(member.name, {})
     other = other_peer_url(listed, options, member.entry.client_urls)
@@ -86,7 +88,8 @@ def left_urls(evidence: ClusterEvidence) -> Iterator[str]:
     for member in failed_members(evidence):
         has_left = advertised.isdisjoint(url.partition(":")[2] for url in member.stored_urls)
         is_named = set(member.asked.peer_urls) & set(member.first_peers)
-        if member.seen.runs and not member.faults and is_named and has_left:
+        is_meant = member.seen.runs and not member.faults and is_named
+        if has_left and (is_meant or isinstance(evidence.manager, Embedded)):
             yield from member.stored_urls
     awake = [x for x in evidence.members if x.signs.peer_port is Port.RESPONDS and not x.answers]
     hosts = {url.host for each in awake for url in urls_in(each.url)}
@@ -107,6 +110,8 @@ def with_moved_members(found: list[Finding], evidence: ClusterEvidence) -> list[
     why = "They call each other there, so they elect no leader. Without one, etcd cannot change the list."
     repair = Command("repair") if evidence.installed else REPAIR_ON_HOSTS
     remedy = Remedy("Rebuild the cluster from their data:", repair)
+    if isinstance(evidence.manager, Embedded):
+        remedy = Remedy("Give them their old addresses, or rebuild it.", evidence.manager.recovery)
     rest = (each for each in found if each.rule not in ("CLU-003", "CLU-004", "CLU-022", "CLU-023"))
     return [Finding.critical("CLU-028", CLUSTER, what, why, remedy), *rest]
 

@@ -93,9 +93,10 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
         found = certificates.among(evidence.findings, found_by(RULES, evidence))
         found = with_causes_first(found, evidence)
     if evidence.starts:
+        from etcdpilot.diagnosing.embedded import with_embedded_outages
         from etcdpilot.diagnosing.starts import with_failed_starts
 
-        found = with_failed_starts(found, evidence)
+        found = with_embedded_outages(with_failed_starts(found, evidence), evidence)
     found = with_pod_findings(found, evidence)
     if evidence.desired is None or not evidence.desired.restoring:
         found = with_histories(found, evidence)

@@ -11,7 +11,7 @@ import pytest
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rke2
+from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rancher, Rke2
 from etcdpilot.model.spec.managers import PLAIN, AdoptedKubeadm, Kubeadm
 from etcdpilot.model.spec.pod_manager import InPods, MemberVolume
 from etcdpilot.model.state.old_chart import KEEP_NAMES
@@ -27,7 +27,7 @@ from tests.unit.rancher_servers import Server, follow
 
 VOLUME = MemberVolume("m2", "m2", "disk-m2")
 CHART = InPods(workload="statefulset/m", joins_itself=True, volumes=(VOLUME,))
-NO_STEPS = {"copying", "with_caveat", "through_adoption", "new_volume"}
+NO_STEPS = {"copying", "with_caveat", "through_adoption", "new_volume", "restore_of"}
 
 
 def all_steps(manager):
@@ -44,7 +44,9 @@ def all_steps(manager):
     yield "around a salvage", manager.corrected(Remedy(manager.stop, manager.after_repair))
 
 
-@pytest.mark.parametrize("manager", [K3s(), Rke2(), K0s(), CHART], ids=lambda each: each.name)
+@pytest.mark.parametrize(
+    "manager", [K3s(), Rke2(), K0s(), Rancher(), CHART], ids=lambda each: each.name
+)
 def test_steps_that_never_ran_say_so_link_to_the_maker_and_begin_with_a_copy(manager):
     only_ours = (
         {"rescue", "restoring", "recovery", "replacement"} if manager is CHART else {"rescue"}
@@ -76,11 +78,10 @@ def rancher(request, tmp_path):
     return find_etcds(LocalMachine(str(tmp_path)))[0].manager
 
 
-@pytest.mark.parametrize("steps", ["recovery", "restoring"])
-def test_a_reset_on_a_server_that_has_joined_leaves_one_cluster(rancher, steps):
+def test_a_reset_on_a_server_that_has_joined_leaves_one_cluster(rancher):
     first = Server("10.0.0.1")
     second, third = Server("10.0.0.2", first), Server("10.0.0.3", first)
-    follow(getattr(rancher, steps), second, [first, third])
+    follow(rancher.restoring, second, [first, third])
     assert {(each.history, each.runs) for each in (first, second, third)} == {("reset", True)}
 
 
@@ -91,14 +92,26 @@ def test_the_first_server_joins_again_after_its_removal(rancher):
 
 
 def test_the_flags_of_the_unit_are_passed_on_without_secrets(rancher):
-    assert "--secrets-encryption=true" in str(rancher.recovery)
-    assert "--future" in str(rancher.recovery)
+    assert "--secrets-encryption=true" in str(rancher.restoring)
+    assert "--future" in str(rancher.restoring)
     assert "HUSH" not in str([rancher, *all_steps(rancher)])
+
+
+def test_a_server_that_rancher_has_provisioned_gets_no_reset_and_no_edit(rancher, tmp_path):
+    folder = tmp_path / f"etc/rancher/{rancher.program}/config.yaml.d"
+    folder.mkdir(parents=True)
+    (folder / "50-rancher.yaml").write_text('{\n  "etcd-snapshot-dir": "/saved"\n}')
+    manager = find_etcds(LocalMachine(str(tmp_path)))[0].manager
+    assert "restore a snapshot in Rancher" in str(manager.recovery)
+    assert "cp -a /k/server /saved " in str(manager.recovery)
+    for name, steps in all_steps(manager):
+        assert "config.yaml" not in str(steps), name
+        assert not [x for x in steps.commands if {"--cluster-reset", "repair", "mv"} & {*x.words}]
 
 
 def test_the_steps_name_their_preconditions():
     assert "before you install" in str(K3s().joining)
-    assert "peerAddress" in str(K0s().joining) and "release archive" in str(K0s().restoring)
+    assert "peerAddress" in str(K0s().joining) and "k0s restore" in str(K0s().restoring)
     assert "k0s reset --data-dir /k" in str(K0s(data="/k").after_removal("a"))
     assert "initialClusterState: existing" in str(CHART.joining)
 

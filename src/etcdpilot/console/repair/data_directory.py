@@ -18,7 +18,6 @@ from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.reports.starts import StartQuestion
-from etcdpilot.model.spec.embedded_etcd import K3s
 from etcdpilot.model.state.installed import LogSource, manager_of
 from etcdpilot.observing.installed.own_machine import find_own_containers, find_own_etcds
 from etcdpilot.workflows.change.failed_starts import question_about
@@ -47,8 +46,6 @@ def repair_directory(
         require_no_data_below(folder)
     place = StartQuestion(name or folder.name, {}, str(folder), LogSource())
     place = question_about(found[0]) if found else place
-    if found and isinstance(rancher := found[0].manager, K3s):
-        place = replace(place, options={**place.options, "etcd-snapshot-dir": rancher.snapshots})
     if wal:
         place = replace(place, options={**place.options, "wal-dir": wal})
     elif not found and Path(place.snap).exists() and not Path(place.wal).exists():

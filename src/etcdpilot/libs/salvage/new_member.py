@@ -33,7 +33,14 @@ TRAILER_BYTES = 32
 def write_database(
     snapshot: Path, out: Path, members: Sequence[StoredMember], revision: int
 ) -> None:
-    """Write a database that begins at `revision`, without earlier revisions and without alarms."""
+    write_raised_snapshot(snapshot, out, members, revision)
+    os.truncate(out, out.stat().st_size - TRAILER_BYTES)
+
+
+def write_raised_snapshot(
+    snapshot: Path, out: Path, members: Sequence[StoredMember], revision: int
+) -> None:
+    """Write a snapshot that begins at `revision`, without earlier revisions and without alarms."""
     with BoltFile.open(snapshot) as old:
         tables = {x.name: dict(old.items(x)) for x in old.buckets() if x.name != KEYS}
         tables |= {
@@ -46,7 +53,6 @@ def write_database(
         kept = ((name, value) for name, value in records(old) if name in live)
         buckets = {name: sorted(table.items()) for name, table in tables.items()}
         write_snapshot(out, {**buckets, KEYS: chain(kept, [(record_name(revision, 0), b"")])})
-    os.truncate(out, out.stat().st_size - TRAILER_BYTES)
 
 
 def raft_files(own: StoredMember, members: Sequence[StoredMember]) -> dict[str, bytes]:

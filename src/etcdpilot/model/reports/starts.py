@@ -203,6 +203,7 @@ class DataReport:
     unchecked: str = ""  # what was too large to read
     stored: tuple[MemberEntry, ...] = ()  # the member list, also if the database is damaged
     has_auth: bool = False  # authentication is enabled
+    is_full: bool = False  # its database has the alarm NOSPACE
     log: RaftLog = NO_LOG
     revision: int | None = None  # None unless its database is sound
     keys: int | None = None

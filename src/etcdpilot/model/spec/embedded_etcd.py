@@ -9,24 +9,70 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Placeholder, Remedy, Word
 from etcdpilot.model.spec.managers import (
     AS_SNAPSHOT,
+    BACKUP_FIRST,
     OF_KUBELET,
     Kubeadm,
     Manager,
     copy_first,
-    copying_on_hosts,
     name_of,
 )
 
+SNAPSHOT = Placeholder("SNAPSHOT")
+
 
 @dataclass(frozen=True, slots=True)
-class K3s(Manager):
+class Embedded(Manager):
+    """Stands for a distribution of Kubernetes that writes etcd's options, and adds its members."""
+
+    owns_members = True
+
+    @property
+    def folders(self) -> tuple[str, ...]:
+        """Name those with its data and its keys."""
+        raise NotImplementedError
+
+    def restore_of(self, snapshot: Word, host: str, *, has_others: bool = True) -> Remedy:
+        """Return the steps that make a cluster of this snapshot, once all hosts are stopped."""
+        raise NotImplementedError
+
+    @property
+    def copying(self) -> Remedy:
+        return Remedy(
+            BACKUP_FIRST,
+            "On each host, copy the data and the keys into a new directory that only root can read:",
+            Command.shell("cp -a {} $(mktemp -d /var/lib/etcd-copy.XXXXXX)", self.folders),
+        )
+
+    @property
+    def _stopping(self) -> Remedy:
+        return Remedy(f"On each host that is left, stop {self.name}:", self.stop)
+
+    @property
+    @copy_first
+    def restoring(self) -> Remedy:
+        return Remedy(
+            AS_SNAPSHOT, self._stopping, self.restore_of(SNAPSHOT, "the host that has SNAPSHOT")
+        )
+
+    @property
+    @copy_first
+    def recovery(self) -> Remedy:
+        return Remedy(
+            self._stopping,
+            "From here, with all these hosts in --host, build the best snapshot from their data and their own "
+            "snapshots. This prints the steps that restore it:",
+            Command("repair --rebuild"),
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class K3s(Embedded):
     """etcd runs inside the process of k3s."""
 
     unit: str = "k3s"
     data: str = ""  # its --data-dir, unless that is the usual one
     config: str = ""  # its --config, unless that is the usual one
-    host: str = ""  # whose unit has the following flags
-    flags: tuple[str, ...] = ()  # those that a reset needs, with their values
+    flags: tuple[str, ...] = ()  # those of its unit that a reset needs, with their values
     other_flags: tuple[str, ...] = ()  # only their names, because a value may be a secret
     port: str = ""  # on which servers join, unless that is the usual one
     snapshots: str = ""  # its etcd-snapshot-dir, if it has one
@@ -36,12 +82,11 @@ class K3s(Manager):
     join_port = 6443
     by_design = frozenset({"CONS-003"})  # HTTP has a port of its own
     has_pod = False
-    owns_members = True
     client_certificate = "client.crt"
 
     @property
-    def copying(self) -> Remedy:
-        return copying_on_hosts(f"{self.directory}/server")
+    def folders(self) -> tuple[str, ...]:
+        return (f"{self.directory}/server",)
 
     @property
     def config_file(self) -> str:
@@ -76,7 +121,7 @@ class K3s(Manager):
     @copy_first
     def joining(self) -> Remedy:
         return Remedy(
-            f"Configure the new server before you install {self.name}: without `server`, it starts a cluster of "
+            f"On a new machine, configure the server before you install {self.name}: without `server`, it starts a cluster of "
             "its own. Give it the options of the others, with its own name and addresses.",
             self.pointing_at("a server that works"),
             f"Then install the same release of {self.name} as a server, and start it:",
@@ -105,6 +150,10 @@ class K3s(Manager):
             Command.shell("systemctl daemon-reload"),
             self.start,
         )
+
+    @copy_first
+    def rejoining(self, nodes: tuple[str, ...]) -> Remedy:
+        return Remedy(*map(self.after_removal, nodes))
 
     def leaving(self, member: Word) -> Remedy:
         """It removes the member together with its node."""
@@ -136,39 +185,30 @@ class K3s(Manager):
     def database(self) -> str:
         return f"{self.directory}/server/db"
 
-    def _reset(self, *options: Word) -> Remedy:
-        """The reset records the peer URL by its own flags, and the next start demands the same."""
-        reset = Command.shell("{} server --cluster-reset {}", self.program, options)
-        origin = f"The flags are those of the unit on {self.host or 'the first host'}. Elsewhere, take that server's."
+    def restore_of(self, snapshot: Word, host: str, *, has_others: bool = True) -> Remedy:
+        """The reset records the peer URL by its own flags, and the next start demands the same.
+        With `etcd-s3` in its configuration, it would look for the file in the bucket."""
+        reset = Command.shell("{} server --cluster-reset --etcd-s3=false", self.program)
+        reset = reset.plus("--cluster-reset-restore-path {}", snapshot)
+        elsewhere = (
+            f"SNAPSHOT must be an absolute path. A new host needs the old `token` in {self.config_file}. "
+            "The reset needs the flags of the unit on that host, except --server."
+        )
         others = f"Add these with their values in the unit: {', '.join(self.other_flags)}."
+        rejoin = Remedy(
+            "Then on each other host, also the one that began the cluster, one at a time:",
+            self._joining_anew("the one that was reset"),
+        )
         return Remedy(
-            f"Stop {self.name} on every server:",
-            self.stop,
-            f"On the one with the newest data, remove `server` from {self.config_file} and {self.config_file}.d: "
+            f"On {host}, remove `server` from {self.config_file} and {self.config_file}.d: "
             f"the reset refuses it. Export the variables of its unit, except {self.program.upper()}_URL.",
-            origin if self.flags else "Add the flags of its unit, except --server.",
-            others if self.flags and self.other_flags else "",
+            elsewhere if snapshot == SNAPSHOT else "",
+            others if self.other_flags else "",
             "Make it the only member, and start it:",
             reset.option("--data-dir", self.data).plus("{}", self.flags),
             self.start,
-            "Then on each other server, also the one that began the cluster, one at a time:",
-            self._joining_anew("the one that was reset"),
+            rejoin if has_others else None,
         )
-
-    @property
-    @copy_first
-    def restoring(self) -> Remedy:
-        """With `etcd-s3` in its configuration, it would look for the file in the bucket."""
-        return Remedy(
-            AS_SNAPSHOT,
-            f"SNAPSHOT must be an absolute path. A new host needs the old `token` in {self.config_file}.",
-            self._reset("--etcd-s3=false", "--cluster-reset-restore-path", Placeholder("SNAPSHOT")),
-        )
-
-    @property
-    @copy_first
-    def recovery(self) -> Remedy:
-        return self._reset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -213,7 +253,66 @@ class Rke2(K3s):
 
 
 @dataclass(frozen=True, slots=True)
-class K0s(Manager):
+class Rancher(Embedded):
+    """Rancher has provisioned this `server`, and rewrites its configuration. The maintainers
+    forbid a standalone restore there."""
+
+    server: K3s = K3s()
+
+    name = "Rancher"
+    page = (
+        "https://ranchermanager.docs.rancher.com/how-to-guides/new-user-guides/"
+        "backup-restore-and-disaster-recovery/restore-rancher-launched-kubernetes-clusters-from-backup"
+    )
+    by_design = K3s.by_design
+    client_certificate = K3s.client_certificate
+    options_place = (
+        "Change `etcd-arg` in Rancher's configuration of this cluster, not on its hosts."
+    )
+
+    @property
+    def folders(self) -> tuple[str, ...]:
+        return (*self.server.folders, *filter(None, [self.server.snapshots]))
+
+    @property
+    def stop(self) -> Command:
+        return self.server.stop
+
+    @property
+    def restart(self) -> Remedy:
+        return self.with_caveat(Remedy(self.stop, self.start))
+
+    @property
+    def upgrade(self) -> Remedy:
+        return self.with_caveat("etcd is part of Kubernetes here. Upgrade that in Rancher.")
+
+    @property
+    def renewal(self) -> Remedy:
+        return self.with_caveat("Rotate the certificates of this cluster in Rancher.")
+
+    @property
+    def joining(self) -> Remedy:
+        return self.with_caveat("In Rancher, add a machine with the role etcd to this cluster.")
+
+    def leaving(self, member: Word) -> Remedy:
+        return self.after_removal(member)
+
+    def after_removal(self, member: Word) -> Remedy:
+        return self.with_caveat(f"In Rancher, delete the machine of {name_of(member)}.")
+
+    @property
+    def restoring(self) -> Remedy:
+        return self.with_caveat(
+            "Move these copies to another machine: they have the local snapshots, and Rancher may delete the "
+            "hosts. Then restore a snapshot in Rancher, under Cluster Management. Later writes are lost. "
+            "Do not use --cluster-reset on a cluster that Rancher manages."
+        )
+
+    recovery = restoring
+
+
+@dataclass(frozen=True, slots=True)
+class K0s(Embedded):
     """etcd is a child of the controller."""
 
     unit: str = "k0scontroller"
@@ -221,16 +320,15 @@ class K0s(Manager):
 
     page = "https://docs.k0sproject.io/stable/remove_controller/ and https://docs.k0sproject.io/stable/backup/"
     name = "k0s"
-    owns_members = True
     serves_only_its_node = True
     by_design = frozenset({"CLU-024"})  # it advertises the loopback address
     client_certificate = "../apiserver-etcd-client.crt"
     options_place = "Change `spec.storage.etcd.extraArgs` in k0s.yaml, and restart k0s."
 
     @property
-    def copying(self) -> Remedy:
+    def folders(self) -> tuple[str, ...]:
         directory = self.data or "/var/lib/k0s"
-        return copying_on_hosts(f"{directory}/etcd", f"{directory}/pki")
+        return (f"{directory}/etcd", f"{directory}/pki")
 
     def command(self, template: str) -> Command:
         return Command.shell("k0s").plus(template).option("--data-dir", self.data)
@@ -252,21 +350,47 @@ class K0s(Manager):
     @copy_first
     def joining(self) -> Remedy:
         return Remedy(
-            "On a controller that works:",
+            "On a controller that works, make a new token:",
             self.command("token create --role=controller").plus("> token"),
-            "Copy that file and k0s.yaml to the new controller. In k0s.yaml, change `spec.api.address` and "
-            "`spec.storage.etcd.peerAddress` to its own address. There, with absolute paths:",
+            "Copy that file and k0s.yaml to the controller that joins. In k0s.yaml, change `spec.api.address` and "
+            "`spec.storage.etcd.peerAddress` to its own address. There, with absolute paths, and with any "
+            "other flags of the controllers, such as --enable-worker:",
             self.command("install controller --token-file TOKEN-FILE --config CONFIG-FILE"),
             Command.shell("k0s start"),
         )
 
     @copy_first
+    def leaving(self, member: Word) -> Remedy:
+        remove = Command("member remove {}", member)
+        return Remedy("From here, remove the member:", remove, self.after_removal(member))
+
+    @copy_first
     def after_removal(self, member: Word) -> Remedy:
+        where = f"Only if {name_of(member)} itself joins again: on that machine, and on no other,"
+        return self._resetting(where)
+
+    def _resetting(self, where: str) -> Remedy:
+        """k0s does not join while it has a database, and installs no unit over an old one."""
+        what = f"{where} reset k0s. That deletes the data of the node:"
+        return Remedy(what, self.stop, self.command("reset"))
+
+    def restore_of(self, snapshot: Word, host: str, *, has_others: bool = True) -> Remedy:
+        """k0s has no command that takes a snapshot of etcd."""
+        repair = Command(
+            "repair --data-dir {} --backup {}", self.folders[0], snapshot, selects=False
+        )
+        of_archive = "For an archive of `k0s backup` on a new host, use `k0s restore` instead."
+        rejoin = Remedy(
+            self._resetting("Then on each other host,"),
+            "Let them join one at a time.",
+            self.joining,
+        )
         return Remedy(
-            f"Only if {name_of(member)} itself joins again: on that machine, and on no other, stop k0s, copy its "
-            "data directory, then run "
-            + self.command("reset")
-            + ". It deletes the data of the node.",
+            f"On {host}, with etcdpilot installed, put the snapshot in place of its data, and start it:",
+            repair.plus("--rebuild --accept-data-loss"),
+            self.start,
+            of_archive if snapshot == SNAPSHOT else "",
+            rejoin if has_others else None,
         )
 
 

@@ -419,14 +419,6 @@ class AdoptedKubeadm(Kubeadm):
         return Kubeadm.steps_for(self, command) if is_left_to_it else None
 
 
-def copying_on_hosts(*folders: str) -> Remedy:
-    return Remedy(
-        BACKUP_FIRST,
-        "On each host, copy the data and the keys into a new directory that only root can read:",
-        Command.shell("cp -a {} COPY-DIR", folders),
-    )
-
-
 def name_of(member: Word) -> str:
     return member if isinstance(member, str) else member.text
 

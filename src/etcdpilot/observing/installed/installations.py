@@ -15,7 +15,8 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rke2
+from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
+from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rancher, Rke2
 from etcdpilot.model.spec.managers import MANIFESTS, Kubeadm, Manager
 from etcdpilot.model.state.installed import (
     POD_LOG,
@@ -43,6 +44,7 @@ RETIRED = "/etc/kubernetes/etcd.yaml.before-etcdpilot"  # by `migrate`
 ONLY_ETCD = "/etc/systemd/system/kubelet.service.d/20-etcd-service-manager.conf"
 KUBEADM_PKI = "/etc/kubernetes/pki/etcd"
 RANCHER_CONFIG = "server/db/etcd/config"
+OF_RANCHER = "50-rancher.yaml"  # indented JSON, on the hosts that Rancher has provisioned
 K0S_DATA, K0S_CONFIG = "/var/lib/k0s", "/etc/k0s/k0s.yaml"
 # All that is read on a machine with the usual paths, before the certificates.
 USUAL_FILES = (
@@ -304,7 +306,7 @@ def of_rancher(
     data = flags.get("data-dir") or flags.get("d") or configured("data-dir")
     snapshots = flags.get("etcd-snapshot-dir") or configured("etcd-snapshot-dir")
     manager = kind(unit or kind().unit, "" if data == usual else data, snapshots=snapshots)
-    manager = with_flags(manager, flags, host_name(machine))
+    manager = with_flags(manager, flags)
     path = f"{data or usual}/{RANCHER_CONFIG}"
     log = POD_LOG if manager.has_pod else LogSource(unit=f"{manager.unit}.service")
     try:
@@ -316,8 +318,14 @@ def of_rancher(
     from etcdpilot.rendering.process_options import configured_options
 
     options = configured_options(text)
+    # Only a first start needs the advertised URL, so the file may lack it, or have an old one.
+    peers = [x for x in urls_in(options.get("listen-peer-urls", "")) if not x.is_loopback]
+    if peers and peers[0].host not in EVERY_ADDRESS:
+        options["initial-advertise-peer-urls"] = str(peers[0])
+    is_provisioned = OF_RANCHER in machine.names(f"{manager.config_file}.d")
     if "listen-client-urls" in options:
-        yield InstalledMember(path, options, manager, log, machine)
+        owner = Rancher(manager.unit, manager) if is_provisioned else manager
+        yield InstalledMember(path, options, owner, log, machine)
 
 
 def may_have_etcd(machine: MachineAccess, manager: K3s, flags: Mapping[str, str]) -> bool:
@@ -336,7 +344,7 @@ def configured_folder(
     paths = (file, *(f"{file}.d/{name}" for name in more))
     machine.expect(paths)
     text = "\n".join(text_or_nothing(machine, path) for path in paths)
-    found = re.findall(rf"""^["']?{key}["']?:[ \t]*["']?(/[^"'\s]*)""", text, re.MULTILINE)
+    found = re.findall(rf"""^ *["']?{key}["']?:[ \t]*["']?(/[^"'\s]*)""", text, re.MULTILINE)
     return "".join(found[-1:]).rstrip("/")
 
 
@@ -370,7 +378,7 @@ def of_k0s(machine: MachineAccess, units: Mapping[str, ServiceUnit]) -> Iterator
     yield InstalledMember(f"{unit}.service" if unit else data, options, manager, log, machine)
 
 
-def with_flags(manager: K3s, flags: Mapping[str, str], host: str) -> K3s:
+def with_flags(manager: K3s, flags: Mapping[str, str]) -> K3s:
     """Add what the unit on this host says. A URL may have a password in it."""
     given = {LONG_NAMES.get(name, name): value for name, value in flags.items()}
     public = {
@@ -379,7 +387,6 @@ def with_flags(manager: K3s, flags: Mapping[str, str], host: str) -> K3s:
     return replace(
         manager,
         config=public.get("config", ""),
-        host=host,
         flags=tuple(f"--{name}={value}" for name, value in public.items()),
         other_flags=tuple(
             f"--{name}" for name in sorted(given.keys() - public.keys() - OMITTED_FLAGS)

@@ -25,7 +25,7 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt, NoMetaPage
 from etcdpilot.libs.snapshot.mvcc import KEYS, live_count, read_revisions
 from etcdpilot.libs.snapshot.records import fields
 from etcdpilot.libs.snapshot.samples import UNAPPLIED_ENTRIES, newest_writes
-from etcdpilot.libs.snapshot.table_values import AppliedProgress, StoredMember
+from etcdpilot.libs.snapshot.table_values import AlarmKind, AppliedProgress, StoredMember
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.wal.frames import is_torn, last_entry_after, number, numbers_and_texts
 from etcdpilot.libs.wal.head import HEAD, owner
@@ -69,6 +69,7 @@ class DatabaseReading:
     is_absent: bool = False  # the file is missing or empty
     is_large: bool = False  # so its keys were not read
     has_auth: bool = False
+    is_full: bool = False
     revision: int | None = None
     keys: int | None = None
     writes: tuple[KeyValue, ...] = ()
@@ -179,6 +180,7 @@ def data_report(
         members=tuple((as_hex(x.id), x.name, x.peer_urls) for x in database.members),
         stored=stored_members(database, wal, start),
         has_auth=database.has_auth,
+        is_full=database.is_full,
         voters=max(sum(not x.is_learner for x in database.members), voters_in(wal, start, logs)),
         applied=0 if database.damage else database.applied,
         logged=wal.last,
@@ -230,6 +232,7 @@ def read_database(file: ListedFile | None, read: ReadPiece, limit: int) -> Datab
         tables = read_tables(database)
         found.progress, found.members = tables.progress, tables.members
         found.has_auth = tables.auth_enabled
+        found.is_full = any(each.kind is AlarmKind.NOSPACE for each in tables.alarms)
         for bucket in () if found.is_large else database.buckets():
             for _ in database.leaves(bucket):
                 pass

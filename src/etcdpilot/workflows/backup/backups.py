@@ -19,7 +19,7 @@ from etcdpilot.backups.catalogue import (
 from etcdpilot.backups.interface import SnapshotStore, StorePair
 from etcdpilot.backups.save import Saved, save_to_file, save_to_store
 from etcdpilot.backups.second_store import with_copy
-from etcdpilot.backups.source import choose_source
+from etcdpilot.backups.source import choose_source, other_leaders, statuses_of
 from etcdpilot.backups.v2_keys import v2_exporter
 from etcdpilot.etcd.v2_api import v2_store_of
 from etcdpilot.files.permissions import make_private_directory
@@ -273,9 +273,15 @@ async def take_backup(
     endpoints = context.connection.endpoints
     if member and member not in endpoints:
         raise unknown_member(member, endpoints)
+    statuses = {} if member else await statuses_of(context.connection)
+    member = member or await choose_source(context.connection, statuses)
     saved = await save(context, place, member, scheduled=scheduled)
+    apart = (
+        f"{each} may lead a separate cluster, whose keys this backup lacks. Save it too, with --member {each}"
+        for each in other_leaders(statuses, member)
+    )
     of_keys = (str(each) for each in context.warnings if each.path == "backup.encrypt-to")
-    saved = replace(saved, warnings=(*saved.warnings, *of_keys))
+    saved = replace(saved, warnings=(*saved.warnings, *apart, *of_keys))
     if root is not None:
         note_verified(root, saved.manifest, saved.where)
         if scheduled:

@@ -14,6 +14,7 @@ from etcdpilot.diagnosing.thresholds import JUST_STARTED, MANY_RESTARTS
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import StartEvidence, StartQuestion
+from etcdpilot.model.spec.embedded_etcd import K3s
 from etcdpilot.model.state.installed import FileRole, InstalledMember, LogSource
 
 if TYPE_CHECKING:
@@ -43,6 +44,8 @@ async def with_installed_starts(
 
 def question_about(etcd: InstalledMember) -> StartQuestion:
     options = {name: value for name, value in etcd.options.items() if value}
+    if isinstance(etcd.manager, K3s):
+        options["etcd-snapshot-dir"] = etcd.manager.snapshots
     paths = (name for name in options if name.endswith("-file") or name == "wal-dir")
     config = next(({"config-file": x.path} for x in etcd.files if x.role is FileRole.CONFIG), {})
     outputs = (

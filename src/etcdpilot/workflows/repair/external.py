@@ -14,9 +14,11 @@ from etcdpilot.model.next_step import (
 )
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.spec.embedded_etcd import K0s, K3s
 from etcdpilot.workflows.repair.adoption import ADOPT, MORE_ACCESS, is_adoption
 from etcdpilot.workflows.repair.chart_pods import chart_of
 from etcdpilot.workflows.repair.containers import ContainerMembers, larger_quota, rebuild_of
+from etcdpilot.workflows.repair.embedded import EmbeddedMembers
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.lost_hosts import probed_external
@@ -47,6 +49,8 @@ async def foreign_step(
         await platform.complete_picture(rebuild)
     else:
         others = ForeignMembers(cluster, diagnosis, attempts)
+        if cluster.config.installed and isinstance(diagnosis.evidence.manager, K3s | K0s):
+            others = EmbeddedMembers(cluster, diagnosis, attempts, run)
         return others, await step_on(others)
     if run is not None:
         platform.honour_choice(run)

@@ -22,6 +22,7 @@ from etcdpilot.model.repair_picture import (
     Seat,
     ServiceState,
 )
+from etcdpilot.model.spec.embedded_etcd import Embedded
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.backup.salvage import not_in_use
@@ -66,8 +67,7 @@ class StoppedByUser:
         if member and member.engine:
             return member.engine.is_up
         if member and not member.obstacle:
-            state = await member.machine.run("asking systemd", UNIT_STATE, member.manager.unit)
-            return state.strip() not in (b"inactive", b"failed", b"")
+            return await has_active_unit(member)
         folder = Path(self.data.place.data)
         changed = folder.stat().st_mtime
         age = max(0, int(time.time() - changed))
@@ -76,6 +76,11 @@ class StoppedByUser:
             if folder.stat().st_mtime != changed:
                 return True
         return False
+
+
+async def has_active_unit(member: InstalledMember) -> bool:
+    state = await member.machine.run("asking systemd", UNIT_STATE, member.manager.unit)
+    return state.strip() not in (b"inactive", b"failed", b"")
 
 
 async def repair_stopped(user: StoppedByUser, run: RepairRun, home: Path | None) -> tuple[str, ...]:
@@ -95,7 +100,8 @@ async def repair_stopped(user: StoppedByUser, run: RepairRun, home: Path | None)
     run.user.tell("checking that nothing starts etcd with this data", "… ")
     await user.stop(name)
     repair = Repair(Finding.error("DATA-016", name, "Its data needs a repair.", "", ""), Remedy())
-    rebuild = Rebuild({name: user.data}, user)
+    is_embedded = bool(user.installed and isinstance(user.installed.manager, Embedded))
+    rebuild = Rebuild({name: user.data}, user, trusts_options=is_embedded)
     change = RebuildChange(run, repair, rebuild, needs_rebuild, is_directory=True)
     with volumes_locked(rebuild, home) as state:
         await change.carry_out(state)

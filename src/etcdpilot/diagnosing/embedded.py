@@ -1,0 +1,80 @@
+"""Finds the outages of k3s, RKE2 and k0s that only the data on their hosts shows."""
+
+from collections.abc import Iterator
+
+from etcdpilot.diagnosing.cluster_state import CLUSTER, quorum_of
+from etcdpilot.diagnosing.data_remedies import on_host
+from etcdpilot.diagnosing.start_faults import FailedMember, failed_members
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.embedded_etcd import Embedded, K0s
+
+OF_CLUSTER = ("CLU-003", "CLU-022")
+# k3s exits without a quorum, with a line that is not etcd's.
+OF_MEMBER = ("CLU-004", "CLU-037", "CLU-038")
+
+
+def with_embedded_outages(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """Put them before their symptoms, and after any other cause."""
+    if not isinstance(evidence.manager, Embedded):
+        return found
+    idle = [each for each in failed_members(evidence) if not each.works]
+    causes = [*lost_voters(idle, evidence), *blocked_starts(idle, evidence)]
+    if not causes:
+        return found
+    at = next((i for i, x in enumerate(found) if x.rule in (*OF_CLUSTER, *OF_MEMBER)), 0)
+    return [*found[:at], *causes, *(x for x in found[at:] if x.rule not in OF_CLUSTER)]
+
+
+def lost_voters(idle: list[FailedMember], evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Take the voters from the data: a survivor that has restarted gives no member list."""
+    waiting = [each for each in idle if each.log.awaits_quorum]
+    if not waiting or any(each.answers for each in evidence.members):
+        return
+    newest = max(waiting, key=lambda each: each.data.logged)
+    voters = [each for each in newest.data.stored if not each.is_learner]
+    read = {each.data.member_id for each in idle}
+    absent = tuple(sorted(x.name or as_hex(x.id) for x in voters if as_hex(x.id) not in read))
+    if absent and 2 * len(absent) >= len(voters):
+        yield Finding.critical(
+            "CLU-003",
+            CLUSTER,
+            f"No quorum: {newest.name} finds no leader. Of its {len(voters)} voters, "
+            f"{listed(absent)} cannot be examined.",
+            "Unless the others have a quorum without it, etcd accepts no writes and no linearizable reads.",
+            Remedy(
+                f"Start {listed(absent)}, and name all hosts with --host. That loses nothing.",
+                "Only if most machines are gone for good, do the following.",
+                evidence.manager.recovery,
+            ),
+        )
+
+
+def blocked_starts(idle: list[FailedMember], evidence: ClusterEvidence) -> Iterator[Finding]:
+    """k3s and RKE2 first open a copy of the data in a temporary etcd, and NOSPACE can keep them
+    there. The client port stays closed, so nobody can disarm the alarm."""
+    manager = evidence.manager
+    blocked = [each for each in idle if each.data.is_full and not each.seen.listeners]
+    if not blocked or isinstance(manager, K0s):
+        return
+    names, steps = tuple(each.name for each in blocked), manager.recovery
+    if quorum_of(evidence).holds:
+        steps = Remedy(
+            "From here, free the space of the others:",
+            *(Command("member remove {}", each.name) for each in blocked if each.entry),
+            Command("recover nospace"),
+            manager.rejoining(names),
+        )
+    stopped = (each for each in blocked if each.seen.runs is False)
+    if starts := Remedy(*(Remedy(f"{on_host(x)}, start it:", manager.start) for x in stopped)):
+        steps = Remedy(starts, "Only if its client port stays closed, do the following.", steps)
+    yield Finding.critical(
+        "DATA-005",
+        listed(names),
+        "The database was full (alarm NOSPACE), and etcd does not listen.",
+        "With this alarm, k3s and RKE2 can hang before they start etcd.",
+        steps,
+    )

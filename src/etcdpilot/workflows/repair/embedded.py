@@ -1,0 +1,125 @@
+"""Is the platform of a repair for k3s, RKE2 and k0s.
+
+A rebuild ends with the best snapshot on one host, and with the steps that restore it. The user
+takes those: they edit another program's configuration, and no test can run that program.
+"""
+
+import posixpath
+from collections.abc import Iterator
+from contextlib import AsyncExitStack
+from dataclasses import replace
+
+from etcdpilot.files.atomic_writes import writing
+from etcdpilot.files.scratch import scratch_folder
+from etcdpilot.hosts.member_data import MemberData
+from etcdpilot.libs.salvage.new_member import write_raised_snapshot
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.errors import LeftUnhealthy, Refused
+from etcdpilot.model.etcd.space import DEFAULT_QUOTA
+from etcdpilot.model.next_step import REBUILD, REPAIR, NextStep, Repair
+from etcdpilot.model.repair_picture import Cure, Move, Picture
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.embedded_etcd import Embedded, K3s
+from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.repair.foreign_members import ForeignMembers
+from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
+from etcdpilot.workflows.repair.rebuild import NewCluster, Rebuild
+from etcdpilot.workflows.repair.rebuild_change import RebuildChange
+from etcdpilot.workflows.repair.remains import Remains
+from etcdpilot.workflows.repair.stopped_data import has_active_unit
+from etcdpilot.workflows.repair.symptoms import cause_of
+
+# $1 the name of a file that was sent.
+PUBLISH = 'mv -T -- "$new/$1" "$data/$1" && rm -rf -- "$new" && sync -f -- "$data"'
+
+
+class EmbeddedMembers(ForeignMembers):
+    """Is its own `MemberSupervisor`, which refuses where another would stop a member."""
+
+    def __init__(
+        self,
+        cluster: ForeignCluster,
+        diagnosis: Diagnosis,
+        attempts: Attempts,
+        run: RepairRun | None,
+    ) -> None:
+        """Only the user starts these members, so only the user can say that no start helps.
+        The rebuild itself asks about separate histories."""
+        super().__init__(cluster, diagnosis, attempts)
+        self.hosts = {each.name: each for each in cluster.config.installed}
+        self.is_given_up = bool(run and REBUILD in run.options and not self.picture.has_quorum)
+        if self.is_given_up:
+            everyone = [each.name for each in self.picture.members]
+            self.picture = replace(self.picture.giving_up(everyone), histories=())
+
+    def ways(self, move: Move, picture: Picture) -> Iterator[NextStep]:
+        if move.cure is Cure.REBUILD and self.is_given_up:
+            yield Repair.by(cause_of(self.diagnosis, move), REPAIR, "Build the best snapshot")
+        yield from super().ways(move, picture)
+
+    async def stop(self, name: str, *, runs: bool = False) -> bool:
+        member = self.hosts[name]
+        if runs or await has_active_unit(member):
+            what = f"{name} is not stopped, so a snapshot could lack its last writes."
+            raise Refused(what, remedy=member.manager.recovery, code="REF-044")
+        return False
+
+    async def start(self, name: str) -> None:
+        """The user does that."""
+
+    async def is_still_stopped(self, remains: Remains) -> bool:
+        """etcd can outlast the unit of RKE2 or k0s."""
+        for name in self.hosts:
+            await self.stop(name, runs=any(x.running for x in remains.found if x.name == name))
+        return True
+
+    async def carry_out(self, repair: Repair, run: RepairRun) -> None:
+        if repair.move.cure is not Cure.REBUILD:
+            return await super().carry_out(repair, run)
+        for name in self.hosts:
+            await self.stop(name)
+        data = {
+            name: MemberData(x.machine.run, question_about(x)) for name, x in self.hosts.items()
+        }
+        change = RebuildChange(run, repair, Rebuild(data, self), self.is_still_stopped)
+        async with AsyncExitStack() as change.stack:
+            change.work = change.stack.enter_context(scratch_folder())
+            if (new := await change.choose()) and not run.dry_run:
+                raise await self.handed_over(new, change.left_out, run)
+
+    async def handed_over(
+        self, new: NewCluster, left_out: tuple[str, ...], run: RepairRun
+    ) -> LeftUnhealthy:
+        """Send the snapshot to the host with the best data, and return what is left to do."""
+        member = self.hosts[next(iter(new.peer_urls))]
+        manager, host, file = member.manager, member.machine.name, new.snapshot
+        assert isinstance(manager, Embedded)
+        is_too_large = False
+        if isinstance(manager, K3s):  # its restore keeps the alarms and the revision
+            with writing(file := new.database):
+                write_raised_snapshot(new.snapshot, file, (), new.revision)
+            is_too_large = file.stat().st_size > quota_of(member)
+        # A restore renames the data directory first, so the file lies beside it.
+        folder, name = posixpath.dirname(member.data), f"etcdpilot-{run.id}.db"
+        beside = MemberData(member.machine.run, replace(question_about(member), data=folder))
+        await beside.require_room(2 * file.stat().st_size)
+        with file.open("rb") as content:
+            await beside.send(name, content)
+        await beside.run("writing to", PUBLISH, name)
+        run.report.changes.append(f"write {folder}/{name} on {host}")
+        steps = Remedy(
+            f"First raise `quota-backend-bytes`. {manager.options_place}" if is_too_large else "",
+            manager.restore_of(f"{folder}/{name}", host, has_others=len(self.hosts) > 1),
+            f"{listed(left_out)} must stay off: the old data could form a second cluster."
+            if left_out
+            else "",
+        )
+        what = "The snapshot is ready, but not restored. If a member starts before that, build it again."
+        return LeftUnhealthy(what, remedy=manager.with_caveat(steps))
+
+
+def quota_of(member: InstalledMember) -> int:
+    given = member.options.get("quota-backend-bytes", "")
+    return (given.isdecimal() and int(given)) or DEFAULT_QUOTA

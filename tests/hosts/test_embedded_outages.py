@@ -1,0 +1,188 @@
+"""Emergencies of the imitations of k3s, RKE2 and k0s. Each ends with the printed steps."""
+
+import pytest
+
+from lab.probes import until
+from tests.extent import only_long
+from tests.hosts.adopted_clusters import ETCD, NEW
+from tests.hosts.distributions import (
+    UNITS,
+    build_k0s,
+    build_rancher,
+    etcdctl,
+    second_address,
+    wait_for_voters,
+)
+from tests.hosts.embedded_user import User
+from tests.hosts.host_option import problems_over_ssh, selecting, wait_until_healthy
+from tests.hosts.site import Site
+
+K3S_DATA = "/var/lib/rancher/k3s/server/db/etcd"
+
+
+@pytest.fixture
+def build(three_hosts, tmp_path):
+    def built(program, size=3):
+        hosts = list(three_hosts.hosts[:size])
+        if program == "k0s":
+            build_k0s(hosts, ETCD[NEW])
+        else:
+            build_rancher(hosts, program, ETCD[NEW])
+        user = User(Site(three_hosts, tmp_path), program, hosts)
+        put(user, hosts[0], "first")
+        return user
+
+    return built
+
+
+def put(user, host, key):
+    until(lambda: etcdctl(host, user.program, f"put /app/{key} 1"), 60)
+
+
+def systemctl(user, verb, *hosts):
+    for host in hosts:
+        if user.program == "rke2":
+            host.run("rke2-killall.sh")
+        host.run(f"systemctl {verb} {UNITS[user.program]}")
+
+
+def first_finding(user, rule):
+    for _ in range(4):
+        findings = problems_over_ssh(user.site, user.hosts)
+        if findings and findings[0]["rule"] == rule:
+            return findings[0]
+    pytest.fail("\n\n".join("{rule} {where} {what} {why}\n{remedy}".format(**x) for x in findings))
+
+
+def wait_for_line(user, host, words):
+    """In the log of the run that has just begun."""
+    run = host.show(UNITS[user.program], "InvocationID")
+    log = f"journalctl _SYSTEMD_INVOCATION_ID={run}; tail -n 20 /var/log/pods/*/etcd/0.log"
+    until(lambda: words in host.run(log, check=False).stdout, 60)
+
+
+def assert_one_cluster_with(user, *keys):
+    put(user, user.hosts[0], "new")
+    for host in user.hosts:
+        wait_for_voters(host, user.program, len(user.hosts))
+        stored = etcdctl(host, user.program, "get /app/ --prefix --keys-only").split()
+        assert stored == sorted(f"/app/{each}" for each in ("first", "new", *keys))
+    wait_until_healthy(user.site, user.hosts)
+
+
+def move(user, host):
+    user.site.lab.add_second_address(host, second_address(host))
+    file = "/etc/k0s/k0s.yaml" if user.program == "k0s" else "/etc/rancher/k3s/config.yaml"
+    host.run(f"sed -i 's/ {host.address}$/ {second_address(host)}/' {file}")
+
+
+def fill(user):
+    for host in user.hosts:
+        host.run("echo etcd-arg: quota-backend-bytes=2000000 >>/etc/rancher/k3s/config.yaml")
+        systemctl(user, "restart", host)
+        wait_for_line(user, host, "OK")
+    host.run("for i in 1 2 3 4 5 6 7 8 9; do seq 70000 | k3s etcdctl put /app/big || break; done")
+    assert "NOSPACE" in etcdctl(host, "k3s", "alarm list")
+    systemctl(user, "restart", host)
+    wait_for_line(user, host, "alarm:NOSPACE")
+
+
+@pytest.mark.parametrize("size", [1, pytest.param(3, marks=only_long)])
+def test_a_full_database_that_blocks_the_start_keeps_its_keys(build, size):
+    user = build("k3s", size)
+    fill(user)
+
+    user.follow(first_finding(user, "DATA-005")["remedy"])
+
+    assert_one_cluster_with(user, "big")
+
+
+@only_long
+@pytest.mark.parametrize("program", UNITS)
+def test_a_survivor_that_has_restarted_becomes_the_cluster(build, program):
+    user = build(program)
+    *lost, survivor = user.hosts
+    put(user, survivor, "last")
+    for host in lost:
+        host.power_cut()
+    user.hosts = [survivor]
+    systemctl(user, "restart", survivor)
+    wait_for_line(user, survivor, "leaderelection lost" if program == "k3s" else "prober detected")
+    early = user.site.run("repair", "--rebuild", *selecting(user.hosts), code=3)
+    assert "is not stopped" in early.stderr
+
+    user.follow(first_finding(user, "CLU-003")["remedy"])
+
+    assert_one_cluster_with(user, "last")
+    assert [each for each in user.typed if each.count("--lost") == 2]
+
+
+@only_long
+@pytest.mark.parametrize("program", ["k3s", "k0s"])
+def test_after_all_addresses_have_changed_the_newest_data_is_restored(build, program):
+    user = build(program)
+    systemctl(user, "stop", user.hosts[0])
+    put(user, user.hosts[1], "last")
+    systemctl(user, "stop", *user.hosts)
+    for host in user.hosts:
+        move(user, host)
+    systemctl(user, "start", *user.hosts)
+    wait_for_line(user, user.hosts[-1], "prober detected")
+
+    user.follow(first_finding(user, "CLU-028")["remedy"])
+
+    assert_one_cluster_with(user, "last")
+
+
+@only_long
+def test_without_any_data_the_newest_snapshot_of_all_servers_is_restored(build):
+    user = build("k3s", 2)
+    first, second = user.hosts
+    first.run("k3s etcd-snapshot save")
+    put(user, second, "last")
+    second.run(f"k3s etcd-snapshot save && mv {K3S_DATA}/../snapshots /srv/saved")
+    second.run("echo etcd-snapshot-dir: /srv/saved >>/etc/rancher/k3s/config.yaml")
+    systemctl(user, "stop", first, second)
+    for host in user.hosts:
+        host.run(f"rm -r {K3S_DATA}/member")
+
+    user.follow(first_finding(user, "DATA-001")["remedy"])
+
+    assert_one_cluster_with(user, "last")
+
+
+@only_long
+@pytest.mark.parametrize("program", ["k3s", "k0s"])
+def test_a_new_peer_address_beside_the_old_one_is_repaired(build, program):
+    user = build(program)
+    move(user, user.hosts[2])
+    systemctl(user, "restart", user.hosts[2])
+    wait_for_line(user, user.hosts[2], "serving peer traffic")
+
+    first_finding(user, "CLU-028")
+    user.site.run("repair", "--yes", *selecting(user.hosts))
+
+    assert_one_cluster_with(user)
+
+
+@only_long
+def test_a_removed_controller_rejoins_also_after_it_has_begun_a_cluster_of_its_own(build):
+    user = build("k0s")
+    first, second, third = user.hosts
+    systemctl(user, "stop", third)
+    user.site.run("member", "remove", third.name, "--yes", *selecting([first, second]))
+    systemctl(user, "start", third)
+    wait_for_line(user, third, "permanently removed")
+    user.follow(first_finding(user, "CLU-031")["remedy"])
+    assert_one_cluster_with(user)
+
+    systemctl(user, "stop", first)
+    user.site.run("member", "remove", first.name, "--yes", *selecting([second, third]))
+    first.run("rm -r /var/lib/k0s/etcd/member; k0s start")
+    put(user, first, "stray")
+    saved = user.site.run("backup", "save", "one.db", *selecting(user.hosts))
+    assert "separate cluster" in saved.stderr
+    caveat, *choices = first_finding(user, "CLU-002")["remedy"].split("To keep the data of ")
+    user.follow(caveat + next(each for each in choices if each.startswith(second.name)))
+
+    assert_one_cluster_with(user)
