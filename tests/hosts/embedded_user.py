@@ -94,7 +94,7 @@ class User:
             if any(
                 etcdctl(x, self.program, "endpoint status") for x in self.hosts if x.runs("etcd")
             ):
-                self.site.run(*words)
+                self.run_or_follow(words)
         elif words[0] == "doctor":
             self.follow(self.site.json_output(*words)["findings"][0]["remedy"])
         elif words[0] == "repair":
@@ -103,4 +103,12 @@ class User:
             print(done.stderr)
             self.follow(json.loads(done.stdout)["error"]["remedy"])
         else:
-            self.site.run(*words, "--yes")
+            self.run_or_follow([*words, "--yes"])
+
+    def run_or_follow(self, words: list[str]) -> None:
+        """A refusal may name the command to use instead."""
+        done = self.site.run(*words, code=None)
+        print(done.stdout, done.stderr)
+        if done.returncode:
+            instead = re.findall(r"(?m)^ +etcdpilot (.*)", done.stderr)[0]
+            self.site.run(*shlex.split(instead, comments=True), *{"--yes"}.intersection(words))

@@ -32,6 +32,8 @@ def problems_over_ssh(site, hosts):
 def run_there(host, *words):
     if host.run(f"test -x {ETCDPILOT}", check=False).returncode:
         host.share(Path(sys.base_prefix), ROOT, Path(sys.prefix))
+        for library in Path("/usr/lib").glob("*/libsqlite3.so.0"):  # a salvage needs it
+            host.put(library, str(library))
     return host.run(f"cd /root; {shlex.join((str(ETCDPILOT), *words))}", check=False)
 
 

@@ -160,6 +160,11 @@ def test_a_new_peer_address_beside_the_old_one_is_repaired(build, program):
     wait_for_line(user, user.hosts[2], "serving peer traffic")
 
     first_finding(user, "CLU-028")
+    # The certificate of k0s has only the new address, so peers accept no call from the old one.
+    *others, moved = user.hosts
+    device = moved.output_of(f"ip -o route get {others[0].address}").split()[2]
+    for other in others:
+        moved.run(f"ip route add {other.address} dev {device} src {second_address(moved)}")
     user.site.run("repair", "--yes", *selecting(user.hosts))
 
     assert_one_cluster_with(user)

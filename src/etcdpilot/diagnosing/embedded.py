@@ -25,8 +25,9 @@ def with_embedded_outages(found: list[Finding], evidence: ClusterEvidence) -> li
     causes = [*lost_voters(idle, evidence), *blocked_starts(idle, evidence)]
     if not causes:
         return found
-    at = next((i for i, x in enumerate(found) if x.rule in (*OF_CLUSTER, *OF_MEMBER)), 0)
-    return [*found[:at], *causes, *(x for x in found[at:] if x.rule not in OF_CLUSTER)]
+    replaced = {*OF_CLUSTER, *(each.rule for each in causes)}
+    at = next((i for i, x in enumerate(found) if x.rule in (*replaced, *OF_MEMBER)), 0)
+    return [*found[:at], *causes, *(x for x in found[at:] if x.rule not in replaced)]
 
 
 def lost_voters(idle: list[FailedMember], evidence: ClusterEvidence) -> Iterator[Finding]:
