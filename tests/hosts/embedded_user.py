@@ -109,6 +109,8 @@ class User:
         """A refusal may name the command to use instead."""
         done = self.site.run(*words, code=None)
         print(done.stdout, done.stderr)
-        if done.returncode:
+        if done.returncode and "The steps are done" not in done.stderr:
             instead = re.findall(r"(?m)^ +etcdpilot (.*)", done.stderr)[0]
-            self.site.run(*shlex.split(instead, comments=True), *{"--yes"}.intersection(words))
+            assert self.typed.count(instead) < 2, "the steps go in a circle"
+            self.typed.append(instead)
+            self.run_here(shlex.split(instead, comments=True))

@@ -17,6 +17,7 @@ from tests.hosts.embedded_user import User
 from tests.hosts.host_option import problems_over_ssh, selecting, wait_until_healthy
 from tests.hosts.site import Site
 
+pytestmark = pytest.mark.timeout(600)
 K3S_DATA = "/var/lib/rancher/k3s/server/db/etcd"
 
 
@@ -76,6 +77,13 @@ def move(user, host):
     host.run(f"sed -i 's/ {host.address}$/ {second_address(host)}/' {file}")
 
 
+def call_from_new_address(host, peers):
+    """The certificate of k0s has only the new address, so peers accept no call from the old one."""
+    device = host.output_of(f"ip -o route get {peers[0]}").split()[2]
+    for peer in peers:
+        host.run(f"ip route replace {peer} dev {device} src {second_address(host)}")
+
+
 def fill(user):
     for host in user.hosts:
         host.run("echo etcd-arg: quota-backend-bytes=2000000 >>/etc/rancher/k3s/config.yaml")
@@ -126,6 +134,7 @@ def test_after_all_addresses_have_changed_the_newest_data_is_restored(build, pro
     systemctl(user, "stop", *user.hosts)
     for host in user.hosts:
         move(user, host)
+        call_from_new_address(host, [second_address(x) for x in user.hosts if x is not host])
     systemctl(user, "start", *user.hosts)
     wait_for_line(user, user.hosts[-1], "prober detected")
 
@@ -160,11 +169,7 @@ def test_a_new_peer_address_beside_the_old_one_is_repaired(build, program):
     wait_for_line(user, user.hosts[2], "serving peer traffic")
 
     first_finding(user, "CLU-028")
-    # The certificate of k0s has only the new address, so peers accept no call from the old one.
-    *others, moved = user.hosts
-    device = moved.output_of(f"ip -o route get {others[0].address}").split()[2]
-    for other in others:
-        moved.run(f"ip route add {other.address} dev {device} src {second_address(moved)}")
+    call_from_new_address(user.hosts[2], [each.address for each in user.hosts[:2]])
     user.site.run("repair", "--yes", *selecting(user.hosts))
 
     assert_one_cluster_with(user)

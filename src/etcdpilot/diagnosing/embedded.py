@@ -69,6 +69,7 @@ def blocked_starts(idle: list[FailedMember], evidence: ClusterEvidence) -> Itera
             Command("recover nospace"),
             manager.rejoining(names),
         )
+        steps = manager.with_caveat(steps)
     stopped = (each for each in blocked if each.seen.runs is False)
     if starts := Remedy(*(Remedy(f"{on_host(x)}, start it:", manager.start) for x in stopped)):
         steps = Remedy(starts, "Only if its client port stays closed, do the following.", steps)
