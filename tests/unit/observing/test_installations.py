@@ -195,7 +195,7 @@ def test_rke2_is_found_below_the_data_directory_of_its_last_configuration_file(f
             "/second/server/db/etcd/config": RANCHER,
         }
     )
-    assert etcd.manager == Rke2(data="/second") and etcd.log.pods
+    assert etcd.manager.server == Rke2(data="/second") and etcd.log.pods
 
 
 def test_k0s_is_asked_on_its_loopback_address_and_known_by_its_peer_address(found_in):
