@@ -47,6 +47,50 @@ LOGS = {
         "member list",
         "error execution phase check-etcd: error syncing endpoints with etcd: context deadline exceeded",
     ),
+    "kubeadm without certificates": (
+        "kubeadm-external-files",
+        "Copy",
+        "[ERROR ExternalEtcdClientCertificates]: /pki/store.pem doesn't exist",
+    ),
+    "kube-apiserver, cut off": (
+        "storage-connection-closed",
+        "--etcd-servers",
+        "E0301 10:00:00.1  1 status.go:7] apiserver received an error: error reading from server",
+    ),
+    "a refused snapshot": (
+        "snapshot-refused",
+        "receiver's log",
+        zap("warn", "failed to send database snapshot", error="unexpected http status Bad Gateway"),
+    ),
+    "no file locks": (
+        "no-fsync",
+        "local",
+        zap("fatal", "failed to open WAL", error="bad file descriptor"),
+    ),
+    "a crash in defrag": (
+        "maintenance-cut-off",
+        "liveness probe",
+        zap("warn", "retrying of unary invoker failed", error="transport is closing"),
+        "Failed to defragment etcd member[db:2379] (transport is closing)",
+    ),
+    "two saves": (
+        "snapshot-file-gone",
+        "one save at a time",
+        "Error: could not rename a.db.part to a.db (no such file or directory)",
+    ),
+    "a bare panic": ("runtime-panic", "stack", "panic: runtime error: index out of range [4]"),
+    "a panic with a cause": ("port-taken", "Stop", FAILS, "panic: runtime error: nil pointer"),
+    "Talos restarts etcd": (
+        "talos-restarts",
+        "talosctl logs etcd",
+        "[talos] service[etcd](Waiting): Error running Containerd(etcd), going to restart forever",
+    ),
+    "Talos leaves": (
+        "removal-unanswered",
+        "may have succeeded",
+        "error in reset sequence: failed to leave cluster:",
+        "failed to remove member 17: etcdserver: server stopped",
+    ),
     "k3s": (
         "other-token",
         "original `token`",
