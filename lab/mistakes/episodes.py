@@ -8,7 +8,6 @@ import time
 from collections.abc import Iterator
 from random import Random
 
-from etcdpilot.catalog.entry import entries
 from lab import Lab
 from lab.mistakes.client import Client
 from lab.mistakes.installation import Member
@@ -16,7 +15,7 @@ from lab.mistakes.judge import is_error
 from lab.mistakes.program import Program
 from lab.mistakes.stage import wait_for
 
-STEPS = {each.id for each in entries().values() if each.is_step}  # they may end between two looks
+STEPS = {"campaigning"}  # it may end between two looks
 BETWEEN = 62  # seconds, after which a fault counts as another episode
 
 

@@ -7,11 +7,11 @@ import pytest
 from lab.commands import run
 from lab.probes import until
 from tests.extent import only_long
+from tests.hosts.broken_cluster import USUAL, WIPE, Broken
 from tests.hosts.foreign_layouts import KUBERNETES
 from tests.hosts.host_option import selecting
 from tests.hosts.printed_remedies import SETTINGS
 from tests.hosts.site import Site
-from tests.hosts.test_repair_command import USUAL, WIPE, Broken
 
 pytestmark = pytest.mark.timeout(400)
 
@@ -97,3 +97,11 @@ def test_a_changed_path_is_named_instead_of_the_disk(three_hosts, tmp_path):
     first = json.loads(site.run("doctor", "-o", "json", code=1).stdout)["findings"][0]
     assert first["what"].startswith("ETCD_DATA_DIR is /var/lib/etcd2 on its host, but the cluster")
     assert f"What was wrong:\n  etcd-1: {first['what']}" in site.run("repair", "--yes").stdout
+
+
+@only_long
+def test_the_data_of_an_etcd_without_a_service_is_named(three_hosts, tmp_path):
+    host = three_hosts.hosts[0]
+    host.run("install -D /dev/null /root/default.etcd/member/wal/0.wal")
+    done = Site(three_hosts, tmp_path).run("doctor", "--host", host.address, code=2)
+    assert "/root/default.etcd" in done.stderr

@@ -2,7 +2,6 @@
 
 import os
 import re
-from dataclasses import replace
 
 import pytest
 
@@ -12,53 +11,19 @@ from lab.mistakes.certificates import ca_pem, key_pem, leaf_pem
 from lab.probes import until
 from tests.extent import only_long
 from tests.hosts.adopted_clusters import ETCD as RELEASES
-from tests.hosts.foreign_layouts import ALLBLUE, DEBIAN
+from tests.hosts.broken_cluster import USUAL, WIPE, Broken
+from tests.hosts.foreign_layouts import ALLBLUE
 from tests.hosts.host_option import selecting
 from tests.hosts.printed_remedies import SETTINGS
 from tests.hosts.site import ETCD, Site
-from tests.hosts.tutorial_cluster import KEYS, Tutorial
 
 pytestmark = pytest.mark.timeout(600)
-USUAL = replace(DEBIAN, service=DEBIAN.service.replace("on-abnormal", "on-failure\nRestartSec=10"))
-WIPE = f"rm -rf {USUAL.data}/member"
 WITH_CONFIGURATION_FILE = (
     f"sed -E 's/^ETCD_([^=]*)=/\\L\\1: /; y/_/-/' {SETTINGS} > /etc/etcd.yml; : > {SETTINGS}; "
     f"printf 'data-dir: {USUAL.data}\\nquota-backend-bytes: 4194304\\n' >> /etc/etcd.yml; "
     "sed -i 's,$DAEMON_ARGS,--quota-backend-bytes=67108864 --config-file /etc/etcd.yml,' "
     f"{USUAL.unit}"
 )
-
-
-class Broken(Tutorial):
-    def run(self, *words, **more):
-        home = {"XDG_STATE_HOME": str(self.folder / "state")}
-        return super().run(*words, env=home, **{"timeout": 300, **more})
-
-    def repair(self, *answers, code=0):
-        words = ("--yes", *selecting(self.hosts), "--etcd-dir", str(ETCD.directory), *answers)
-        done = self.run("repair", *words, code=code)
-        print(done.stdout, done.stderr)
-        return done.stdout + done.stderr
-
-    def assert_whole(self, *, adopted):
-        self.run("health", *selecting(self.hosts))
-        kept = self.json_output("kv", "get", "/kept/", "--prefix", *selecting(self.hosts[-1:]))
-        assert len(kept["kvs"]) == KEYS
-        assert any(self.folder.glob("state/etcdpilot/adopted/*")) == adopted
-
-    def restart_after(self, script, *hosts):
-        self.stop(*hosts)
-        for host in hosts or self.hosts:
-            host.run(f"{script}; systemctl daemon-reload")
-        self.start(*hosts)
-
-    def wait_for_failure(self, *hosts):
-        for host in hosts or self.hosts:
-            until(lambda host=host: host.show("etcd", "Result") != "success", 60)
-
-    def write_keys_again(self, host):
-        puts = "".join(f"put /kept/{number} x\n" for number in range(KEYS))
-        until(lambda: self.etcdctl(f"txn <<END\n\n{puts}\n\nEND", at=host), 60)
 
 
 @pytest.fixture

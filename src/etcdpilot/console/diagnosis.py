@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Any, NoReturn
 
@@ -15,6 +15,7 @@ from etcdpilot.console.advice import selection, shown
 from etcdpilot.console.documents import fields_of, finding_document, line, next_step_document
 from etcdpilot.console.status import next_step_text, quorum_text
 from etcdpilot.console.text import clean, mark, more_about, wrapped
+from etcdpilot.diagnosing.log_events import side_notes
 from etcdpilot.model.advice import Command, Remedy, rendered
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
@@ -66,7 +67,8 @@ def diagnosis_text(diagnosis: Diagnosis) -> str:
     if reminders:
         codes = ", ".join(dict.fromkeys(each.rule for each in reminders))
         parts.append(f"Reminders that can wait until this is fixed: {codes}")
-    if lines := list(other_events(diagnosis))[:MOST_EVENTS]:
+    notes = side_notes(diagnosis.findings, diagnosis.evidence)
+    if lines := [wrapped("  ", clean(each)) for each in notes][:MOST_EVENTS]:
         parts.append("\n".join(["Also in the logs of the last hour:", *lines]))
     if deep := deep_checks(diagnosis):
         parts.append(f"Also checked: {' and '.join(deep)}.")
@@ -81,19 +83,6 @@ def diagnosis_text(diagnosis: Diagnosis) -> str:
     if not diagnosis.is_bad:
         parts.append(shown("If a client still fails, look up its error: " + LOOK_UP))
     return "\n\n".join(parts)
-
-
-def other_events(diagnosis: Diagnosis) -> Iterator[str]:
-    """Yield a line for each frequent or fatal message that no finding quotes."""
-    from etcdpilot.diagnosing.log_events import REPEATED, by_meaning, course_of, members_of
-
-    said = " ".join(each.what + each.why for each in diagnosis.findings)
-    for events in by_meaning(diagnosis.evidence.events):
-        is_new = not any(x.meaning in said or x.example in said or x.follows for x in events)
-        if is_new and any(each.count >= REPEATED or each.ends_process for each in events):
-            yield wrapped(
-                "  ", clean(f"{members_of(events)}: {events[0].meaning}. {course_of(events)}")
-            )
 
 
 def deep_checks(diagnosis: Diagnosis) -> list[str]:

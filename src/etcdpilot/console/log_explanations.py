@@ -12,8 +12,8 @@ import click
 from etcdpilot.catalog.entry import MessageKind, all_entries
 from etcdpilot.catalog.log_summary import COMMON_CURES, LogSummary
 from etcdpilot.catalog.programs import LoggingProgram, program_of
-from etcdpilot.catalog.quoting import safe_line
 from etcdpilot.catalog.right_values import right_value
+from etcdpilot.catalog.safe_lines import safe_line
 from etcdpilot.catalog.tally import MessageTally
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import UNSELECTED, Advice, remedy_fields

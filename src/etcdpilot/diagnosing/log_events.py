@@ -1,12 +1,13 @@
 """Judges what the members have logged in the last hour."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from datetime import timedelta
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, metrics_of, quorum_of, standing
 from etcdpilot.diagnosing.start_faults import entries_of, failed_members
+from etcdpilot.libs.log_times import parse_time
 from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.findings import Finding, Severity
@@ -22,6 +23,7 @@ SEVERE = {"slow-disk", "overloaded", "stores-differ"}
 PASSING = {"limits", "unit-ended", "systemd-oom-kill", "disk-fails", "disk-full", "report-bug"}
 # These can keep members that run from finding each other.
 SEPARATING = {"certificates", "handshakes", "dns", "other-clusters"}
+ELECTIONS = "CLU-012"
 UNREACHABLE = "peer-unreachable"
 # These findings say that members do not work, and not why.
 SYMPTOMS = ("CLU-003", "CLU-004", "CLU-006", "CLU-022", "CLU-026")
@@ -58,6 +60,9 @@ def with_log_events(found: Sequence[Finding], evidence: ClusterEvidence) -> list
             found.append(own.because_of(worst, own.remedy) if worst.isolates else own)
         else:
             found.append(own)
+        if explains_elections(events, evidence):
+            elections = [x.because_of(own, x.remedy) for x in found if x.rule == ELECTIONS]
+            found = [x for x in found if x.rule != ELECTIONS] + elections
     return found
 
 
@@ -82,9 +87,9 @@ def deserves_finding(event: LogEvent, evidence: ClusterEvidence) -> bool:
         return event.is_over and is_among(event, PASSING) and not is_looping
     starts = [each.started for each in metrics_of(evidence).values()]
     if event.entry == UNREACHABLE:
-        is_after_starts = (event.last - SETTLED).timestamp() > max(starts, default=0)
+        has_passed = event.is_over and quorum_of(evidence).is_complete
         is_member = any(host in peer_hosts(evidence) for host in event.hosts)
-        return event.is_over and is_after_starts and is_member and quorum_of(evidence).is_complete
+        return has_passed and is_member and is_after_starts(event, evidence)
     if is_of_peers(event, evidence):
         is_current = not event.is_over and event.last.timestamp() > max(starts, default=0)
         return is_current and not quorum_of(evidence).is_complete
@@ -101,15 +106,15 @@ def is_of_peers(event: LogEvent, evidence: ClusterEvidence) -> bool:
     """Tell whether it is about a connection between members. Older releases log no port."""
     if not is_among(event, SEPARATING) or event.refused == "client":
         return False
-    if event.refused == "caller" and event.entry != "peer-address" and event.hosts:
+    if event.refused and event.entry != "peer-address" and event.hosts:
         return not event.hosts.isdisjoint(peer_hosts(evidence))
     return True
 
 
 def can_cause(event: LogEvent, symptom: Finding, evidence: ClusterEvidence) -> bool:
-    """No line explains that a member does not run, or that too few run for a quorum."""
-    stopped = {x.name for x in failed_members(evidence) if x.seen.runs is False}
-    running = {each.member for each in evidence.logs} - stopped
+    """No line explains that a member is stopped, and no refused connection that it hangs."""
+    stopped = {x.name for x in failed_members(evidence) if x.seen.runs is False or x.seen.resume}
+    running = {each.member for each in evidence.events if not each.is_over} - stopped
     running |= {x.name for x in evidence.members if standing(x, evidence).runs_in_vain}
     if event.is_over or event.member in stopped:
         return False
@@ -118,6 +123,32 @@ def can_cause(event: LogEvent, symptom: Finding, evidence: ClusterEvidence) -> b
     if event.entry == "slow-disk":
         return symptom.where in (event.member, CLUSTER)
     return is_of_peers(event, evidence) and symptom.where in (*running, CLUSTER)
+
+
+def explains_elections(events: Sequence[LogEvent], evidence: ClusterEvidence) -> bool:
+    texts = evidence.elections.times if evidence.elections else ()
+    times = [parse_time(each.replace(" UTC", "Z"), evidence.now).at for each in texts]
+    pauses = [x for x in events if x.ends_process or x.entry in ("slow-disk", UNREACHABLE)]
+    return bool(times) and all(
+        time and any(x.first - SETTLED < time < x.last + SETTLED for x in pauses) for time in times
+    )
+
+
+def is_after_starts(event: LogEvent, evidence: ClusterEvidence) -> bool:
+    starts = (each.started for each in metrics_of(evidence).values())
+    return (event.last - SETTLED).timestamp() > max(starts, default=0)
+
+
+def side_notes(findings: Sequence[Finding], evidence: ClusterEvidence) -> Iterator[str]:
+    """Word each fatal or frequent message that no finding quotes, and no restart explains."""
+    said = " ".join(each.what + each.why for each in findings)
+    for entry in dict.fromkeys(each.entry for each in evidence.events):
+        events = [each for each in evidence.events if each.entry == entry]
+        if any(x.meaning in said or x.example in said or x.follows for x in events):
+            continue
+        frequent = (x for x in events if x.count >= REPEATED or x.entry == "late-heartbeat")
+        if events[0].ends_process or any(is_after_starts(each, evidence) for each in frequent):
+            yield f"{members_of(events)}: {events[0].meaning}. {course_of(events)}"
 
 
 def finding_for(events: Sequence[LogEvent], evidence: ClusterEvidence) -> Finding:

@@ -183,7 +183,9 @@ def many_elections(evidence: ClusterEvidence) -> Iterator[Finding]:
     is_certain = logged.is_certain and len(times) >= changes
     is_frequent = logged.is_certain and len(times) >= thresholds.MANY_ELECTIONS
     counted = (
-        f"The leader changed {plural(changes, 'time')} in {briefly(ran)}. " if changes > 0 else ""
+        f"The leader changed {plural(changes, 'time')} in {briefly(ran)}. "
+        if changes >= max(1, len(times))
+        else ""
     )
     when = f"The logs show elections at {listed(tuple(times[-5:]))}." if times else WITHOUT_TIMES
     yield Finding(

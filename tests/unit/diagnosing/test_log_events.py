@@ -9,7 +9,7 @@ from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.drivers.log_readers import HostLog
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.reports.evidence import Histogram
+from etcdpilot.model.reports.evidence import Elections, Histogram
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.observing.installed.stray_data import stray_data_advice
 from etcdpilot.observing.starts.recent_logs import events_in
@@ -83,8 +83,8 @@ def test_a_client_whose_handshakes_fail_is_named(caller, count, expected):
     ("port", "ago", "is_cause"), [("peer", 5, True), ("peer", 600, False), ("client", 5, False)]
 )
 def test_only_present_refusals_of_peers_explain_an_outage(port, ago, is_cause):
-    lines = refusals("10.0.0.99", port=f" on {port} endpoint", ago=ago)
-    first, *rest = diagnose(all_down(logs=(log(1, *lines), log(2), log(3))))
+    lines = refusals("127.0.0.1", port=f" on {port} endpoint", ago=ago)
+    first, *rest = diagnose(all_down(logs=(log(1, *lines), log(2, *lines))))
     assert (first.rule == "CLU-072") == is_cause == any(each.cause for each in rest)
 
 
@@ -94,6 +94,34 @@ def test_a_lost_peer_is_reported_unless_a_restart_explains_it(started_ago, rules
     second = member(2, metrics={"started": NOW.timestamp() - started_ago})
     found = diagnose(cluster_evidence(second, logs=(log(1, *[lost] * 10),)))
     assert [each.rule for each in found] == rules
+
+
+@pytest.mark.parametrize("caller", ["10.0.0.99", "10.0.0.12"])
+def test_refusals_do_not_explain_a_member_that_logs_nothing(caller):
+    logs = log(1, *refusals(caller, port=" on peer endpoint")), log(2), log(3)
+    first, *_ = diagnose(cluster_evidence(dead(3), logs=logs))
+    assert (first.rule, first.cause) == ("CLU-004", None)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "E | etcdserver: invalid authentication request to user slow fdatasync was issued",
+        "N | auth: Role panic: no space left on device is created",
+    ],
+)
+def test_a_name_that_a_client_has_chosen_is_no_event(text):
+    events = log(1, f"{NOW.astimezone():%F %T}.000000 {text}").events
+    assert not {"slow-disk", "disk-full"} & {each.entry for each in events}
+
+
+@pytest.mark.parametrize(("ago", "is_cause"), [(600, True), (2000, False)])
+def test_an_election_follows_from_a_stall_only_at_its_time(ago, is_cause):
+    elections = Elections((f"{NOW - timedelta(seconds=ago):%F %T} UTC",))
+    members = (member(each, metrics={"leader_changes": 2}) for each in (1, 2, 3))
+    logs = (log(1, line(601, STALL)),)
+    _, election = diagnose(cluster_evidence(*members, logs=logs, elections=elections))
+    assert (election.rule, bool(election.cause)) == ("CLU-012", is_cause)
 
 
 def test_without_logs_the_metrics_show_one_stall():
@@ -138,5 +166,5 @@ def test_data_without_a_service_is_named(tmp_path):
     (wal := tmp_path / "home/ann/default.etcd/member/wal").mkdir(parents=True)
     assert not stray_data_advice(LocalMachine(str(tmp_path)))
     (wal / "0.wal").touch()
-    (start,) = stray_data_advice(LocalMachine(str(tmp_path))).commands
-    assert start.words == ("etcd", "--data-dir", "/home/ann/default.etcd")
+    check, _ = stray_data_advice(LocalMachine(str(tmp_path))).commands
+    assert check.words == ("ls", "-l", "/home/ann/default.etcd/member/wal")

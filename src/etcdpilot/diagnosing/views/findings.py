@@ -52,6 +52,8 @@ def with_mistakes(found: list[Finding], evidence: ClusterEvidence) -> list[Findi
 
 def waiting_for(cause: Finding, consequence: Finding) -> Finding:
     wait = f"First correct the cause, {cause.rule}. Then run: " + Command("doctor")
+    if consequence.rule.startswith("DATA-"):  # it may be a second fault
+        return replace(consequence, remedy=wait)
     return consequence.because_of(cause, wait)
 
 
@@ -60,14 +62,17 @@ def shared_name(members: Sequence[MemberViews], severity: Severity) -> Finding |
     urls = [each.value("initial-advertise-peer-urls") for each in members]
     first_peers = {(name, str(url)) for each in members for name, url in each.first_peers}
     is_new = all(each.crash and each.failed and each.failed.is_empty for each in members)
-    if len(members) < 2 or not is_new or first_peers != {(members[0].name, x) for x in urls}:
+    is_shared = len(set(urls)) > 1 and {(members[0].name, x) for x in urls} <= first_peers
+    if not (is_new and is_shared):
         return None
-    names = {url: f"{members[0].name}-{n}" for n, url in enumerate(sorted(urls), 1)}
+    names = {url: f"{name}-{n}" for n, (name, url) in enumerate(sorted(first_peers), 1)}
     cluster = ",".join(f"{name}={url}" for url, name in names.items())
     remedies = []
     for member, url in zip(members, urls, strict=True):
         changes = {"name": names[url], "initial-cluster": cluster}
         remedies.append(remedy_for(member, [Mistake("CLU-070", "", "", changes, is_guess=True)]))
+    if len(urls) < len(names):
+        remedies = [Remedy("Give each its own name, or run this again with the hosts of all.")]
     hosts = listed(tuple(each.installed.host or each.installed.where for each in members))
     what = clean(f"{len(members)} members have the same `name`, {members[0].name}: on {hosts}.")
     why = "etcd takes them for one member with several peer URLs. None has data yet."

@@ -23,7 +23,8 @@ def unresolved_names(member: MemberViews) -> Iterator[Mistake]:
     lines = (x.example for x in member.evidence.events if x.member == member.name and not x.is_over)
     logged = re.findall(r"dial tcp: lookup ([\w.-]+)", "\n".join(lines))
     names = tuple(sorted(peers & {*member.seen.unresolved, *logged}))
-    if names and member.fails and not member.crash:
+    is_in_container = member.installed.engine  # there, a name is gone while its container is down
+    if names and member.fails and not (member.crash or is_in_container):
         what = f"Names in the peer URLs do not resolve on its host: {listed(names)}."
         todo = "Add the names of all members to DNS, or to /etc/hosts on each of their hosts."
         yield Mistake("CLU-070", what, "The members call each other by these names.", todo=todo)

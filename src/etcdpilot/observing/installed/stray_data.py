@@ -14,14 +14,16 @@ def stray_data_advice(machine: MachineAccess, *folders: str) -> Remedy:
     candidates = (
         posixpath.join(folder, name)
         for folder in dict.fromkeys((*folders, *PLACES, *homes))
-        for name in sorted(machine.names(folder))
-        if "etcd" in name or folder.endswith("etcd")
+        for name in sorted(machine.names(folder))[:500]
+        if "etcd" in folder + name or name == "data" or folder in folders
     )
     paths = [each for each in candidates if machine.names(f"{each}/member/wal")]
     if not paths:
         return Remedy()
     return Remedy(
         f"There is data of etcd on {machine.name}, but no service for it. An etcd with another data directory starts empty.",
-        "Unless it runs, or belongs to a container, start it with its former options and this data:",
-        *(Command.shell("etcd --data-dir {}", each) for each in paths),
+        "Only the usual places were searched, and this may be an old copy. See when it was last written:",
+        Command.shell("ls -l {}", [f"{each}/member/wal" for each in paths]),
+        "Unless it runs, or belongs to a container, start it with its former options and the right directory:",
+        Command.shell("etcd --data-dir DIR"),
     )

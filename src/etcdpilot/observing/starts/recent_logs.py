@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 
 from etcdpilot.catalog.entry import MessageKind
 from etcdpilot.catalog.log_summary import LogSummary
-from etcdpilot.catalog.quoting import safe_line
+from etcdpilot.catalog.safe_lines import safe_line
 from etcdpilot.libs.log_formats import parse_record, unwrap
 from etcdpilot.libs.log_times import LogTime, parse_time
 from etcdpilot.model.reports.log_events import LogEvent

@@ -152,7 +152,8 @@ async def look_at_all(machines: Sequence[RemoteMachine]) -> list[HostFindings | 
 async def look_at(machine: RemoteMachine) -> HostFindings:
     members, credentials = await asyncio.to_thread(read_files, machine)
     if not members:
-        return HostFindings(machine, (), {}, forwards=False)
+        strays = await asyncio.to_thread(stray_data_advice, machine)
+        return HostFindings(machine, (), {}, forwards=False, strays=strays)
     own = address_of(client_url(members[0]))
     host, port = routes_to(members)[own].inner or own
     forwards = (
@@ -165,8 +166,7 @@ async def look_at(machine: RemoteMachine) -> HostFindings:
             why="It listens only on the loopback address, and sshd does not forward connections.",
             remedy="Set `AllowTcpForwarding local` in its sshd_config, or run etcdpilot on that host.",
         )
-    strays = "" if members else await asyncio.to_thread(stray_data_advice, machine)
-    return HostFindings(machine, members, credentials, forwards, strays)
+    return HostFindings(machine, members, credentials, forwards)
 
 
 def read_files(

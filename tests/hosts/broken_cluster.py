@@ -1,0 +1,44 @@
+"""A cluster that was built by hand, for tests of `repair --host`."""
+
+from dataclasses import replace
+
+from lab.probes import until
+from tests.hosts.foreign_layouts import DEBIAN
+from tests.hosts.host_option import selecting
+from tests.hosts.site import ETCD
+from tests.hosts.tutorial_cluster import KEYS, Tutorial
+
+USUAL = replace(DEBIAN, service=DEBIAN.service.replace("on-abnormal", "on-failure\nRestartSec=10"))
+WIPE = f"rm -rf {USUAL.data}/member"
+
+
+class Broken(Tutorial):
+    def run(self, *words, **more):
+        home = {"XDG_STATE_HOME": str(self.folder / "state")}
+        return super().run(*words, env=home, **{"timeout": 300, **more})
+
+    def repair(self, *answers, code=0):
+        words = ("--yes", *selecting(self.hosts), "--etcd-dir", str(ETCD.directory), *answers)
+        done = self.run("repair", *words, code=code)
+        print(done.stdout, done.stderr)
+        return done.stdout + done.stderr
+
+    def assert_whole(self, *, adopted):
+        self.run("health", *selecting(self.hosts))
+        kept = self.json_output("kv", "get", "/kept/", "--prefix", *selecting(self.hosts[-1:]))
+        assert len(kept["kvs"]) == KEYS
+        assert any(self.folder.glob("state/etcdpilot/adopted/*")) == adopted
+
+    def restart_after(self, script, *hosts):
+        self.stop(*hosts)
+        for host in hosts or self.hosts:
+            host.run(f"{script}; systemctl daemon-reload")
+        self.start(*hosts)
+
+    def wait_for_failure(self, *hosts):
+        for host in hosts or self.hosts:
+            until(lambda host=host: host.show("etcd", "Result") != "success", 60)
+
+    def write_keys_again(self, host):
+        puts = "".join(f"put /kept/{number} x\n" for number in range(KEYS))
+        until(lambda: self.etcdctl(f"txn <<END\n\n{puts}\n\nEND", at=host), 60)
