@@ -430,3 +430,13 @@ def test_an_interrupted_clone_stores_no_state_under_the_id_of_the_original(life)
     forks.plain_rehearsal(life)
     assert life.counts["event", "kill of restore"]
     assert set(life.hosts.home.rglob(pattern)) == copies
+
+
+def test_the_state_is_taken_from_a_store_that_has_no_manifest(life):
+    for file in life.stores.present():
+        if (file.store, file.kind) in ((FIRST, "state"), (SECOND, "manifest")):
+            life.stores.damage(file, None)
+    key = life.site.ca_key
+    lose_hosts_and_state(life)
+    assert restore_target(life, latest_backup(life, STORES))
+    assert life.site.ca_key == key

@@ -33,12 +33,16 @@ class StoreSurvey:
 
     wanted: ClusterSpec
     stores: list[SnapshotStore] = field(default_factory=list)
+    without_manifest: list[SnapshotStore] = field(default_factory=list)
     unknown: list[str] = field(default_factory=list)
     empty: list[str] = field(default_factory=list)  # the URLs of directories without any file
 
     async def look_into(self, store: SnapshotStore, place: StoreSpec) -> None:
-        if any(x.name.endswith(".json") for x in await files_in(store, f"{self.wanted.name}/")):
+        files = await files_in(store, f"{self.wanted.name}/")
+        if any(each.name.endswith(".json") for each in files):
             self.stores.append(store)
+        elif files:
+            self.without_manifest.append(store)
         elif place.store and not place.is_remote and not await store.list():
             self.empty.append(store.url)
 
@@ -93,4 +97,6 @@ async def survey_stores(
         except (EtcdpilotError, TimeoutError) as error:
             why = error.what if isinstance(error, EtcdpilotError) else "It does not answer."
             survey.unknown.append(f"It is unknown whether {place.store} has backups. {why}")
+    if survey.stores:  # the others may have the only sound copy of a file
+        survey.stores += survey.without_manifest
     return survey
