@@ -7,14 +7,19 @@ import hashlib
 import shutil
 from pathlib import Path
 
-from lab.base import base_folder, cache_folder
+from lab.base import DEBIAN_13, base_folder, cache_folder
 from lab.commands import run
 from lab.etcd_binaries import beside
 from lab.kubernetes.node_image import FILES
-from lab.packages import download_packages
+from lab.packages import download_packages, unpack
 from lab.readiness import why_not
 
-PACKAGES = ("docker.io", "docker-compose", "podman", "iptables")
+PACKAGES = (
+    *("containerd", "runc", "tini", "iptables"),
+    *("podman", "aardvark-dns", "python3-dotenv", "python3-yaml"),
+)
+# Those of Debian 13 run on Debian 12. Its Podman does not, so only the quadlet generator is taken.
+NEWER_PACKAGES = ("docker.io", "docker-cli", "docker-compose", "podman-compose")
 
 SETUP = """
 set -eu
@@ -25,7 +30,10 @@ export DEBIAN_FRONTEND=noninteractive
 # dpkg does not sort by Pre-Depends.
 dpkg --force-unsafe-io --force-depends --unpack /packages/*.deb
 dpkg --force-confold --configure --pending
-rm -rf /packages /usr/sbin/policy-rc.d /usr/share/doc /usr/share/man /usr/share/locale
+cp /newer/usr/libexec/podman/quadlet /usr/lib/systemd/system-generators/podman-system-generator
+groupadd --system docker
+systemctl enable docker.service docker.socket
+rm -rf /packages /newer /usr/sbin/policy-rc.d /usr/share/doc /usr/share/man /usr/share/locale
 
 cd /etc/systemd/system
 rm kubelet.service
@@ -64,7 +72,7 @@ def why_no_engines() -> str | None:
 
 def engine_folder() -> Path:
     """The directory of the image for the present recipe. It may not exist yet."""
-    recipe = hashlib.sha256(f"{base_folder().name} {PACKAGES} {SETUP}".encode())
+    recipe = hashlib.sha256(f"{base_folder().name} {PACKAGES} {NEWER_PACKAGES} {SETUP}".encode())
     for path in sorted(path for path in FILES.rglob("*") if path.is_file()):
         recipe.update(path.read_bytes())
     return cache_folder() / f"engines-{recipe.hexdigest()[:12]}"
@@ -76,5 +84,7 @@ def build() -> Path:
         run(["cp", "-a", f"{base_folder()}/.", str(root)], timeout=600)
         shutil.copytree(FILES, root, dirs_exist_ok=True, copy_function=shutil.copy)
         download_packages(root, PACKAGES)
+        unpack(NEWER_PACKAGES, DEBIAN_13.suite, root)
+        unpack(("podman",), DEBIAN_13.suite, root / "newer")
         run(["unshare", "--net", "chroot", str(root), "/bin/sh"], stdin=SETUP, timeout=900)
     return engine_folder()
