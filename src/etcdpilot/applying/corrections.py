@@ -14,6 +14,7 @@ from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.foreign_member import STARTING, ForeignMember
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.corrections import MemberCorrection
+from etcdpilot.model.edits import ServiceEdit
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.starts import StartFault, StartQuestion
@@ -60,6 +61,9 @@ async def restart_or_roll_back(
         is_wrong = failure and correction.must_work and not correction.rejoins
         if is_wrong and not await shows_next_fault(correction, member):
             error = await roll_back(correction, failure, context)
+        elif failure and member.installed.engine and is_only_start(correction):
+            log = Remedy("Read its log:", member.installed.log.command)
+            error = ClusterFailed(f"The start of {member.installed.where} has failed.", remedy=log)
         await member.finish()
         context.uncorrected.pop(correction.name)
     if error is not None:
@@ -81,6 +85,10 @@ async def shows_next_fault(correction: MemberCorrection, member: ForeignMember) 
     log = (await examine(before.machine.run, asked, with_data=False)).log
     crash = log.value.crash if isinstance(log, Known) else None
     return crash is not None and crash.fault is StartFault.OPTION
+
+
+def is_only_start(correction: MemberCorrection) -> bool:
+    return all(isinstance(each, ServiceEdit) for each in correction.edits)
 
 
 async def roll_back(

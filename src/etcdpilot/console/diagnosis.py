@@ -126,7 +126,10 @@ def group_text(group: FindingGroup) -> str:
 
 def finding_text(finding: Finding) -> str:
     label = click.style(finding.severity.value.upper(), fg=COLOURS[finding.severity], bold=True)
-    lines = [f"{label}  {clean(finding.where)}  {finding.rule}", wrapped("  ", clean(finding.what))]
+    lines = [
+        f"{label}  {clean(finding.subject)}  {finding.rule}",
+        wrapped("  ", clean(finding.what)),
+    ]
     if finding.why:
         lines.append(wrapped("  ", clean(finding.why)))
     if finding.remedy:
@@ -181,5 +184,5 @@ def change_text(finding: Finding, event: str, found: Diagnosis, *, as_json: bool
     at = found.evidence.now
     if as_json:
         return line({"at": at, "event": event, "finding": finding_document(finding)})
-    words = f"{finding.severity.value} {finding.rule} {finding.where}: {finding.what}"
+    words = f"{finding.severity.value} {finding.rule} {finding.subject}: {finding.what}"
     return f"{time_text(at, local=True)}  {event:<8}  {clean(words)}"

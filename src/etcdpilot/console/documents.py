@@ -89,6 +89,7 @@ def finding_document(finding: Finding, cluster: Selection | None = None) -> dict
         **fields_of(finding, "rule", "severity", "where", "what", "why"),
         "details": list(finding.details),
         "cause": finding.cause and dict(zip(("rule", "where"), finding.cause, strict=True)),
+        **({"container": finding.container} if finding.container else {}),
         **remedy_fields(finding.remedy, cluster or selection()),
     }
 

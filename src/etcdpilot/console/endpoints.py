@@ -343,9 +343,9 @@ def on_this_machine(missing: cluster_selection.NoClusterFile) -> ExternalCluster
         missing.advice += "\nOr pass --endpoints, --host for SSH, or --pods, to use a cluster that something else built."
         missing.advice += "\nAfter `docker compose down`, bring its containers up first."
     else:
-        ways = (f"    --endpoints {choosing_url(each)}" for each in found[:MOST_SHOWN])
-        missing.advice += "\nOr choose one of the clusters that have members on this machine:\n"
-        missing.advice += "\n".join(ways)
+        ways = (f"    --endpoints {choosing_url(x)}    # {x.where}" for x in found[:MOST_SHOWN])
+        choice = "Choose one of the clusters that have members on this machine:"
+        missing.advice = Remedy(choice, *ways, missing.advice)
     raise missing
 
 

@@ -109,7 +109,7 @@ def next_step_text(step: NextStep) -> str:
 
 
 def headline(finding: Finding) -> str:
-    where = "" if finding.where == CLUSTER else f"{clean(finding.where)}: "
+    where = "" if finding.where == CLUSTER else f"{clean(finding.subject)}: "
     return wrapped("! ", f"{where}{clean(finding.what)} [{finding.rule}]")
 
 

@@ -1,68 +1,97 @@
-"""Reports data that would not outlast its container, and withholds the advice that deletes it."""
+"""Puts findings into the terms of containers: their names, their paths and their commands."""
 
-import posixpath
+import re
 from dataclasses import replace
 
-from etcdpilot.diagnosing.managers import ABOUT_RELEASES
+from etcdpilot.diagnosing.option_edits import recreation
+from etcdpilot.diagnosing.unkept_data import with_unkept_data
+from etcdpilot.lint.compose_service import ServiceKey
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.edits import FileEdit
+from etcdpilot.model.etcd.peer_urls import urls_in
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.spec.containers import NO_VOLUME, Engine, Storage
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.containers import Engine
+from etcdpilot.model.state.installed import InstalledMember
+
+# The name that etcd gives a member without one, but not the word, or a part of a path or option.
+UNNAMED = re.compile(r"(?<![^\s(])(?<![Tt]he )(?<![Bb]y )(?<!s )(?<!\ba )default(?![\w=-]|\.\w)")
+ABOUT_MEMBERS = ("CLU-003", "CLU-004", "CLU-022", "CLU-026", "DATA-001", "DATA-016", "DATA-017")
 
 
-def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
-    """That comes first, so it is as severe as the worst finding."""
-    worst = min((Severity.ERROR, *(x.severity for x in found)), key=lambda each: each.rank)
-    own = []
+def for_containers(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    found = with_unkept_data(with_removed_containers(found, evidence), evidence)
     for member in evidence.installed:
-        if engine := member.engine or member.seen.container:
-            others = {each.name for each in evidence.installed} - {member.name}
-            found = [x if x.where in others else without_loss(x, engine) for x in found]
-        if engine and engine.unkept:
-            place = engine.unkept[0]
-            what = f"The data of {engine.unit} is {place.storage.value}: {place.path}."
-            why = f"It is lost if you {'stop' if engine.stop_deletes_data else 'recreate'} the container."
-            remedy = Remedy(member.host and f"On {member.host}:", moving(engine))
-            own.append(Finding(NO_VOLUME, worst, member.name, what, why, remedy))
-    return [*own, *found]
+        if engine := member.engine:
+            found = [in_its_words(with_run(x, engine, member), engine, member) for x in found]
+    return found
 
 
-def without_loss(finding: Finding, engine: Engine) -> Finding:
-    """Every edit implies a restart."""
+def with_removed_containers(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """Put silent members first that are called by the name of a container that does not exist.
+
+    They are only created. `repair` compares their data before it starts them.
+    """
+    other, engine = evidence.installed[0], evidence.installed[0].engine
+    hosts = {
+        x.name: url.host for x in evidence.members if x.entry for url in urls_in(*x.entry.peer_urls)
+    }
+    if engine is None or hosts.get(other.name) not in engine.aliases:
+        return found
+    present = {name for x in evidence.installed for name in (x.name, *x.seen.addresses)}
+    silent = (each for each in found if each.rule == "CLU-004" and each.where in hosts)
+    removed = [each for each in silent if present.isdisjoint((each.where, hosts[each.where]))]
+    names = tuple(hosts[each.where] for each in removed)
+    if not removed:
+        return found
+    services = ([replace(each, service=name) for each in other.files] for name in names)
+    is_known = engine.service and all(ServiceKey(each, "image").file for each in services)
+    creation = Command.shell("{} up --no-start --no-deps {}", engine.compose, names)
+    remedy = Remedy(
+        f"Create {listed(names)} again with the same volumes and variables, but without a start.",
+        creation if is_known and engine.is_reproduced else None,
+        "Then, or if they are gone for good:",
+        Command("repair"),
+    )
+    worst = min((each.severity for each in found), key=lambda each: each.rank)
+    what = "The member is down: no container on {} is called {}."
+    causes = (
+        replace(
+            x, severity=worst, what=what.format(other.machine.name, hosts[x.where]), remedy=remedy
+        )
+        for x in removed
+    )
+    return [*causes, *(each for each in found if each not in removed)]
+
+
+def with_run(finding: Finding, engine: Engine, member: InstalledMember) -> Finding:
+    """Replace the general advice to create a container again with its exact `docker run`."""
     remedy = Remedy(finding.remedy)
-    acts = any({"stop", "restart", "start"} & set(each.words) for each in remedy.commands)
-    if engine.stop_deletes_data and (acts or remedy.edits):
-        return replace(finding, remedy=f"First follow the finding {NO_VOLUME}.")
-    if finding.rule in ABOUT_RELEASES and (engine.is_lasting or engine.unkept):
-        return replace(finding, remedy=Remedy(remedy, engine.with_changes))
-    return finding
+    edits = [x for x in remedy.edits if isinstance(x, FileEdit) and x.target.is_for(member)]
+    if engine.service or not edits or not (command := recreation(engine, edits)):
+        return finding
+    vague = replace(engine, folders=()).with_changes.lines()
+    lines = (command if line in vague else line for line in remedy.lines())
+    return replace(finding, remedy=Remedy(*lines, edits=remedy.edits))
 
 
-def moving(engine: Engine) -> Remedy:
-    """Each command needs the success of the one before. A paused member acknowledges no write,
-    so its copy is complete."""
-    program, name, home = engine.program, engine.unit, f"/var/lib/etcd-{engine.unit}"
-    if any(x.storage is Storage.MEMORY and x.on_host.startswith("/proc/0/") for x in engine.unkept):
-        return Remedy("It has stopped, so a start begins without data. First give it a volume.")
-    verb = "pause" if engine.stop_deletes_data and engine.is_up else "stop"
-    copy = Command.shell("mkdir -m 700 {} && {} {} {}", home, program, verb, name)
-    for each in engine.unkept:
-        if verb == "pause":
-            target = f"{home}/{posixpath.basename(each.path)}"
-            copy = copy.plus("&& cp -a {} {}", each.on_host, target)
-        else:
-            copy = copy.plus("&& {} cp {}:{} -", program, name, each.path)
-            copy = copy.plus("| tar -x --numeric-owner -C {}", home)
-    if verb == "pause":
-        copy = copy.plus("&& {} kill {}", program, name)
-    creation = replace(engine, folders=()).with_changes if engine.service else None
-    if creation and engine.is_reproduced:
-        copy, creation = copy.plus("&& {}", creation.commands[0].words), None
-    place = f"the `volumes` of the service {engine.service}" if engine.service else "its `-v`"
-    return Remedy(
-        f"Move the data of one member at a time. Add this to {place}, in place of any mount at that path:",
-        *(f"    {home}/{posixpath.basename(each.path)}:{each.path}" for each in engine.unkept),
-        "Then, as root, copy its data. It must be created again, but only if that succeeds:",
-        copy,
-        creation,
+def in_its_words(finding: Finding, engine: Engine, member: InstalledMember) -> Finding:
+    is_own = finding.where == member.name
+
+    def reworded(text: str) -> str:
+        if is_own:
+            text = re.sub(r"/proc/\d+/root(?=/)", f"{engine.unit}:", text)
+        if member.name == "default" and finding.rule in ABOUT_MEMBERS:
+            text = UNNAMED.sub(engine.unit, text)
+        return re.sub(rf"({re.escape(member.where)}):\d+:", r"\1:", text)  # it has no lines
+
+    remedy = Remedy(finding.remedy)
+    parts = tuple(reworded(each) if isinstance(each, str) else each for each in remedy.parts)
+    return replace(
+        finding,
+        what=reworded(finding.what),
+        why=reworded(finding.why),
+        remedy=Remedy(parts, edits=remedy.edits),
+        container=engine.unit if is_own else finding.container,
     )

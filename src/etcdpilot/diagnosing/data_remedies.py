@@ -204,6 +204,9 @@ def joining(member: FailedMember, evidence: ClusterEvidence, change: Command | N
     target = target_of(member.asked)
     may_be_retired = member.entry is None and (member.log.has_served or not member.failure)
     guessed_start = [ServiceEdit(target, member.asked.log.unit, is_guess=True)]
+    if (installed := installed_as(member.asked, evidence)) and installed.can_rejoin_on_volume:
+        intro = "This sets its data aside, and lets it rejoin with its present options:"
+        return Remedy(intro, Command("repair"), edits=[Rejoin(target, is_guess)])
     return Remedy(
         f"{on_host(member)}, stop it:" if stopping(member, evidence) else "",
         stopping(member, evidence),

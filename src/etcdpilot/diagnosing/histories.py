@@ -105,10 +105,7 @@ def without_choosing_starts(found: list[Finding], evidence: ClusterEvidence) -> 
 
 def in_containers(evidence: ClusterEvidence) -> bool:
     """Tell whether `repair` can rebuild the members in their containers."""
-    engines = [each.engine for each in evidence.installed if not each.is_data_guessed]
-    return len(evidence.installed) > 1 and sum(bool(x and x.is_lasting) for x in engines) == len(
-        evidence.installed
-    )
+    return len(evidence.installed) > 1 and all(each.is_on_volume for each in evidence.installed)
 
 
 def chooses(finding: Finding, *, by_hand_too: bool) -> bool:

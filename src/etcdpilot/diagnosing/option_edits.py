@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
@@ -10,6 +11,7 @@ from etcdpilot.model.edits import EditTarget, FileEdit
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.state.installed import FileRole, InstalledMember, StartFile
 
 if TYPE_CHECKING:
@@ -17,6 +19,9 @@ if TYPE_CHECKING:
 
 OF_PACKAGES = ("/lib/", "/usr/")
 DROP_IN = "/etc/systemd/system/{}.d/zz-options.conf"  # systemd reads them in the order of names
+NO_VARIABLES = re.compile(
+    r"^( +)environment: *\n(?!(?: *(?:#.*)?\n)*\1(?: *-| +[^ #\n]))", re.MULTILINE
+)
 
 
 def installed_as(member: str | StartQuestion, evidence: ClusterEvidence) -> InstalledMember | None:
@@ -63,6 +68,33 @@ def restart_with(changes: Changes, evidence: ClusterEvidence, *names: str) -> Re
     return Remedy(edits, "Then restart, one member at a time:", restart)
 
 
+def recreation(engine: Engine, edits: Sequence[FileEdit]) -> Command | None:
+    """Return the command that creates a container again, if it changes nothing but these edits."""
+    from etcdpilot.rendering.container_runs import run_arguments
+
+    if engine.service:
+        return engine.up if engine.is_reproduced else None
+    if not (engine.is_reproduced and edits):
+        return None
+    removal = engine.stop.plus("&& {} rm {}", engine.program, engine.unit)
+    arguments = run_arguments(edits[-1].after)
+    return removal.plus("&& {} run -d --name {} {}", engine.program, engine.unit, arguments)
+
+
+def with_same_data(member: InstalledMember, changed: Sequence[StartFile]) -> tuple[StartFile, ...]:
+    """Keep a container on its data: a corrected `data-dir` or `name` would lead elsewhere."""
+    from etcdpilot.lint.member_files import MemberFiles
+
+    engine = member.engine
+    if not (engine and engine.folders and member.seen.data_folders) or engine.is_bitnami:
+        return tuple(changed)
+    old, new = MemberFiles(member.files), MemberFiles(changed)
+    starts = (old.in_force, new.in_force)
+    if len({x and (x.value("data-dir") or x.value("name")) for x in starts}) == 1:
+        return tuple(changed)
+    return tuple((new.with_options({"data-dir": engine.folders[0].path}) or old).files)
+
+
 def with_places(advice: str, changes: Changes, evidence: ClusterEvidence, *names: str) -> Remedy:
     """Show on one member where options belong whose values a person must choose."""
     members = (x for x in evidence.installed if x.files and (x.name in names or not names))
@@ -78,6 +110,8 @@ def file_edits(
     after = {each.path: each.text for each in changed}
     drop_in = DROP_IN.format(member.where)
     for old, new in zip(member.files, changed, strict=True):
+        if old != new and old.role is FileRole.COMPOSE:  # it refuses a key without a value
+            after[old.path] = NO_VARIABLES.sub("", new.text)
         if old != new and old.role is FileRole.UNIT and old.path.startswith(OF_PACKAGES):
             del after[old.path]
             lines = (after.get(drop_in, "[Service]").rstrip("\n"), *overrides(old.text, new.text))

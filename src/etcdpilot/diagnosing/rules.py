@@ -24,7 +24,6 @@ from etcdpilot.diagnosing import (
 )
 from etcdpilot.diagnosing.causes import merged, with_causes_first
 from etcdpilot.diagnosing.cluster_state import CLUSTER, with_workable_advice
-from etcdpilot.diagnosing.containers import with_unkept_data
 from etcdpilot.diagnosing.histories import with_histories, without_choosing_starts
 from etcdpilot.diagnosing.pod_rules import with_pod_findings
 from etcdpilot.model.findings import Finding
@@ -112,7 +111,11 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
         found = membership.with_stops(found, evidence)
     down = {finding.where for finding in found if finding.rule in ("CLU-004", "DATA-001")}
     shown = (finding for finding in found if finding.rule != NOT_SHOWN or finding.where not in down)
-    found = with_unkept_data(merged(with_workable_advice(shown, evidence), evidence), evidence)
+    found = merged(with_workable_advice(shown, evidence), evidence)
+    if any(each.engine or each.seen.container for each in evidence.installed):
+        from etcdpilot.diagnosing.containers import for_containers
+
+        found = for_containers(found, evidence)
     found.sort(key=lambda finding: finding.severity.rank)
     if evidence.events:
         from etcdpilot.diagnosing.log_events import with_log_events

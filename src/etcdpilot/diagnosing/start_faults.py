@@ -224,8 +224,7 @@ def explained_fault(crash: Crash, member: FailedMember) -> Crash:
     if crash.fault is StartFault.UNKNOWN and minors and int(minors[-1]) > int(minors[0]) + 1:
         crash, sentence = replace(crash, fault=StartFault.RELEASE), "its binary is too new"
     if crash.fault is StartFault.PERMISSION:
-        path = denied_path(crash) or "one of its files"
-        sentence = wrong_owner(member) or f"it may not read or write {path} (permission denied)"
+        sentence = wrong_owner(member) or denial(crash, member.asked)
     elif crash.fault is StartFault.DISK_FULL and seen.free_bytes is not None:
         left = "no inodes" if seen.free_inodes == 0 else size(seen.free_bytes)
         sentence = f"the disk of {member.asked.data} {'is' if is_full(seen) else 'was'} full, and has {left} left"
@@ -246,6 +245,14 @@ def explained_fault(crash: Crash, member: FailedMember) -> Crash:
     elif crash.fault is StartFault.MEMBER_LIST and member.is_supported and not member.entry:
         return replace(crash, fault=StartFault.NOT_ADDED, sentence=not_added(member))
     return replace(crash, sentence=sentence)
+
+
+def denial(crash: Crash, asked: StartQuestion) -> str:
+    sentence = (
+        f"it may not read or write {denied_path(crash) or 'one of its files'} (permission denied)"
+    )
+    is_mounted = asked.log.container and not asked.is_data_guessed
+    return f"{sentence}. On the host, its data is {asked.data}" if is_mounted else sentence
 
 
 def denied_path(crash: Crash) -> str:

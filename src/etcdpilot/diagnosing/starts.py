@@ -511,10 +511,16 @@ def data_folders(member: FailedMember) -> list[str]:
 def permitting(crash: Crash, member: FailedMember) -> Advice:
     asked, there = member.asked, on_host(member)
     target, user, path = target_of(asked), asked.user or "etcd", denied_path(crash)
+    if asked.log.container:  # its log has the paths inside
+        user, path = asked.user or "of its container", asked.data
     if member.foreign_files:
         mode = "u+rwX" if any(x.uid == member.seen.uid for x in member.foreign_files) else ""
         # Other programs may have files in the data directory. The slash follows a symlink.
-        is_new = member.is_empty and not member.log.has_served and "etcd" in asked.data
+        is_new = (
+            member.is_empty
+            and not member.log.has_served
+            and ("etcd" in asked.data or asked.log.container)
+        )
         is_guess = not (member.data.has_wal or is_new)
         owner = user if user.isdecimal() else f"{user}:"
         edit = AccessEdit(target, f"{asked.data}/", owner, mode, is_guess=is_guess)
@@ -523,7 +529,8 @@ def permitting(crash: Crash, member: FailedMember) -> Advice:
             edit if any(each.path == asked.data for each in member.foreign_files) else None,
             *(replace(edit, path=f"{each}/", is_recursive=True) for each in folders),
         )
-    if asked.user and not member.seen.files and asked.data in crash.line:
+    is_of_data = asked.data in crash.line or (asked.log.container and "mkdir" in crash.line)
+    if asked.user and not member.seen.files and is_of_data:
         return Remedy(AccessEdit(target, asked.data, user, "700", creates=True))
     return Remedy(
         f"{there}, let the user {user} use this path. If its owners and modes are right, SELinux or AppArmor denies it.",

@@ -104,8 +104,8 @@ class HostLog:
         log = self.log
         if log.file or log.pods or not (log.container or log.unit):
             return await self.tail(lines)
-        script = OWN_ENGINE + RECENT_ENGINE if log.container else RECENT_JOURNAL
-        source = log.container or (log.unit,)
+        script = RECENT_JOURNAL if log.unit else OWN_ENGINE + RECENT_ENGINE
+        source = (log.unit,) if log.unit else log.container
         return (await self.run(DOING, script, str(lines), *source)).decode(errors="replace")
 
     async def follow(self, lines: int) -> AsyncIterator[str]:
@@ -122,7 +122,7 @@ class HostLog:
         if log.file or log.pods:
             pods = "" if log.file else log.pods
             words = [READ_FILES, str(lines), last.place, last.offset, log.file, pods]
-        elif log.container:
+        elif log.container and not log.unit:
             words = [OWN_ENGINE + READ_ENGINE, str(lines), last.place, *log.container]
         elif log.unit:
             words = [READ_JOURNAL, str(lines), last.place, log.unit]

@@ -60,7 +60,7 @@ done 2>/dev/null
         began=$(date +%s -d "$(head -n 1 -- "$ended" | cut -d ' ' -f 1)")
         [ "$((began - 30))" -gt "$(printf '%s\n' $since | sort -n | tail -n 1)" ] &&
             count=$(ls -1 -- "${ended%/*}" | sed -n 's/\.log$//p' | sort -n | tail -n 1)
-    elif [ -n "$engine" ]; then
+    elif [ -n "$engine" ] && [ -z "$unit" ]; then
         count=$("$engine" inspect -f '{{.RestartCount}}' "$container")
     elif [ -n "$unit" ]; then
         count=$(systemctl show -p NRestarts -- "$unit" | cut -d = -f 2)
@@ -116,7 +116,9 @@ of_file() {
 if [ -n "$pods" ]; then
     # The previous container has its own file, and the previous pod its own directory.
     (IFS='' && ls -1dtr -- $pods/*.log) 2>/dev/null | tail -n 3 | while IFS= read -r each; do of_file "$each"; done
-elif [ -n "$engine" ] && lines=$("$engine" logs -t --tail 4000 "$container" 2>&1); then
+elif [ -n "$engine" ] && [ -z "$unit" ] && lines=$("$engine" logs -t --tail 4000 "$container" 2>&1); then
+    fields='{{.State.ExitCode}} {{.RestartCount}} {{.State.OOMKilled}} {{.State.Error}}'
+    say exit "$("$engine" inspect -f "$fields" "$container")"
     say written "$(date +%s.%N -d "$(printf %s "$lines" | tail -n 1 | cut -d ' ' -f 1)")"
     say log "$(printf %s "$lines" | cut -d ' ' -f 2- | tail -c 1048576)"
 elif [ -n "$file" ]; then

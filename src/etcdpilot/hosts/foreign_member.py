@@ -198,18 +198,20 @@ class ForeignMember:
             await self.run(f"renaming {path}", MOVE_ASIDE, path, correction.stamp)
 
     async def tell_engine(self, *words: str) -> str:
-        program, name = self.installed.log.container
+        program, name = ("systemctl", self.unit) if self.unit else self.installed.log.container
+        if self.unit:  # a quadlet may have hit its start limit
+            await self.run("resetting its unit", 'systemctl reset-failed -- "$1" || :', name)
         doing = f"running {program} {words[0]} {name}"
         return (await self.run(doing, OWN_ENGINE + '"$@"', program, *words, name)).decode().strip()
 
     async def restart(self) -> None:
-        if self.installed.engine:
+        if self.installed.engine and not self.unit:
             await self.tell_engine("restart")
             return
         await self.run("restarting etcd", RESTART_UNIT if self.unit else RESTART_POD, self.unit)
 
     async def process(self) -> str:
-        if self.installed.engine:
+        if self.installed.engine and not self.unit:
             return (await self.tell_engine("inspect", "--format={{.State.Pid}}")).lstrip("0")
         script = UNIT_PROCESS if self.unit else POD_PROCESS
         return (await self.run("looking for etcd", script, self.unit)).decode().strip()

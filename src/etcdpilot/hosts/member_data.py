@@ -101,7 +101,7 @@ rmdir -- "$blocker" && rm -f blocked && sync -f -- . "$wal"
 """
 # $1 the place for the old data.
 SET_ASIDE = r"""
-(umask 022 && mkdir -p -- "$data") && rm -rf -- "$new" && mkdir -- "$new"
+(umask 022 && mkdir -p -- "$data") && rm -rf -- "$new" && mkdir -p -- "$new"
 enter && mkdir -p member/snap "member/wal/${blocker##*/}"
 owner=$(stat -c %u:%g -- "$data/member" 2>/dev/null) || owner=${user:-$(stat -L -c %u:%g -- "$data")}
 [ -z "$engine" ] || chown -hR -- "$owner" member

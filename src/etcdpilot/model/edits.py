@@ -109,6 +109,11 @@ class FileEdit:
     after: str = field(repr=False)
     is_guess: bool = False
 
+    @property
+    def is_of_file(self) -> bool:
+        """Otherwise its text describes a container that has no Compose file."""
+        return not self.path.startswith("container ")
+
     def hunks(self) -> Iterator[Hunk]:
         return hunks_between(split_lines(self.before or ""), split_lines(self.after))
 
@@ -120,7 +125,9 @@ class FileEdit:
             return Remedy(f"Create {place}:", *content)
         lines = []
         for hunk in self.hunks():
-            lines.append(f"In {place}, line {hunk.start + 1}:")
+            lines.append(
+                f"In {place}, line {hunk.start + 1}:" if self.is_of_file else f"In {place}:"
+            )
             lines += [f"{INDENT}- {shown_line(line)}" for line in hunk.old]
             lines += [f"{INDENT}+ {shown_line(line)}" for line in hunk.new]
         return Remedy(*lines)
@@ -135,7 +142,8 @@ class FileEdit:
             }
             for hunk in self.hunks()
         ]
-        return {"kind": "file", **self.target.document, "path": self.path, "changes": changes}
+        kind = "file" if self.is_of_file else "container"
+        return {"kind": kind, **self.target.document, "path": self.path, "changes": changes}
 
 
 def split_lines(text: str) -> tuple[str, ...]:

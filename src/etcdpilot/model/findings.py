@@ -42,6 +42,14 @@ class Finding:
     details: tuple[str, ...] = ()  # a list that is too long for the terminal; JSON has it
     isolates: tuple[str, ...] = ()  # members that it keeps from connecting to their peers
     cause: tuple[str, str] | None = None  # the rule and place of the finding that explains it
+    container: str = ""  # of the member in `where`
+
+    @property
+    def subject(self) -> str:
+        """Name it as its user does."""
+        if self.container in ("", self.where) or self.where == "default":
+            return self.container or self.where
+        return f"{self.container} (member {self.where})"
 
     @staticmethod
     def warning(rule: str, where: str, what: str, why: str = "", remedy: Advice = "") -> Finding:

@@ -4,22 +4,27 @@ import json
 from dataclasses import replace
 
 import pytest
+import yaml
 
-from etcdpilot.diagnosing.containers import moving
+from etcdpilot.diagnosing.option_edits import change_options, recreation
 from etcdpilot.diagnosing.rules import diagnose
+from etcdpilot.diagnosing.unkept_data import moving
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.lint.compose_service import ServiceKey
 from etcdpilot.lint.member_files import MemberFiles
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.state.installed import FileRole, StartFile
+from etcdpilot.observing.installed.container_views import with_container
 from etcdpilot.observing.installed.containers import find_containers
-from etcdpilot.observing.installed.host_views import with_container
 from etcdpilot.observing.installed.own_machine import members_at
+from etcdpilot.observing.starts.container_endings import container_crash
 from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.repair.containers import rebuild_of
 from tests.unit.start_evidence import LINES, all_down, seen
 
 BITNAMI = ("/opt/bitnami/scripts/etcd/entrypoint.sh", "/opt/bitnami/scripts/etcd/run.sh")
+PRIVATE = ("DATA=/d/x", "ETCD_ROOT_PASSWORD=secret")
 NAMED = {"Type": "volume", "Name": "data", "Source": "/engine/data"}
 PROJECT = {
     f"com.docker.compose.{name}": value
@@ -34,17 +39,19 @@ PROJECT = {
 }
 
 
-def found(*words, mount="/d", labels=None, source=None, volume=None, env=(), config="", **host):
+def found(
+    *words, mount="/d", labels=None, source=None, volume=None, env=PRIVATE, config="", **host
+):
     """`config`: what Compose prints."""
     container = {
         "Name": "/store",
         "Path": words[0],
         "Args": words[1:],
-        "Config": {"Env": ["DATA=/d/x", "ETCD_ROOT_PASSWORD=secret", *env], "Labels": labels},
+        "Config": {"Env": list(env), "Labels": labels, "Image": "etcd:v1"},
         "State": {"Status": "restarting", "Pid": 0},
         "Mounts": [{"Destination": mount, "Source": "/volume", **(source or {})}],
         "HostConfig": {"NetworkMode": "bridge", **host},
-        "NetworkSettings": {"Networks": None},
+        "NetworkSettings": {"Networks": {"bridge": {"IPAddress": ""}}},
     }
     volumes = [] if volume is None else [{"Name": "data", "Driver": "local", **volume}]
     said = f"docker\0{json.dumps([container])}\0docker\0{json.dumps(volumes)}\0"
@@ -148,7 +155,7 @@ async def test_data_without_a_lasting_volume_comes_first_and_no_advice_deletes_i
 def test_a_volume_that_a_stop_deletes_is_copied_to_the_path_that_is_mounted_then():
     anonymous = NAMED | {"Name": "a" * 64}
     (member,) = found("etcd", "--data-dir=/d", AutoRemove=True, source=anonymous)
-    advice = moving(replace(member.engine, is_up=True))
+    advice = moving(member, replace(member.engine, is_up=True))
     words = advice.commands[0].words
     assert f"{words[words.index('cp') + 3]}:/d" in str(advice)
 
@@ -186,3 +193,65 @@ def test_an_option_is_added_only_to_its_own_service(body):
     (changed,) = MemberFiles([file]).with_options({"snapshot-count": "777"}).files
     assert "777" in changed.text
     assert changed.text.endswith(other)
+
+
+@pytest.mark.parametrize(
+    ("written", "mounts"),
+    [
+        ("user: a", ["/new:/d"]),
+        ("volumes: [./a:/data]", ["/new:/d", "./a:/data"]),
+        ("volumes:\n    - /d:/other", ["/new:/d", "/d:/other"]),
+        ("volumes:\n      - /d", ["/new:/d"]),
+        ("volumes:\n      - '${A:-.}/a:/d:z'", ["/new:/d:z"]),
+        ("volumes: &shared\n      - a:/b", ["a:/b"]),
+        ("<<: {volumes: [a:/b]}", ["a:/b"]),
+    ],
+)
+def test_a_mount_is_added_unless_other_services_would_get_it(written, mounts):
+    text = f"services:\n  a:\n    image: etcd\n    {written}\n  b:\n    volumes: [/d]\n"
+    file = StartFile("/compose.yaml", FileRole.COMPOSE, text, "a")
+    (changed,) = ServiceKey([file], "volumes").with_mount("/new", "/d")
+    services = yaml.safe_load(changed.text)["services"]
+    assert (services["a"]["volumes"], services["b"]["volumes"]) == (mounts, ["/d"])
+
+
+@pytest.mark.parametrize("others", [[], ["TZ=UTC"]])
+def test_the_last_variable_takes_its_key_with_it(others):
+    (member,) = found("etcd", "--data-dir=/d", env=["ETCD_NAME=a", *others])
+    (edit,) = change_options(member, {"name": None}).edits
+    assert yaml.safe_load(edit.after)["services"]["etcd"].get("environment", []) == others
+
+
+@pytest.mark.parametrize("how", [{}, {"env": PRIVATE}, {"CapAdd": ["SYS_NICE"]}, {"AutoRemove": 1}])
+def test_docker_run_is_printed_only_if_it_drops_no_setting_and_shows_no_secret(how):
+    (member,) = found("etcd", "--data-dir=/d", Binds=["/volume:/d"], **{"env": [], **how})
+    command = recreation(member.engine, change_options(member, {"name": "a"}).edits)
+    end = "-v /volume:/d --entrypoint etcd etcd:v1 --data-dir=/d --name=a"
+    assert command is None if how else str(command).endswith(end)
+
+
+@pytest.mark.parametrize(
+    ("state", "last_line", "sentence"),
+    [
+        ("2 5 false", "Error: no member", "exits with code 2 before etcd"),
+        ("0 5 false", "Error: no member", "exits before etcd"),
+        ("137 0 true", "", "out of memory"),
+        ("128 0 false Bind for 0.0.0.0:2379 failed: port is already allocated", "", "port 2379"),
+        ('127 0 false exec: "sh": executable file not found', "", "not found"),
+        ("143 5 false", "stopping", None),
+        ("0 5 false", "", None),
+        ("2 0 false", "\tgo.etcd.io/etcd/server.go:12 +0x1", None),
+    ],
+)
+def test_the_engine_tells_a_failed_start_from_a_stop(state, last_line, sentence):
+    crash = container_crash(state, f'{{"level":"info","msg":"closed"}}\n{last_line}', None)
+    assert crash is None if sentence is None else sentence in crash.sentence
+    assert crash is None or crash.line == last_line
+
+
+def test_a_member_without_a_name_is_called_like_its_container():
+    (member,) = found("etcd", "--data-dir=/d")
+    start = replace(seen(2, next(iter(LINES.values()))), asked=question_about(member))
+    first, *others = diagnose(all_down(start, installed=(member,)))
+    assert (first.where, first.subject) == ("default", "store")
+    assert not any("default" in str(each.remedy) for each in others)

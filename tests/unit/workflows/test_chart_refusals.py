@@ -65,7 +65,7 @@ async def test_nothing_joins_if_another_cluster_answers_after_the_diagnosis(monk
     platform = object.__new__(ChartMembers)
     platform.cluster, platform.diagnosis = Mock(), Mock(evidence=failing(CRASHED))
     with pytest.raises(StalePlanError):
-        await platform.rejoin(Mock(), Mock())
+        await platform.rejoin(Mock(move=Mock(members=("etcd-0",))), Mock())
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,7 @@ from etcdpilot.workflows.repair.report import MadeMove, RepairReport
 
 def report_text(report: RepairReport) -> str:
     sections = {
-        "What was wrong": [f"{x.where}: {x.what} [{x.rule}]" for x in report.causes.values()],
+        "What was wrong": [f"{x.subject}: {x.what} [{x.rule}]" for x in report.causes.values()],
         "What was changed": report.changes,
         "Old files": [f"{place or 'this machine'}: {path}" for place, path in report.kept],
         "Backup": [report.backup] if report.backup else [],

@@ -30,7 +30,7 @@ def data_beside(member: MemberViews) -> Iterator[Mistake]:
     folders = sorted(x for x in member.seen.data_folders - {own, *used} if not x.startswith(copies))
     is_empty = own not in member.seen.data_folders or StartFault.LOST_DATA in member.faults
     revisions = {each.revision for each in statuses_of(member.evidence).values()}
-    if member.value("wal-dir") or (usual == own and revisions - {1}):
+    if member.value("wal-dir") or member.installed.engine or (usual == own and revisions - {1}):
         return
     in_use = (member.seen.running or {}).get("data-dir")
     vouched = [x for x in folders if x in (usual, in_use, member.former("data-dir"))]
@@ -87,7 +87,7 @@ def other_than(
     listeners = member.urls(listen)
     if not any(member.leads_to(url, each) for each in listeners):
         right = [str(replace(url, host="0.0.0.0"))]
-        if url.host in member.seen.addresses or url.is_loopback:
+        if (url.host in member.seen.addresses or url.is_loopback) and not member.installed.engine:
             local = (x for x in listeners if x.is_loopback and x.scheme == url.scheme)
             right = [str(each) for each in (url, *local) if each.port == url.port]
         yield member.differs(listen, ",".join(right), why)
@@ -137,7 +137,8 @@ def unlike_the_others(member: MemberViews) -> Iterator[Mistake]:
         option, own, usual = BY_NAME[name], member.value(name), member.agreed(name)
         is_path = option.kind is OptionKind.PATH
         is_own = option.kind is OptionKind.URLS or (is_path and own and own not in bad_files)
-        if usual is None or option.bootstrap or is_own:
+        is_mapped = is_path and member.installed.engine  # to paths of the host
+        if usual is None or option.bootstrap or is_own or is_mapped:
             continue
         if options_that_differ({name: own}, {name: usual}):
             is_cause = member.fails and is_path and bool(usual)

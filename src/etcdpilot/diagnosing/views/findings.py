@@ -4,7 +4,13 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
-from etcdpilot.diagnosing.option_edits import change_options, file_edits, installed_as, target_of
+from etcdpilot.diagnosing.option_edits import (
+    change_options,
+    file_edits,
+    installed_as,
+    target_of,
+    with_same_data,
+)
 from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.diagnosing.views import comparisons, surroundings, whole_files
@@ -28,15 +34,18 @@ def with_mistakes(found: list[Finding], evidence: ClusterEvidence) -> list[Findi
         return [shared, *(waiting_for(shared, x) if x.severity.is_bad else x for x in found)]
     for member in members:
         mistakes = [*surroundings.unset_variables(member), *mistakes_of(member)]
+        if of_container := container_mistake(member, mistakes):
+            mistakes = [of_container]
+            found = [x for x in found if (x.rule, x.where) != (of_container.rule, member.name)]
         if not mistakes:
             continue
         severity = worst if mistakes[0].is_cause else Severity.WARNING
         what = clean(" ".join(dict.fromkeys(each.what for each in mistakes)))
         why = clean(" ".join(dict.fromkeys(each.why for each in mistakes if each.why)))
-        remedy = remedy_for(member, mistakes)
+        remedy = Remedy(of_container.todo) if of_container else remedy_for(member, mistakes)
         own = Finding(mistakes[0].rule, severity, member.name, what, why, remedy)
-        if not member.is_cured_by(mistakes):  # the fatal line stays first, and keeps its advice
-            found = [*found, own]
+        if not (of_container or member.is_cured_by(mistakes)):
+            found = [*found, own]  # the fatal line stays first, and keeps its advice
             continue
         causes.append(own)
         if remedy.edits and not any(each.is_guess for each in remedy.edits):
@@ -77,6 +86,18 @@ def shared_name(members: Sequence[MemberViews], severity: Severity) -> Finding |
     what = clean(f"{len(members)} members have the same `name`, {members[0].name}: on {hosts}.")
     why = "etcd takes them for one member with several peer URLs. None has data yet."
     return Finding("CLU-070", severity, CLUSTER, what, why, Remedy(*remedies))
+
+
+def container_mistake(member: MemberViews, of_options: Sequence[Mistake]) -> Mistake | None:
+    if member.installed.engine is None:
+        return None
+    from etcdpilot.diagnosing.views.container_causes import ContainerCauses
+
+    causes = ContainerCauses(member, member.installed.engine)
+    is_misread = any(each.is_cause and each.linted for each in of_options)
+    own = (*causes.before_options(), *(() if is_misread else causes.after_options()))
+    has_cause = any(each.is_cause for each in (*own, *of_options))
+    return next((each for each in own if each.is_cause or not has_cause), None)
 
 
 def views_of(evidence: ClusterEvidence) -> list[MemberViews]:
@@ -131,8 +152,6 @@ def remedy_for(member: MemberViews, mistakes: Sequence[Mistake]) -> Remedy:
     changes = {name: value for each in mistakes for name, value in each.changes.items()}
     if member.others and is_on(member.options, "force-new-cluster"):
         changes["force-new-cluster"] = None  # with it, the restart would leave the others
-    if installed.engine and installed.data.endswith(".etcd") and member.seen.data_folders:
-        changes["data-dir"] = installed.engine.folders[0].path  # the default follows the name
     linted = compatible(each.linted for each in mistakes if each.linted)
     files = MemberFiles(installed.files).with_edits([x for each in linted for x in each.edits])
     changed = files.with_options(changes)
@@ -141,7 +160,8 @@ def remedy_for(member: MemberViews, mistakes: Sequence[Mistake]) -> Remedy:
     finds_data = changed.in_force and changed.in_force.value("data-dir") in member.seen.data_folders
     is_empty = StartFault.LOST_DATA in member.faults and not finds_data
     is_guess = is_empty or any(each.is_guess or not each.is_cause for each in mistakes)
-    edits: list[MemberEdit] = list(file_edits(installed, changed.files, is_guess=is_guess))
+    corrected = with_same_data(installed, changed.files)
+    edits: list[MemberEdit] = list(file_edits(installed, corrected, is_guess=is_guess))
     edits += (replace(edit, is_guess=is_guess) for each in mistakes for edit in each.edits)
     by_hand = [x.linted.remedy for x in mistakes if x.linted and not (x.changes or x.linted.edits)]
     by_hand += [each.todo for each in mistakes if not edits]

@@ -163,12 +163,13 @@ class MemberViews:
         return self.elected([usual, *votes], ())
 
     def elected(self, votes: list[MemberUrl], listeners: Iterable[MemberUrl]) -> MemberUrl:
-        def rank(url: MemberUrl) -> tuple[bool, bool, int, bool]:
+        def rank(url: MemberUrl) -> tuple[bool, bool, bool, int, bool]:
             is_served = any(self.leads_to(url, each) for each in listeners)
             count = votes.count(url) + is_served
             return (
                 self.may_have(url.host),
                 not url.is_loopback,
+                bool(self.installed.engine) and url.host in self.seen.addresses,
                 count,
                 url.host in self.seen.addresses,
             )

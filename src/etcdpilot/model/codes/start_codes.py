@@ -125,4 +125,16 @@ START_CODES: dict[str, Explanation] = {
         "A new container starts empty. With a tmpfs or `--rm`, a stop is enough to delete the data.",
         "Copy the data to the host and mount it, as the finding says, before any other change.",
     ),
+    "DATA-030": Explanation(
+        "A container has no keys, but there is data beside it",
+        "A mount, the name of a volume or project, or `data-dir` has changed. Or the data is of another etcd.",
+        "Clients see an empty store.",
+        "If it is its data, create the container again with it.",
+    ),
+    "CLU-080": Explanation(
+        "A setting of its container keeps a member from working",
+        "The finding names it: a mount, port, network, user or variable. Or the container is paused.",
+        "The member is down or unreachable.",
+        "Make the printed change.",
+    ),
 }

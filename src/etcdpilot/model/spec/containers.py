@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from enum import Enum
 
@@ -14,7 +15,7 @@ OWN_ENGINE = """
 unset DOCKER_CONTEXT DOCKER_TLS_VERIFY CONTAINER_HOST CONTAINER_CONNECTION
 export DOCKER_HOST=unix:///var/run/docker.sock
 """
-NO_VOLUME = "DATA-022"
+NO_VOLUME, UNUSED_DATA, OF_CONTAINER = "DATA-022", "DATA-030", "CLU-080"
 
 
 class Storage(Enum):
@@ -30,6 +31,11 @@ class ContainerPath:
     on_host: str
     storage: Storage
     mount: str = ""  # SOURCE:TARGET
+    is_read_only: bool = False
+
+    @property
+    def target(self) -> str:
+        return self.mount.rpartition(":")[2]
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +51,34 @@ class Engine(Manager):
     is_lasting: bool = True  # False if a stop would remove it, or something else would start it
     folders: tuple[ContainerPath, ...] = ()  # of its data and its WAL; none if they are not known
     signs: frozenset[str] = frozenset()  # words of `compose config` for an unchanged service
-    is_reproduced: bool = False  # Compose has shown them
+    is_reproduced: bool = False  # Compose has shown them, or all of its `docker run` is known
+    quadlet: str = ""  # the unit that creates it at each start
+    quadlet_file: str = ""
+    image: str = ""
+    user: str = ""  # a number, or a name in its image
+    mounts: tuple[ContainerPath, ...] = ()  # those that last
+    port_targets: tuple[int, ...] = ()  # where its published ports lead
+    networks: frozenset[str] = frozenset()
+    aliases: frozenset[str] = frozenset()  # its names in them
+    is_paused: bool = False
+    has_failed: bool = False  # it does not run, or was restarted
+    is_bitnami: bool = False
+    has_member_id: bool = False  # the file of Bitnami's older scripts
+
+    @property
+    def repository(self) -> str:
+        return re.sub(r"(:[\w.-]+)?(@.*)?$", "", self.image)
+
+    def inside(self, on_host: str) -> str:
+        """Return the path at which it sees one of the host, or an empty text."""
+        above = (x for x in self.mounts if f"{on_host}/".startswith(f"{x.on_host}/"))
+        return next((x.path + on_host.removeprefix(x.on_host) for x in above), "")
+
+    def telling(self, verb: str, remark: str = "") -> Command:
+        program = "systemctl" if self.quadlet else self.program
+        return Command.shell(
+            "{} {} {}", program, verb, self.quadlet or self.container, remark=remark
+        )
 
     @property
     def name(self) -> str:
@@ -53,7 +86,7 @@ class Engine(Manager):
 
     @property
     def elsewhere(self) -> Manager:
-        return replace(self, unit="", service="")
+        return replace(self, unit="", service="", quadlet="")
 
     @property
     def container(self) -> Word:
@@ -69,23 +102,33 @@ class Engine(Manager):
 
     @property
     def stop_deletes_data(self) -> bool:
-        return any(each.storage is Storage.MEMORY or not self.is_lasting for each in self.unkept)
+        is_removed = bool(self.quadlet) or not self.is_lasting
+        return any(each.storage is Storage.MEMORY or is_removed for each in self.unkept)
 
     @property
     def start(self) -> Command:
-        return Command.shell("{} start {}", self.program, self.container)
+        return self.telling("start")
+
+    @property
+    def up(self) -> Command:
+        return Command.shell("{} up -d --no-deps {}", self.compose, self.service)
 
     @property
     def with_changes(self) -> Remedy:
         """No other advice may replace a container."""
         if self.unkept:
             return Remedy(f"Do not recreate {self.unit} yet: first follow the finding {NO_VOLUME}.")
+        if self.quadlet:
+            restart = Command.shell("systemctl daemon-reload && systemctl restart {}", self.quadlet)
+            return Remedy(f"Make any change in {self.quadlet_file}, and run:", restart)
+        if not self.service:
+            return Remedy(
+                f"Create {self.unit} again. It starts empty unless it gets the same volume and `data-dir`."
+            )
         if self.is_reproduced:
-            return Remedy(Command.shell("{} up -d --no-deps {}", self.compose, self.service))
+            return Remedy(self.up)
         mounts = " and ".join(dict.fromkeys(x.mount for x in self.folders)) or "its volume"
         risk = f"A new container for {self.unit} starts empty without {mounts} and the same `data-dir`."
-        if not self.service:
-            return Remedy(f"Create it again if its options change. {risk} Otherwise:", self.restart)
         return Remedy(
             f"{risk} Compose has not confirmed them. Set the variables that it was started with. Only if "
             f"this shows both, run it with `up -d --no-deps {self.service}` in place of `config`:",
@@ -96,13 +139,13 @@ class Engine(Manager):
     def stop(self) -> Command:
         remark = "" if self.is_lasting else "# or stop what creates it; this may remove it"
         remark = "# this deletes its data" if self.stop_deletes_data else remark
-        return Command.shell("{} stop {}", self.program, self.container, remark=remark)
+        return self.telling("stop", remark)
 
     @property
     def restart(self) -> Remedy:
         if self.stop_deletes_data:
             return Remedy(f"Do not restart it: first follow the finding {NO_VOLUME}.")
-        return Remedy(Command.shell("{} restart {}", self.program, self.container))
+        return Remedy(self.telling("restart"))
 
     @property
     def upgrade(self) -> Remedy:

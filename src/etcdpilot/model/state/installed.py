@@ -52,18 +52,18 @@ class LogSource:
     unit: str = ""
     pods: str = ""
     file: str = ""
-    container: tuple[str, ...] = ()  # the engine, and the name
+    container: tuple[str, ...] = ()  # the engine, and the name; a quadlet has a `unit` too
 
     @property
     def place(self) -> str:
-        of_engine = " logs ".join(self.container)
+        of_engine = "" if self.unit else " logs ".join(self.container)
         return self.file or self.pods or of_engine or f"the journal of {self.unit}"
 
     @property
     def command(self) -> Command:
         if self.file:
             return Command.shell("tail -n 50 {}", self.file)
-        if self.container:
+        if self.container and not self.unit:
             return Command.shell("{} logs --tail 50 {}", *self.container)
         if self.pods:
             return Command.shell("tail -n 50 {}", ShellSyntax(f"{self.pods}/*.log"))
@@ -105,6 +105,9 @@ class HostView:
     log_files: int = 0  # of its WAL and its raft snapshots
     resolved: Mapping[str, str] = field(default_factory=dict)  # what `getent` says of other names
     container: Engine | None = None  # that its unit has created
+    unused_data: tuple[str, ...] = ()  # of no container, in its mounts or beside them
+    image_tags: tuple[str, ...] = ()  # of its repository, on its host
+    keys_inside: int | None = None  # that it serves on the loopback address of its container
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,6 +135,18 @@ class InstalledMember:
     @property
     def engine(self) -> Engine | None:
         return self.manager if isinstance(self.manager, Engine) else None
+
+    @property
+    def is_on_volume(self) -> bool:
+        """Tell whether it is a container whose data the host can change while it is stopped."""
+        engine = self.engine
+        return bool(engine and engine.allows_repair and not self.is_data_guessed)
+
+    @property
+    def can_rejoin_on_volume(self) -> bool:
+        """A separate WAL is not set aside."""
+        founds_cluster = self.options.get("force-new-cluster", "").lower() in ("1", "t", "true")
+        return self.is_on_volume and not (self.options.get("wal-dir") or founds_cluster)
 
     @property
     def host(self) -> str:

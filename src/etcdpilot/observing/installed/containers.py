@@ -19,9 +19,17 @@ from typing import Any
 from etcdpilot.hosts.script_output import answers
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.etcd_options import BY_NAME
+from etcdpilot.model.spec import bitnami
 from etcdpilot.model.spec.containers import OWN_ENGINE, ContainerPath, Engine, Storage
-from etcdpilot.model.state.installed import FileRole, InstalledMember, LogSource, MachineAccess
+from etcdpilot.model.state.installed import (
+    FileRole,
+    InstalledMember,
+    LogSource,
+    MachineAccess,
+    StartFile,
+)
 from etcdpilot.observing.installed.installations import start_file, text_or_nothing
+from etcdpilot.observing.installed.quadlets import UNIT_LABEL, planned_container, setting_of
 from etcdpilot.rendering.process_options import (
     configured_options,
     environment_options,
@@ -34,11 +42,15 @@ Inspected = Mapping[str, Any]
 INSPECT = r"""
 ask() {
     printf '%s\0%s\0' "$1" "$(timeout 10 "$1" ps -aq | xargs -r timeout 10 "$1" container inspect)" \
-        "$1" "$(timeout 10 "$1" volume ls -qf dangling=false | xargs -r timeout 10 "$1" volume inspect)"
+        "$1" "$(timeout 10 "$1" volume ls -q | xargs -r timeout 10 "$1" volume inspect)"
 }
 [ ! -e /run/docker.pid ] && systemctl -q is-active docker.socket || ask docker
 [ "$(id -u)" != 0 ] || ask podman
+cd /run/systemd/generator && grep -ls '^.X-Container' -- *.service | xargs -r grep -il etcd | xargs -r printf 'quadlet\0%s\0'
+exit 0
 """
+IMAGE = 'timeout 10 podman image inspect -- "$1" || :'
+IS_ACTIVE = 'systemctl is-active -- "$1" || :'
 COMPOSE = "com.docker.compose."
 PATHS = {
     "working_dir": "--project-directory",
@@ -46,25 +58,42 @@ PATHS = {
     "config_files": "-f",
 }
 ANONYMOUS = re.compile(r"[0-9a-f]{64}")
-OF_OTHERS = {"PODMAN_SYSTEMD_UNIT", "com.docker.swarm.task.id"}
 BEFORE_PROGRAM = re.compile(r"|exec|--|&&|.*;|.*\.sh")
-BITNAMI_SCRIPTS = "bitnami/scripts/etcd/"
-BITNAMI_CONFIG = "/opt/bitnami/etcd/conf/etcd.yaml"
-# They set these, and ignore the user's ETCD_DATA_DIR.
-BITNAMI = {"data-dir": "/bitnami/etcd/data", "listen-client-urls": "http://0.0.0.0:2379"}
 
 
 def find_containers(machine: MachineAccess) -> tuple[InstalledMember, ...]:
     """Of several with the same data, one that is up counts, or else the newest."""
     found: list[InstalledMember] = []
-    asking = machine.run("looking for containers", OWN_ENGINE + INSPECT)
-    with suppress(HostFailed, ValueError), ThreadPoolExecutor(1) as thread:
-        for program, texts in answers(thread.submit(asyncio.run, asking).result()).items():
-            containers, volumes = (json.loads(each or "[]") for each in texts)
+    with suppress(HostFailed, ValueError):
+        said = answers(ask(machine, INSPECT))
+        for program in filter(said.get, ("docker", "podman")):
+            containers, volumes = (json.loads(each or "[]") for each in said[program])
+            for unit in said["quadlet"] if program == "podman" else ():
+                with suppress(ValueError):
+                    if all(labels_of(each).get(UNIT_LABEL) != unit for each in containers):
+                        containers.append(
+                            planned_container(unit, machine, partial(image_config, machine))
+                        )
             for container in sorted(containers, key=is_up, reverse=True):
                 found += member_in(container, {x["Name"]: x for x in volumes}, program, machine)
     once = {x.where if x.is_data_guessed else x.data: x for x in reversed(found)}
-    return tuple(sorted(once.values(), key=lambda each: each.where))
+    members = (replace(each, data_on_host=tuple(once)) for each in once.values())
+    return tuple(sorted(members, key=lambda each: each.where))
+
+
+def ask(machine: MachineAccess, script: str, *arguments: str) -> bytes:
+    asking = machine.run("looking for containers", OWN_ENGINE + script, *arguments)
+    with ThreadPoolExecutor(1) as thread:
+        return thread.submit(asyncio.run, asking).result()
+
+
+def image_config(machine: MachineAccess, image: str) -> dict[str, Any]:
+    images = json.loads(ask(machine, IMAGE, image) or "[]")
+    return images[0]["Config"] if images else {}
+
+
+def labels_of(container: Inspected) -> Mapping[str, str]:
+    return container["Config"].get("Labels") or {}
 
 
 def is_up(container: Inspected) -> bool:
@@ -75,16 +104,19 @@ def member_in(
     container: Inspected, volumes: Mapping[str, Inspected], program: str, machine: MachineAccess
 ) -> Iterator[InstalledMember]:
     config = container["Config"]
-    labels = config.get("Labels") or {}
+    labels = labels_of(container)
     variables = dict(each.partition("=")[::2] for each in config.get("Env") or ())
     words = [container["Path"], *(container["Args"] or ())]
     options = options_of(words, variables)
     if options is None or "io.kubernetes.pod.name" in labels:
         return
     place = partial(locate, container=container, volumes=volumes)
-    is_bitnami = any(BITNAMI_SCRIPTS in each for each in words)
-    file = options.get("config-file") or (BITNAMI_CONFIG if is_bitnami else "")
-    configured = configured_options(text_or_nothing(machine, place(file).on_host)) if file else {}
+    is_bitnami = any(bitnami.SCRIPTS in each for each in words)
+    paths = filter(
+        None, (options.get("config-file"), *(bitnami.CONFIG_FILES if is_bitnami else ()))
+    )
+    texts = (text_or_nothing(machine, place(each).on_host) for each in paths)
+    configured = next(map(configured_options, filter(None, texts)), {})
     options = options | configured if is_bitnami else configured or options
     options.setdefault("data-dir", options.get("name", "default") + ".etcd")
     folders = tuple(place(options[each]) for each in ("data-dir", "wal-dir") if options.get(each))
@@ -95,34 +127,50 @@ def member_in(
     is_wrapped = words[0].endswith("sh") and not is_bitnami and "-data-dir" not in " ".join(words)
     is_known = not (is_wrapped or ("config-file" in options and not configured))
     is_known = is_known or "member" in machine.names(options["data-dir"])
-    engine = engine_of(container, program)
-    engine = replace(engine, folders=folders) if is_known else replace(engine, signs=frozenset())
-    files = []
-    for path in () if engine.unkept or configured else labelled_files(labels, "config_files"):
-        with suppress(OSError):
-            files.append(
-                replace(start_file(machine, path, FileRole.COMPOSE), service=engine.service)
-            )
-    user = config.get("User", "").partition(":")[0]
+    mounts = (place(each["Destination"]) for each in container["Mounts"])
+    engine = replace(
+        with_creator(engine_of(container, program), container, machine),
+        mounts=tuple(each for each in mounts if each.storage is Storage.VOLUME),
+        is_bitnami=is_bitnami,
+        has_member_id=is_bitnami and "member_id" in machine.names(options["data-dir"]),
+    )
+    engine = (
+        replace(engine, folders=folders)
+        if is_known
+        else replace(engine, signs=frozenset(), is_reproduced=False)
+    )
     yield InstalledMember(
         f"container {engine.unit}",
         options,
         engine,
-        LogSource(container=(program, engine.unit)),
+        LogSource(engine.quadlet, container=(program, engine.unit)),
         machine,
-        user=user if user.isdecimal() else "",  # only its image knows a name
+        user=engine.user if engine.user.isdecimal() else "",  # only its image knows a name
         is_data_guessed=not is_known or any(x.on_host.startswith("/proc/") for x in folders),
-        files=tuple(files),
+        files=() if configured else tuple(files_of(container, engine, machine)),
         safe_place=options["data-dir"] + ".repairs" if is_bitnami else "",
     )
+
+
+def files_of(container: Inspected, engine: Engine, machine: MachineAccess) -> Iterator[StartFile]:
+    from etcdpilot.rendering.container_runs import SERVICE, service_text
+
+    for path in labelled_files(labels_of(container), "config_files"):
+        with suppress(OSError):
+            yield replace(start_file(machine, path, FileRole.COMPOSE), service=engine.service)
+    if engine.folders and not engine.service:
+        words = [container["Path"], *(container["Args"] or ())]
+        is_usual = engine.is_bitnami and len(words) == 2 and words[1].endswith("/run.sh")
+        text = service_text(container, [] if is_usual else words)
+        yield StartFile(f"container {engine.unit}", FileRole.COMPOSE, text, SERVICE)
 
 
 def options_of(words: list[str], variables: Mapping[str, str]) -> dict[str, str] | None:
     """Return None unless it starts a member."""
     options = {x: value for x, value in environment_options(variables).items() if x in BY_NAME}
-    if any(BITNAMI_SCRIPTS in each for each in words):
-        options = BITNAMI | options | {"data-dir": BITNAMI["data-dir"]}
-    if words[-1].endswith(BITNAMI_SCRIPTS + "run.sh"):
+    if any(bitnami.SCRIPTS in each for each in words):
+        options = bitnami.DEFAULTS | options | {"data-dir": bitnami.DATA}
+    if words[-1].endswith(bitnami.SCRIPTS + "run.sh"):
         return options
     if words[0].endswith("sh") and words[-2:-1] in (["-c"], ["-ec"]):
         script = Template(words[-1]).safe_substitute(variables).replace("\\\n", " ")
@@ -146,7 +194,8 @@ def locate(path: str, container: Inspected, volumes: Mapping[str, Inspected]) ->
     if target is None:
         return ContainerPath(path, in_process, Storage.CONTAINER)
     mount: Inspected = mounts[target]
-    name, root = mount.get("Name", ""), mount.get("Source", "")
+    name = mount.get("Name", "")
+    root = volumes.get(name, {}).get("Mountpoint") or mount.get("Source", "")
     options = volumes.get(name, {}).get("Options") or {}
     if "tmpfs" in (mount.get("Type"), options.get("type")):
         return ContainerPath(path, in_process, Storage.MEMORY)
@@ -159,7 +208,9 @@ def locate(path: str, container: Inspected, volumes: Mapping[str, Inspected]) ->
     below = f"/{subpath}" if subpath else ""
     on_host = posixpath.normpath(root + below + path.removeprefix(target)) if root else in_process
     storage = Storage.ANONYMOUS if ANONYMOUS.fullmatch(name) else Storage.VOLUME
-    return ContainerPath(path, on_host, storage, f"{name or root}{below}:{target}")
+    return ContainerPath(
+        path, on_host, storage, f"{name or root}{below}:{target}", not mount.get("RW", True)
+    )
 
 
 def labelled_files(labels: Mapping[str, str], kind: str) -> list[str]:
@@ -169,28 +220,62 @@ def labelled_files(labels: Mapping[str, str], kind: str) -> list[str]:
 
 
 def engine_of(container: Inspected, program: str) -> Engine:
-    labels, host = container["Config"].get("Labels") or {}, container["HostConfig"]
+    config, host, status = (
+        container["Config"],
+        container["HostConfig"],
+        container["State"]["Status"],
+    )
+    name = container["Name"].lstrip("/")
+    networks = container["NetworkSettings"].get("Networks") or {}
+    address = max((each["IPAddress"] for each in networks.values()), default="")
+    aliases = {name, config.get("Hostname", name)}
+    aliases.update(x for each in networks.values() for x in each.get("Aliases") or ())
+    bindings = host.get("PortBindings") or {}
+    ports = (x["HostPort"] for each in bindings.values() for x in each or ())
+    targets = (each.partition("/")[0] for each in bindings)
+    is_on_host = host["NetworkMode"] == "host"
+    return Engine(
+        name,
+        program,
+        address=None if is_on_host else address,
+        published=tuple(int(each) for each in ports if each.isdecimal()),
+        port_targets=tuple(int(each) for each in targets if each.isdecimal()),
+        networks=frozenset(networks),
+        aliases=frozenset(() if is_on_host else aliases),
+        image=config.get("Image", ""),
+        user=config.get("User", "").partition(":")[0],
+        is_up=is_up(container),
+        is_paused=status == "paused",
+        has_failed=status != "running" or bool(container.get("RestartCount")),
+    )
+
+
+def with_creator(engine: Engine, container: Inspected, machine: MachineAccess) -> Engine:
+    """Add what has created it. podman-compose names a unit even if there is none."""
+    from etcdpilot.rendering.container_runs import is_fully_described
+
+    labels = labels_of(container)
+    unit = labels.get(UNIT_LABEL, "")
+    if file := unit and setting_of(unit, "SourcePath", machine):
+        return replace(engine, quadlet=unit, quadlet_file=file)
+    has_unit = unit and ask(machine, IS_ACTIVE, unit).startswith(b"activ")
+    if (
+        has_unit
+        or container["HostConfig"].get("AutoRemove")
+        or "com.docker.swarm.task.id" in labels
+    ):
+        engine = replace(engine, is_lasting=False)
+    if COMPOSE + "service" not in labels:
+        return replace(engine, is_reproduced=is_fully_described(container))
     is_first_compose = labels.get(COMPOSE + "version", "").startswith("1.")
-    compose = ["docker-compose"] if is_first_compose else [program, "compose"]
+    compose, paths = ["docker-compose"] if is_first_compose else [engine.program, "compose"], PATHS
+    if "io.podman.compose.project" in labels:
+        compose, paths = ["podman-compose"], {"config_files": "-f"}
     compose += ["-p", labels.get(COMPOSE + "project", "")]
-    for kind, option in PATHS.items():
+    for kind, option in paths.items():
         compose += [word for path in labelled_files(labels, kind) for word in (option, path)]
     digest = labels.get(COMPOSE + "config-hash")  # since Compose 2 without the names of volumes
     mounts = () if is_first_compose else container["Mounts"]
     names = (x["Name"] for x in mounts if x.get("Name") and not ANONYMOUS.fullmatch(x["Name"]))
-    networks = (container["NetworkSettings"].get("Networks") or {}).values()
-    address = max((each["IPAddress"] for each in networks), default="")
-    ports = (
-        x["HostPort"] for each in (host.get("PortBindings") or {}).values() for x in each or ()
-    )
-    return Engine(
-        container["Name"].lstrip("/"),
-        program,
-        tuple(compose),
-        labels.get(COMPOSE + "service", ""),
-        address=None if host["NetworkMode"] == "host" else address,
-        published=tuple(int(each) for each in ports if each.isdecimal()),
-        signs=frozenset({digest, *names} if digest else ()),
-        is_up=is_up(container),
-        is_lasting=not (host.get("AutoRemove") or OF_OTHERS.intersection(labels)),
-    )
+    signs = frozenset({digest, *names} if digest else ())
+    return replace(engine, compose=tuple(compose), service=labels[COMPOSE + "service"], signs=signs)

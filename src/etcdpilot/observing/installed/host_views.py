@@ -11,9 +11,8 @@ from etcdpilot.hosts.script_output import answers
 from etcdpilot.model.addresses import is_address
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.peer_urls import urls_in
-from etcdpilot.model.spec.containers import OWN_ENGINE
 from etcdpilot.model.state.installed import HostView, InstalledMember
-from etcdpilot.observing.installed.containers import find_containers
+from etcdpilot.observing.installed.container_views import with_container, with_inner_view
 from etcdpilot.rendering.process_options import environment_options, flag_options
 
 ENDINGS = (".crt", ".key", ".pem", "-key.pem")
@@ -37,8 +36,6 @@ done
     sed -zn '/^ETCD_/s/^/variable\x00/p' environ && sed -z 's/^/word\x00/' cmdline
 exit 0
 """
-# $1 a service; then the command of Compose. Variables from the shell leave no label.
-CONFIG = OWN_ENGINE + 'x=$1; shift; timeout 9 "$@" config --hash "$x" && timeout 9 "$@" config'
 
 
 async def with_host_view(member: InstalledMember) -> InstalledMember:
@@ -65,24 +62,11 @@ async def with_host_view(member: InstalledMember) -> InstalledMember:
         running=options if is_comparable else None,
         container=member.seen.container,
     )
-    if member.engine:  # it has its own names, addresses and paths
-        own = view.data_folders & {member.data}
-        view = HostView(view.free_bytes, data_folders=own, log_files=view.log_files)
-    return replace(member, seen=view)
-
-
-async def with_container(member: InstalledMember) -> InstalledMember:
-    """Add what a new container would keep. A unit that runs one creates it at each start."""
-    engine, machine = member.engine, member.machine
-    if engine and engine.signs:
+    if member.engine:
         with suppress(HostFailed):
-            shown = await machine.run("asking Compose", CONFIG, engine.service, *engine.compose)
-            is_same = engine.signs <= set(shown.decode(errors="replace").split())
-            return replace(member, manager=replace(engine, is_reproduced=is_same))
-    for each in find_containers(machine) if member.program.endswith(("docker", "podman")) else ():
-        if each.engine and each.engine.is_up and member.name in (each.name, each.engine.unit):
-            return replace(member, seen=HostView(container=replace(each.engine, is_lasting=False)))
-    return member
+            return await with_inner_view(member, member.engine, view)
+        return member
+    return replace(member, seen=view)
 
 
 def with_right_cas(member: InstalledMember, everyone: Sequence[InstalledMember]) -> InstalledMember:

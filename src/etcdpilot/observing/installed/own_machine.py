@@ -69,7 +69,11 @@ def cluster_of(etcd: InstalledMember) -> object:
     """Two projects of Compose may have the same names, and unrelated members the same URL."""
     peers = frozenset(etcd.urls("initial-cluster"))
     if etcd.engine and etcd.engine.address is not None:
-        return (etcd.engine.compose[:4], peers) if len(peers) > 1 else etcd.where
+        project = etcd.engine.compose[:4]
+        names = frozenset(each.partition("=")[0].strip("\"'") for each in peers)
+        # Where names are unique, different URLs for the same ones are a mistake.
+        is_unique = project or etcd.engine.unit in names
+        return (project, names if is_unique else peers) if len(peers) > 1 else etcd.where
     return peers or (etcd.host, etcd.where)
 
 

@@ -18,6 +18,7 @@ from etcdpilot.kube.interface import CONFIG_MAP, SECRET, KubeKind, KubeObject
 from etcdpilot.kube.objects import items, name_of, part
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.spec import bitnami
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.observing.pods.pod_groups import etcd_container
 from etcdpilot.rendering.process_options import (
@@ -30,8 +31,6 @@ from etcdpilot.rendering.process_options import (
 REFERENCE = re.compile(r"\$\(([\w.-]+)\)")
 IN_SHELL = re.compile(r"\$\{(\w+)\}|\$(\w+)|\$\(hostname(?: -s)?\)")
 STARTS_ETCD = re.compile(r"(?:^|[\s;&/])etcd[ \t]+(-.*)", re.MULTILINE)
-BITNAMI_CONFIG = ("/opt/bitnami/etcd/conf/etcd.yaml", "/opt/bitnami/etcd/conf/etcd.conf.yml")
-BITNAMI_SIGNS = frozenset({"ETCD_ON_K8S", "BITNAMI_DEBUG"})
 OF_PASSWORD = re.compile(r"ETCD.*|ROOT_PASSWORD")
 
 
@@ -124,21 +123,20 @@ class PodSettings:
 
     @property
     def is_bitnami(self) -> bool:
-        return bool(BITNAMI_SIGNS & self.variables.keys())
+        return bool(bitnami.SIGNS & self.variables.keys())
 
     @cached_property
     def options(self) -> dict[str, str]:
         """Without those whose values only the running script knows, and without passwords."""
         given = environment_options(self.variables) | self._flags()
-        usual = BITNAMI_CONFIG if self.is_bitnami else ()
+        usual = bitnami.CONFIG_FILES if self.is_bitnami else ()
         for path in filter(None, (given.get("config-file"), *usual)):
             with suppress(OSError):
                 configured = configured_options(self.read(path).decode(errors="replace"))
-                # Bitnami's script writes the variables into the file.
                 given = (given if self.is_bitnami else {}) | configured
                 break
         if self.is_bitnami:
-            given.setdefault("data-dir", "/bitnami/etcd/data")
+            given.setdefault("data-dir", bitnami.DATA)
         known = {k: x for k, x in given.items() if "$" not in x and "password" not in k}
         return with_present_names(known)
 

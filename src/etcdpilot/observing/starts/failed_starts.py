@@ -18,6 +18,7 @@ from etcdpilot.model.reports.starts import (
     StartEvidence,
     StartQuestion,
 )
+from etcdpilot.observing.starts.container_endings import container_crash
 from etcdpilot.observing.starts.data_damage import data_report
 from etcdpilot.observing.starts.data_files import DOING, in_pieces, why_not
 from etcdpilot.observing.starts.log_endings import log_report, plain_lines
@@ -103,8 +104,10 @@ def evidence_in(said: dict[str, list[str]], asked: StartQuestion) -> StartEviden
 def log_in(said: dict[str, list[str]], asked: StartQuestion) -> Known[LogReport] | Unknown:
     """With a log file, the journal still has what systemd says, and perhaps the panics."""
     reports = [journal_report(text) for text in said["journal"] if text]
-    if any(said["log"]):
+    if any(said["log"]) or said["exit"]:
         report = log_report(plain_lines("\n".join(said["log"])))
+        for state in said["exit"]:
+            report = replace(report, crash=container_crash(state, said["log"][0], report.crash))
         reports.insert(0, replace(report, written=float(said["written"][-1] or 0)))
     if not reports:
         return Unknown(f"nothing could be read from {asked.log.place}")

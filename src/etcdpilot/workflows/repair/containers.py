@@ -7,11 +7,13 @@ from dataclasses import dataclass, replace
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.data_remedies import is_dispensable
+from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.diagnosing.option_edits import restart_with
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.hosts.foreign_member import ForeignMember
 from etcdpilot.hosts.member_data import BLOCKER, MemberData
 from etcdpilot.model.advice import Remedy
+from etcdpilot.model.edits import FileEdit
 from etcdpilot.model.next_step import (
     ACCEPT_GUESS,
     ACCEPT_LOSS,
@@ -24,13 +26,14 @@ from etcdpilot.model.repair_picture import (
     Cure,
     Data,
     MemberPicture,
+    Picture,
     Seat,
 )
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.installed import InstalledMember
-from etcdpilot.planning.commands.corrections import TRUE
 from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.repair.foreign_members import is_start
+from etcdpilot.workflows.repair.foreign_picture import edits_for
 from etcdpilot.workflows.repair.rebuild import Rebuild
 from etcdpilot.workflows.repair.rejoin import VolumeRejoin
 from etcdpilot.workflows.repair.volume_members import VolumeMembers
@@ -50,13 +53,14 @@ class EngineSupervisor:
 
 
 def rebuild_of(installed: Sequence[InstalledMember]) -> Rebuild | None:
-    """Return None unless all are containers that outlast a stop, with volumes and own names."""
-    members = {
-        x.name: x for x in installed if x.engine and x.engine.is_lasting and not x.is_data_guessed
-    }
-    if not members or len(members) < len(installed):
+    """Take the containers with volumes. Return None unless all are containers with own names."""
+    members = {each.name: each for each in installed if each.is_on_volume}
+    if not members or len({each.name for each in installed if each.engine}) < len(installed):
         return None
-    data = {x.name: MemberData(x.machine.run, question_about(x), x.safe_place) for x in installed}
+    data = {
+        name: MemberData(x.machine.run, question_about(x), x.safe_place)
+        for name, x in members.items()
+    }
     return Rebuild(data, EngineSupervisor(members))
 
 
@@ -69,6 +73,15 @@ class ContainerMembers(VolumeMembers):
         )
         is_rebuilding = bool(await rebuild.unfinished())
         self.picture = replace(self.picture, members=tuple(members), is_rebuilding=is_rebuilding)
+
+    def can_rebuild(self) -> bool:
+        has_all = len(self.rebuild.members) == len(self.cluster.config.installed)
+        return has_all and super().can_rebuild()
+
+    def has_rival(self, picture: Picture) -> bool:
+        """One that has the leader of the others acknowledges no write without them."""
+        leaders = {(x.cluster_id, x.leader) for x in answering_copies(self.diagnosis.evidence)}
+        return super().has_rival(picture) and len(leaders) > 1
 
     def lacks_data(self, name: str) -> bool:
         """Once no start is left to try, a member without a container counts as one without data.
@@ -89,13 +102,16 @@ class ContainerMembers(VolumeMembers):
 
     def ways_to_rejoin(self, repair: Repair, member: MemberPicture) -> Iterator[NextStep]:
         name = member.name
-        failed = self.seen[name].failed if name in self.seen else None
-        if failed is None or not can_begin_empty(self.rebuild.members[failed.asked.name]):
+        seen = self.seen.get(name)
+        if not (seen and seen.installed and seen.installed.can_rejoin_on_volume):
             return
+        edits = (edit for each in self.faults for edit in edits_for(seen, each.remedy))
+        if any(isinstance(each, FileEdit) for each in edits):
+            return  # it would fail again until the user has made them
         has_begun = self.is_blocked(name) or name in self.attempts.treated(Cure.REMOVE)
         if has_begun or member.data is Data.GIVEN_UP or member.seat is not Seat.OUT:
             yield repair
-        elif is_dispensable(failed, self.diagnosis.evidence):
+        elif seen.failed and is_dispensable(seen.failed, self.diagnosis.evidence):
             text = f"{name} may have been removed on purpose. Shall it rejoin?"
             yield Question(
                 repair.cause, Topic.CONSENT, text, (replace(repair, options=(ACCEPT_GUESS,)),)
@@ -107,18 +123,9 @@ class ContainerMembers(VolumeMembers):
             )
 
     def rejoin_of(self, name: str, client: CoreClient) -> VolumeRejoin:
-        failed = self.seen[name].failed
-        assert failed is not None
-        return VolumeRejoin(
-            self.rebuild.members[failed.asked.name], client, self.rebuild.supervisor
-        )
-
-
-def can_begin_empty(member: MemberData) -> bool:
-    """Bitnami's script changes the member list by itself, and a separate WAL is not set aside."""
-    options = member.place.options
-    founds_cluster = options.get("force-new-cluster", "").lower() in TRUE
-    return not (member.bitnami_volume or options.get("wal-dir") or founds_cluster)
+        member = self.seen[name].installed
+        assert member is not None
+        return VolumeRejoin(self.rebuild.members[member.name], client, self.rebuild.supervisor)
 
 
 def larger_quota(evidence: ClusterEvidence) -> Remedy:

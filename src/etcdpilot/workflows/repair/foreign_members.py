@@ -20,6 +20,7 @@ from etcdpilot.model.edits import (
     MemberEdit,
     Rejoin,
     ServiceEdit,
+    SetAside,
     member_edits,
 )
 from etcdpilot.model.findings import Finding
@@ -102,7 +103,7 @@ class ForeignMembers:
 
     def can_make(self, edits: Sequence[MemberEdit]) -> bool:
         """In containers, only the user changes the options."""
-        keeps_options = all(isinstance(each, AccessEdit | ServiceEdit) for each in edits)
+        keeps_options = all(isinstance(each, AccessEdit | ServiceEdit | SetAside) for each in edits)
         return bool(edits) and (self.has_files or (self.has_hosts and keeps_options))
 
     def mistakes(self) -> list[Finding]:
@@ -219,7 +220,7 @@ class ForeignMembers:
         config, diagnosis = self.cluster.config, self.diagnosis
         lacks_hosts = len(config.installed) < max(diagnosis.quorum.voters, 1)
         access = MORE_ACCESS if lacks_hosts and diagnosis.evidence.manager.allows_repair else None
-        follow = f"Follow the finding {fault.rule} of {fault.where}."
+        follow = f"Follow the finding {fault.rule} of {fault.subject}."
         files = ", ".join(f"{x.path('cert-file')} of {x.member.name}" for x in self.leaves)
         unusable = Remedy(f"These certificates cannot be used: {files}.", WITH_CA_KEY)
         signing = unusable if self.leaves and not self.cluster.ca_key else None

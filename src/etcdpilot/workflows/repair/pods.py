@@ -144,9 +144,7 @@ class ChartRejoin(VolumeRejoin):
             await self.supervisor.renew(self.member.place.host)
 
     def must_vote_at_once(self) -> bool:
-        """Before chart 11, Bitnami's script runs `member update`, after which etcd before 3.5.31
-        lists a learner as a voter for ever."""
-        return bool(self.member.bitnami_volume) and not self.is_since_11
+        return super().must_vote_at_once() and not self.is_since_11
 
     async def start(self) -> None:
         await self.supervisor.remove_helpers()

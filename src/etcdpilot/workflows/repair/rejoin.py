@@ -28,6 +28,7 @@ from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.checks.learners import learner_support_refusals
 from etcdpilot.planning.commands.corrections import WAS_READ
 from etcdpilot.planning.commands.external_members import with_newcomer
+from etcdpilot.planning.converge.members import hand_over
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.members.external_members import look
 from etcdpilot.workflows.repair.rebuild import MemberSupervisor
@@ -45,17 +46,20 @@ class VolumeRejoin:
     supervisor: MemberSupervisor
     working: int = 0
     old_data: list[str] = field(default_factory=list)  # a place for each attempt
+    is_given_up: bool = False  # a person has chosen other data, so it rejoins even if it votes
 
     async def plan(self, cure: Cure, context: ClusterContext) -> Plan:
         """The old ID leaves before the data does, so the member never votes with an empty log."""
         name, urls = self.member.place.name, self.member.place.peer_urls
         context.wanted = context.hosts.wanted = with_newcomer(context.wanted, name, urls)
         inputs = await look(context)
-        self.working = inputs.observed.membership.quorum.answering
-        if inputs.observed.membership.state_of(name) is MemberState.VOTING:  # it has recovered
+        votes = inputs.observed.membership.state_of(name) is MemberState.VOTING
+        self.working = inputs.observed.membership.quorum.answering - votes
+        if votes and (self.old_data or not self.is_given_up):  # it has recovered
             return plan_of(inputs)
         steps: list[Step] = []
         if (entry := inputs.entries.get(name)) and not self.old_data:
+            steps += hand_over(name, inputs)
             steps.append(RemoveMember(name, as_hex(entry.id), because="it must rejoin"))
         refusals = learner_support_refusals(inputs, (*steps, AddLearner(name, urls)))
         if cure is Cure.REJOIN:
@@ -131,7 +135,9 @@ class VolumeRejoin:
         await self.set_aside()
 
     def must_vote_at_once(self) -> bool:
-        return False
+        """Before chart 11, Bitnami's script runs `member update`, after which etcd before 3.5.31
+        lists a learner as a voter for ever."""
+        return bool(self.member.bitnami_volume)
 
     async def start(self) -> None:
         await self.supervisor.start(self.member.place.name)

@@ -56,21 +56,23 @@ class VolumeMembers(ForeignMembers, ABC):
     def rejoin_of(self, name: str, client: CoreClient) -> VolumeRejoin: ...
 
     def ways(self, move: Move, picture: Picture) -> Iterator[NextStep]:
-        """Given-up members that serve are stopped only by a rebuild, which reads them again."""
         yield from super().ways(move, picture)
         cause = cause_of(self.diagnosis, move)
-        has_rival = picture.names(lambda x: x.data is Data.GIVEN_UP and x.name in self.answering)
         match move.cure:
             case Cure.FINISH_REBUILD:
                 yield Repair.by(INTERRUPTED, REPAIR, "Finish it")
             case Cure.REBUILD if self.can_rebuild() and not picture.is_rebuilding:
                 yield Repair.by(cause, REPAIR, "Rebuild it from the data that is left")
-            case Cure.REJOIN | Cure.REMOVE if not has_rival:
+            case Cure.REJOIN | Cure.REMOVE if not self.has_rival(picture):
                 member = picture.member(move.members[0])
                 if member.name not in self.attempts.treated(Cure.REJOIN):
                     yield from self.ways_to_rejoin(
                         Repair.by(cause, REPAIR, f"Let {member.name} rejoin"), member
                     )
+
+    def has_rival(self, picture: Picture) -> bool:
+        """Given-up members that serve are stopped only by a rebuild, which reads them again."""
+        return bool(picture.names(lambda x: x.data is Data.GIVEN_UP and x.name in self.answering))
 
     def can_rebuild(self) -> bool:
         """A rebuild keeps the peer URLs that are in the data."""
@@ -117,21 +119,29 @@ class VolumeMembers(ForeignMembers, ABC):
         return True
 
     @asynccontextmanager
-    async def open_quorum(self) -> AsyncIterator[tuple[ClusterContext, CoreClient]]:
-        """HostState the cluster that was diagnosed, and a member that worked in it."""
+    async def open_quorum(
+        self, without: str = ""
+    ) -> AsyncIterator[tuple[ClusterContext, CoreClient]]:
+        """Open the cluster that was diagnosed, and a member that worked in it."""
         async with open_external(self.cluster.config) as context:
             connection = context.connection
             for copy in answering_copies(self.diagnosis.evidence):
                 is_same = copy.leader and copy.cluster_id == context.identity.cluster_id
-                if is_same and (endpoint := connection.endpoints.get(copy.name)):
+                if (
+                    is_same
+                    and copy.name != without
+                    and (endpoint := connection.endpoints.get(copy.name))
+                ):
                     self.serving = copy
                     yield context, connection.client().at(endpoint)
                     return
         raise StalePlanError("Another cluster answers now.", remedy="Run this command again.")
 
     async def rejoin(self, repair: Repair, run: RepairRun) -> None:
-        async with self.open_quorum() as (opened, client), AsyncExitStack() as held:
-            rejoin = self.rejoin_of(repair.move.members[0], client)
+        name = repair.move.members[0]
+        async with self.open_quorum(name) as (opened, client), AsyncExitStack() as held:
+            rejoin = self.rejoin_of(name, client)
+            rejoin.is_given_up = bool(repair.consent.keeps) and name not in repair.consent.keeps
             had_data = (await rejoin.member.look()).files
             opened.change_volumes, opened.volume_copies = rejoin.take, self.volume_copies
             state = held.enter_context(locked(opened.state, "repair", opened.clock.now()))

@@ -1,0 +1,102 @@
+"""Reports data that would not outlast its container, and withholds the advice that deletes it."""
+
+import posixpath
+import re
+from dataclasses import replace
+
+from etcdpilot.diagnosing.managers import ABOUT_RELEASES
+from etcdpilot.diagnosing.option_edits import file_edits, recreation
+from etcdpilot.diagnosing.start_faults import failed_members
+from etcdpilot.lint.compose_service import ServiceKey
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.containers import NO_VOLUME, UNUSED_DATA, Engine, Storage
+from etcdpilot.model.state.installed import InstalledMember
+
+
+def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """That comes first, so it is as severe as the worst finding. A move stops a member, so those
+    that work wait for those that do not."""
+    worst = min((Severity.ERROR, *(x.severity for x in found)), key=lambda each: each.rank)
+    failed = {each.asked.name: each for each in failed_members(evidence) if not each.works}
+    misplaced = {
+        x for each in found if each.rule == UNUSED_DATA for x in re.split("[ ,]", each.where)
+    }
+    urgent, waiting = [], []
+    for member in evidence.installed:
+        if engine := member.engine or member.seen.container:
+            others = {each.name for each in evidence.installed} - {member.name}
+            found = [x if x.where in others else without_loss(x, engine) for x in found]
+        if not (engine and engine.unkept) or member.name in misplaced:
+            continue
+        place, own = engine.unkept[0], failed.get(member.name)
+        what = f"The data of {engine.unit} is {place.storage.value}: {place.path}."
+        why = (
+            f"It is lost if you {'stop' if engine.stop_deletes_data else 'recreate'} the container."
+        )
+        finding = Finding(NO_VOLUME, worst, member.name, what, why)
+        if failed and own is None:
+            wait = f"Leave it running. First bring back {listed(tuple(failed))}. Then run: "
+            waiting.append(replace(finding, remedy=wait + Command("doctor")))
+            continue
+        uncreated = re.search(r"mkdir (\S+): ", own.failure.line) if own and own.failure else None
+        has_data = not (
+            uncreated and f"{place.path}/".startswith(posixpath.join("/", uncreated[1], ""))
+        )
+        steps = moving(member, engine, has_data=has_data)
+        urgent.append(replace(finding, remedy=Remedy(member.host and f"On {member.host}:", steps)))
+    return [*urgent, *found, *waiting]
+
+
+def without_loss(finding: Finding, engine: Engine) -> Finding:
+    """Every edit implies a restart."""
+    remedy = Remedy(finding.remedy)
+    acts = any({"stop", "restart", "start"} & set(each.words) for each in remedy.commands)
+    is_inside = engine.unkept and any("/proc/" in str(each) for each in remedy.commands)
+    if finding.rule == UNUSED_DATA:  # it has no keys to lose
+        return finding
+    if is_inside or (engine.stop_deletes_data and (acts or remedy.edits)):
+        return replace(finding, remedy=f"First follow the finding {NO_VOLUME}.")
+    if finding.rule in ABOUT_RELEASES and (engine.is_lasting or engine.unkept):
+        return replace(finding, remedy=Remedy(remedy, engine.with_changes))
+    return finding
+
+
+def moving(member: InstalledMember, engine: Engine, *, has_data: bool = True) -> Remedy:
+    """Each command needs the success of the one before. A paused member acknowledges no write,
+    so its copy is complete."""
+    program, name, home = engine.program, engine.unit, f"/var/lib/etcd-{engine.unit}"
+    unseen = (each for each in engine.unkept if each.on_host.startswith("/proc/0/"))
+    if any(each.storage is Storage.MEMORY or engine.quadlet for each in unseen):
+        return Remedy("It has stopped, so a start begins without data. First give it a volume.")
+    verb = "pause" if engine.stop_deletes_data and engine.is_up else "stop"
+    copy = Command.shell("mkdir -m 700 {} && {} {} {}", home, program, verb, name)
+    if engine.quadlet:  # its unit starts it again as soon as it is killed
+        copy = copy.plus("&& systemctl daemon-reload")
+    files, mounts = member.files, []
+    for each in engine.unkept:
+        target = f"{home}/{posixpath.basename(each.path)}"
+        mounts.append(f"{target}:{each.path}")
+        files = ServiceKey(files, "volumes").with_mount(target, each.path)
+        if not has_data:
+            copy = copy.plus("&& install -d -m 700 -o {} {}", member.user or "0", target)
+        elif verb == "pause":
+            copy = copy.plus("&& cp -a {} {}", each.on_host, target)
+        else:
+            copy = copy.plus("&& {} cp {}:{} -", program, name, each.path)
+            copy = copy.plus("| tar -x --numeric-owner -C {}", home)
+    if verb == "pause":
+        copy = copy.plus("&& {} kill {}", program, name)
+    is_edited = all(any(mount in each.text for each in files) for mount in mounts)
+    edits = list(file_edits(member, files)) if is_edited else []
+    command = recreation(engine, edits)
+    return Remedy(
+        f"Move the data of one member at a time. Mount {listed(tuple(mounts))}, in place of any mount at that path.",
+        *edits,
+        engine.quadlet_file and f"That is a line `Volume=` in {engine.quadlet_file}.",
+        "Then, as root, copy its data. It must be created again, but only if that succeeds:",
+        copy.plus("&& {}", command.words) if command else copy,
+        None if command else replace(engine, folders=()).with_changes,
+    )

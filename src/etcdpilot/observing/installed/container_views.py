@@ -1,0 +1,70 @@
+"""Asks the engine of a member what `inspect` does not tell. Changes nothing."""
+
+import re
+from contextlib import suppress
+from dataclasses import replace
+
+from etcdpilot.hosts.script_output import answers
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.spec.containers import OWN_ENGINE, Engine
+from etcdpilot.model.state.installed import HostView, InstalledMember
+from etcdpilot.observing.installed.containers import find_containers
+from etcdpilot.observing.installed.own_machine import client_url, is_loopback, web_urls
+
+# $1 a service; then the command of Compose. Variables from the shell leave no label.
+CONFIG = OWN_ENGINE + 'x=$1; shift; timeout 9 "$@" config --hash "$x" && timeout 9 "$@" config'
+# $1 the engine, $2 the container, $3 its repository, $4 the name of its user, $5 a URL that works
+# only inside, $6 its data; then its mounts. Data may be elsewhere in those, or in one beside them.
+LOOK = r"""
+say() { printf '%s\0' "$@"; }
+engine="timeout 9 $1" name=$2 data=$6
+[ -z "$3" ] || say images "$($engine images --format '{{.Tag}}' "$3")"
+[ -z "$4" ] || say uid "$($engine cp "$name:/etc/passwd" - | tar -xO | grep "^$4:" | cut -d : -f 3)"
+[ -z "$5" ] || say inside "$($engine exec "$name" etcdctl --endpoints "$5" get '' --from-key --keys-only --limit 1 -w fields)"
+shift 6
+for mount; do
+    volume=${mount%/_data}
+    for each in "$mount" "$mount"/* "${volume%/*}"/*"${data#"$volume"}"; do
+        [ -d "$each/member/wal" ] && ! [ "$each" -ef "$data" ] && say data "$each"
+    done
+done
+exit 0
+"""
+
+
+async def with_container(member: InstalledMember) -> InstalledMember:
+    """Add what a new container would keep. A unit that runs one creates it at each start."""
+    engine, machine = member.engine, member.machine
+    if engine and engine.signs:
+        with suppress(HostFailed):
+            shown = await machine.run("asking Compose", CONFIG, engine.service, *engine.compose)
+            is_same = engine.signs <= set(shown.decode(errors="replace").split())
+            return replace(member, manager=replace(engine, is_reproduced=is_same))
+    for each in find_containers(machine) if member.program.endswith(("docker", "podman")) else ():
+        if each.engine and each.engine.is_up and member.name in (each.name, each.engine.unit):
+            return replace(member, seen=HostView(container=replace(each.engine, is_lasting=False)))
+    return member
+
+
+async def with_inner_view(
+    member: InstalledMember, engine: Engine, host: HostView
+) -> InstalledMember:
+    """A container has its own names, addresses, users and paths. Raises HostFailed."""
+    is_closed = engine.address and all(map(is_loopback, web_urls(member, "listen-client-urls")))
+    arguments = (
+        *(engine.program, engine.unit, engine.repository if engine.has_failed else ""),
+        *("" if member.user else engine.user, client_url(member) if is_closed else ""),
+        *(member.data, *(each.on_host for each in engine.mounts)),
+    )
+    said = answers(await member.machine.run("looking into it", OWN_ENGINE + LOOK, *arguments))
+    count = re.search(r'^"Count" : (\d+)', said.first("inside"), re.MULTILINE)
+    view = HostView(
+        host.free_bytes,
+        addresses=engine.aliases,
+        data_folders=host.data_folders & {member.data},
+        log_files=host.log_files,
+        unused_data=tuple(sorted(set(said["data"]) - set(member.data_on_host))),
+        image_tags=tuple(said.first("images").split()),
+        keys_inside=int(count[1]) if count else None,
+    )
+    return replace(member, seen=view, user=member.user or said.first("uid"))
