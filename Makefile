@@ -131,6 +131,7 @@ faults-stores: $(STAMP) lab-releases
 faults-installations: $(STAMP) lab
 	@$(BIN)/python lab/broken --seed $(SEED)000 --broken 300 --jobs 4
 	@$(BIN)/python lab/broken --seed $(SEED)500 --broken 150 --jobs 4 --kill 20 --into build/repaired.jsonl
+	@$(BIN)/python lab/broken --containers --seed $(SEED)000 --broken 100 --jobs 3 --repair --into build/containers.jsonl
 
 faults-power: $(STAMP) lab
 	@$(BIN)/python lab/power-cuts --seed $(SEED)

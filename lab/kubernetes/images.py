@@ -28,6 +28,7 @@ class ContainerImage:
     name: str
     layers: tuple[Layer, ...]
     entrypoint: tuple[str, ...] = ()
+    user: str = ""
 
 
 def programs(*paths: Path) -> Layer:
@@ -60,7 +61,7 @@ def _config(image: ContainerImage, layers: list[str]) -> bytes:
     config = {
         "architecture": _ARCHITECTURES.get(platform.machine(), platform.machine()),
         "os": "linux",
-        "config": {"Env": [path], "Entrypoint": image.entrypoint},
+        "config": {"Env": [path], "Entrypoint": image.entrypoint, "User": image.user},
         "rootfs": {"type": "layers", "diff_ids": [f"sha256:{each}" for each in layers]},
     }
     return json.dumps(config).encode()

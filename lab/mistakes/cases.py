@@ -6,6 +6,7 @@ wrong each kind has. They must never follow what etcdpilot can find or repair.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from random import Random
@@ -130,11 +131,13 @@ def draw_design(random: Random, wishes: Wishes) -> Design:
     return design
 
 
-def possible(name: str, design: Design, moment: str) -> list[tuple[Row, list[str]]]:
+def possible(
+    name: str, design: Design, moment: str, table: Sequence[Row] = ROWS
+) -> list[tuple[Row, list[str]]]:
     """List the rows and subjects with this name that the installation can have."""
     rows = []
     beginning = "/".join(name.split("/")[:2])
-    for row in (each for each in ROWS if fnmatchcase(f"{each.name}/", f"{beginning}/*")):
+    for row in (each for each in table if fnmatchcase(f"{each.name}/", f"{beginning}/*")):
         if moment not in row.moments or (row.needs_neighbour and design.size == 1):
             continue
         subjects = [x for x in row.subjects(design) if fnmatchcase(f"{row.name}/{x}/", f"{name}/*")]

@@ -45,7 +45,8 @@ class Health:
 class Client:
     """Remembers which of its writes were acknowledged."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, uses_advertised_urls: bool = True) -> None:
+        self.uses_advertised_urls = uses_advertised_urls  # those of containers work only among them
         self.acknowledged: set[bytes] = set()
 
     def write(self, member: Member, count: int) -> None:
@@ -70,11 +71,15 @@ class Client:
             problem = "not one cluster"
         elif len(complete) < len(members):
             problem = KEYS_MISSING
-        elif closed := [name for name, each in answers.items() if not takes_writes(each)]:
+        elif closed := [x.name for x in members if not self.can_write(x, answers[x.name])]:
             problem = f"no write by the advertised URLs: {','.join(closed)}"
         else:
             problem = ""
         return Health(problem, frozenset(answers), frozenset(complete))
+
+    def can_write(self, member: Member, answer: Answer) -> bool:
+        urls = answer.voters[answer.member] if self.uses_advertised_urls else [member.client_url]
+        return takes_writes(answer, urls)
 
 
 def is_one_cluster(answers: list[Answer]) -> bool:
@@ -94,9 +99,9 @@ def ask(member: Member) -> Answer | None:
     return Answer(read.header.cluster_id, read.header.member_id, keys, voters)
 
 
-def takes_writes(answer: Answer) -> bool:
-    """Try whether an advertised URL leads to this member. Only the lab's addresses can."""
-    for url in (each for each in answer.voters[answer.member] if "://10.77.0." in each):
+def takes_writes(answer: Answer, urls: list[str]) -> bool:
+    """Try whether one of the URLs leads to this member. Only the lab's addresses can."""
+    for url in (each for each in urls if "://10.77.0." in each):
         try:
             with connect(url) as channel:
                 written = call(channel, "KV/Put", key=b"/probe", value=VALUE)
@@ -109,13 +114,14 @@ def takes_writes(answer: Answer) -> bool:
 
 def has_cluster_version(member: Member, scratch: Path) -> bool:
     """Ask whether a new cluster has agreed on its version, which may take it some seconds."""
-    connection = HTTPConnection(member.address, 2379, timeout=20)
-    if member.design.tls:
+    scheme, _, address = member.client_url.partition("://")
+    connection = HTTPConnection(address, timeout=20)
+    if scheme == "https":
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.load_verify_locations(cadata=ca_pem())
         (scratch / "shop.pem").write_text(leaf_pem("shop") + key_pem("shop"))
         context.load_cert_chain(scratch / "shop.pem")
-        connection = HTTPSConnection(member.address, 2379, timeout=20, context=context)
+        connection = HTTPSConnection(address, timeout=20, context=context)
     with closing(connection):
         connection.request("GET", "/version")
         version = json.load(connection.getresponse())["etcdcluster"]

@@ -10,11 +10,16 @@ from collections.abc import Iterator
 from dataclasses import asdict
 from multiprocessing.connection import Connection, wait
 from pathlib import Path
+from random import Random
 
 from lab import Lab, LabError, forking, why_not
+from lab.engine_image import why_no_engines
 from lab.etcd_binaries import debian_package_folder, etcd_folder
 from lab.mistakes import stage
 from lab.mistakes.cases import ROWS, Wishes, draw
+from lab.mistakes.containers import cases as container_cases
+from lab.mistakes.containers import stage as container_stage
+from lab.mistakes.containers import trial as container_trial
 from lab.mistakes.installation import LAYOUTS, RELEASES, Design
 from lab.mistakes.summary import Record, has_passed, lines_of, summary
 from lab.mistakes.table import FIRST, LATER
@@ -28,6 +33,7 @@ def parser() -> ArgumentParser:
     add = parser.add_argument
     add("--seed", type=seed_list, default=[1], help="such as 7, 1-50 or 3,9,12")
     add("--broken", type=int, metavar="N", help="go on from the seed until N were broken")
+    add("--containers", action="store_true", help="draw containers; --repair follows all advice")
     add("--jobs", type=int, default=1, help="cases at the same time; most of a case is waiting")
     add("--program", action="append", type=absolute, help="an etcdpilot to judge; may be repeated")
     add("--repair", action="store_true", help="then run `repair --yes` of the first program")
@@ -47,7 +53,7 @@ def parser() -> ArgumentParser:
     add("--list", action="store_true", help="only list the mistakes")
     add = parser.add_argument_group("in place of what the seed draws").add_argument
     add("--mistake", action="append", default=[], help="KIND[/ROW[/SUBJECT]] or none; repeatable")
-    add("--layout", choices=LAYOUTS)
+    add("--layout", choices=(*LAYOUTS, *container_cases.LAYOUTS))
     add("--size", type=int, choices=(1, 3))
     add("--tls", action=BooleanOptionalAction)
     add("--release", choices=RELEASES)
@@ -79,11 +85,19 @@ def what_is_missing() -> str | None:
 
 
 def command(asked: Namespace) -> int:
-    if reason := what_is_missing():
+    if reason := what_is_missing() or (asked.containers and why_no_engines()):
         raise LabError(reason)
+    if asked.layout and asked.containers != (asked.layout in container_cases.LAYOUTS):
+        raise LabError("--containers goes with the layouts compose and run, and only with them")
+    if asked.containers and (asked.kill or asked.tls is not None or asked.mistake[1:]):
+        raise LabError("--containers takes one mistake, and neither --kill nor --tls")
     if asked.list:
         designs = [Design(x, tls=True, release=y) for x in LAYOUTS for y in RELEASES]
-        for row in sorted(ROWS, key=lambda each: each.name):
+        if asked.containers:
+            designs = [container_cases.draw_design(Random(seed)) for seed in range(200)]
+        for row in sorted(
+            container_cases.TABLE if asked.containers else ROWS, key=lambda each: each.name
+        ):
             print(f"{row.name}:", *sorted({x for each in designs for x in row.subjects(each)}))
         return 0
     asked.program = asked.program or [forking.ETCDPILOT]
@@ -102,16 +116,22 @@ def command(asked: Namespace) -> int:
 
 def judged_again(file: Path) -> Iterator[Record]:
     for record in map(json.loads, file.read_text().splitlines()):
-        case = draw(record["seed"], Wishes(**record["wishes"]))
+        drawing, judge = (
+            (container_cases.draw, container_trial.verdict)
+            if record.get("containers")
+            else (draw, verdict)
+        )
+        case = drawing(record["seed"], Wishes(**record["wishes"]))
         if str(case) != record["case"]:
             raise LabError(f"{file}: seed {case.seed} was drawn from other tables of mistakes")
-        verdicts = {name: verdict(case, old["findings"]) for name, old in record["doctor"].items()}
+        verdicts = {name: judge(case, old["findings"]) for name, old in record["doctor"].items()}
         yield record | {"doctor": verdicts}
 
 
 def new_records(asked: Namespace) -> Iterator[Record]:
     """Hand out seeds to the jobs, and save and yield what they send back."""
-    draw(asked.seed[0], wishes_of(asked))  # fails before any host boots
+    drawing = container_cases.draw if asked.containers else draw
+    drawing(asked.seed[0], wishes_of(asked))  # fails before any host boots
     seeds = iter(
         range(asked.seed[0], asked.seed[0] + 10 * asked.broken) if asked.broken else asked.seed
     )
@@ -153,21 +173,26 @@ def work(parent: Connection, asked: Namespace) -> None:
     wishes = wishes_of(asked)
     if (asked.broken or len(asked.seed)) > 4 * asked.jobs:
         forking.allow()
-    with Lab.up(asked.size or 3) as lab, lab.inside_controller():
+    lab = container_stage.boot() if asked.containers else Lab.up(asked.size or 3)
+    with lab, lab.inside_controller():
         needs_new_hosts = False
         while True:
             try:
                 seed, kills = parent.recv()
             except EOFError:
                 return
-            case = draw(seed, wishes)
+            case = (container_cases.draw if asked.containers else draw)(seed, wishes)
             if needs_new_hosts:
                 lab.clean()
             record = {"seed": case.seed, "case": str(case), "kind": case.kind}
             try:
-                record |= try_case(lab, case, asked, kills=kills)
+                if asked.containers:
+                    record |= container_trial.try_case(lab, case, asked)
+                else:
+                    record |= try_case(lab, case, asked, kills=kills)
             except Exception:  # one case must not end a run of hundreds
                 record |= {"state": "not built", "problem": traceback.format_exc(), "doctor": {}}
-            stage.clear(lab, case)
-            needs_new_hosts = "repair" in record or record["state"] == "not built"
-            parent.send(record | {"wishes": asdict(wishes)})
+            if not asked.containers:
+                stage.clear(lab, case)
+                needs_new_hosts = "repair" in record or record["state"] == "not built"
+            parent.send(record | {"wishes": asdict(wishes), "containers": asked.containers})

@@ -10,6 +10,7 @@ from lab.mistakes.repairs import EXPLAINED, HEALED, LOST, PLANTED_LOSS, WORSE
 
 Record = dict[str, Any]
 LEAST_NAMED, LEAST_HEALED = 0.9, 0.85  # healed: after the answers
+LEAST_HEALED_CONTAINERS = 0.8
 
 
 def lines_of(record: Record) -> Iterator[str]:
@@ -46,7 +47,9 @@ def summary(records: list[Record]) -> Iterator[str]:
         yield f"  seeds with harmful advice: {harmful(records, program)}"
         yield f"  sound seeds with an error: {false_alarms(records, program)}"
     if repaired := [each for each in broken if "repair" in each]:
-        yield "\nrepair --yes heals"
+        yield (
+            "\nthe printed steps heal" if repaired[0].get("containers") else "\nrepair --yes heals"
+        )
         groups = {x["kind"]: [y for y in repaired if y["kind"] == x["kind"]] for x in repaired}
         killed = [each for each in repaired if each["repair"]["killed"]]
         for kind, group in [*sorted(groups.items()), ("killed", killed), ("all", repaired)]:
@@ -70,7 +73,10 @@ def has_passed(records: list[Record]) -> bool:
         if sum(each["doctor"][program]["named"] for each in broken) < LEAST_NAMED * len(broken):
             return False
     outcomes = [last_outcome(each) for each in broken if "repair" in each]
-    if outcomes.count(HEALED) < LEAST_HEALED * len(outcomes):
+    has_containers = any(each.get("containers") for each in records)
+    if outcomes.count(HEALED) < (LEAST_HEALED_CONTAINERS if has_containers else LEAST_HEALED) * len(
+        outcomes
+    ):
         return False
     outcomes += [each["repair"]["outcome"] for each in broken if "repair" in each]
     return set(outcomes) <= {HEALED, EXPLAINED, PLANTED_LOSS} and not with_state(

@@ -5,11 +5,12 @@ import os
 import shlex
 from dataclasses import dataclass
 
+import pytest
+
 from lab import Lab
 from lab.engine_image import engine_folder
-from lab.etcd_binaries import etcd_folder
 from lab.kubernetes.cluster import ETCDPILOT, install_etcdpilot
-from lab.kubernetes.images import ContainerImage, installed, programs, write_archive
+from lab.mistakes.containers.images import load_images
 from lab.probes import until
 
 RELEASE = "3.5.30"
@@ -62,22 +63,25 @@ class EngineHost:
 
     def prepare(self):
         install_etcdpilot(self.host)
-        libraries = installed(engine_folder(), "/usr/bin/true")
-        binaries = programs(*(etcd_folder() / RELEASE / name for name in ("etcd", "etcdctl")))
-        image = ContainerImage(f"etcd:v{RELEASE}", (libraries, binaries))
-        write_archive(self.host.root / "root/etcd.tar", [image])
-        self.run("docker load -i /root/etcd.tar")
+        load_images(self.host, [RELEASE])
 
     def run(self, script, *, check=True):
         return self.host.run(f"mkdir -p {APP}; cd {APP}; {script}", check=check, timeout=300)
 
     def clean(self):
-        self.run(f"docker ps -aq | xargs -r docker rm -f; rm -rf {APP} /var/lib/etcd-etcd")
+        self.run(f"docker ps -aq | xargs -r docker rm -f; rm -rf {APP} /var/lib/etcd-etcd*")
 
     def compose(self, text, *names):
         self.run(f"install -d -m 700 -o 1001 {' '.join(names)}")
-        self.run(f"printf %s {shlex.quote(text)} >docker-compose.yml; docker-compose up -d")
+        self.up(text)
         self.fill(*names)
+
+    def up(self, text):
+        self.run(f"printf %s {shlex.quote(text)} >docker-compose.yml; docker compose up -d")
+
+    def down_and_up(self, *names):
+        self.run("docker compose down && docker compose up -d")
+        self.wait_for_keys(*names)
 
     def fill(self, *names, engine="docker"):
         self.wait_for_keys(*names, count=0, engine=engine)
@@ -113,3 +117,17 @@ class EngineHost:
 
     def first_finding(self, **how):
         return json.loads(self.pilot("doctor -o json", code=None, **how).stdout)["findings"][0]
+
+
+@pytest.fixture(scope="module")
+def booted():
+    with Lab.up(1, node_image=str(engine_folder())) as lab:
+        site = EngineHost(lab)
+        site.prepare()
+        yield site
+
+
+@pytest.fixture
+def site(booted):
+    booted.clean()
+    return booted

@@ -2,18 +2,10 @@
 
 import shlex
 
+from lab.mistakes.containers.reader import edit_files
 from tests.hosts.host_option import lines_of
 
 SETTINGS = "/etc/default/etcd"
-
-
-def edit_files(finding, host):
-    for edit in (each for each in finding["edits"] if each["kind"] == "file"):
-        file = host.root / edit["path"][1:]
-        lines = file.read_text().splitlines() if file.exists() else []
-        for change in reversed(edit["changes"]):
-            lines[change["line"] - 1 : change["line"] - 1 + len(change["old"])] = change["new"]
-        file.write_text("\n".join(lines) + "\n")
 
 
 def follow(finding, site, host):

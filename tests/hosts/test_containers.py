@@ -7,16 +7,16 @@ import subprocess
 
 import pytest
 
-from lab import Lab
-from lab.engine_image import engine_folder, why_no_engines
+from lab.engine_image import why_no_engines
 from lab.etcd_binaries import etcd_folder
 from lab.kubernetes.cluster import ETCDPILOT
 from lab.probes import until
 from tests.extent import only_long
-from tests.hosts.containers import APP, CLOSED, CLUSTER, IMAGE, RELEASE, THREE, EngineHost
+from tests.hosts.containers import APP, CLOSED, CLUSTER, IMAGE, RELEASE, THREE, booted, site
 from tests.hosts.host_option import lines_of
 from tests.hosts.printed_remedies import edit_files
 
+__all__ = ["booted", "site"]
 WHY_NOT = why_no_engines()
 pytestmark = [pytest.mark.skipif(bool(WHY_NOT), reason=str(WHY_NOT)), pytest.mark.timeout(600)]
 
@@ -25,25 +25,6 @@ KILLER = """#!/bin/sh
 /usr/bin/{program} "$@" || exit
 case "$*" in *{word}*) kill -9 $(cat /run/repair.pid) $PPID ;; esac
 """
-
-
-@pytest.fixture(scope="module")
-def booted():
-    with Lab.up(1, node_image=str(engine_folder())) as lab:
-        site = EngineHost(lab)
-        site.prepare()
-        yield site
-
-
-@pytest.fixture
-def site(booted):
-    booted.clean()
-    return booted
-
-
-def down_and_up(site, *names):
-    site.run("docker-compose down && docker-compose up -d")
-    site.wait_for_keys(*names)
 
 
 def kill_repair(site, program, word):
@@ -92,7 +73,7 @@ def test_a_damaged_database_without_a_published_port_is_repaired_over_ssh(site):
 
     assert "DATA-016" in site.pilot("repair --yes", over_ssh=True).stdout
 
-    down_and_up(site, "etcd")
+    site.down_and_up("etcd")
     assert "100 keys" in site.pilot("backup save saved.db").stdout
     site.pilot("recover nospace --yes --state state")
     site.run("test -d state/clusters")
@@ -108,7 +89,7 @@ def test_a_database_full_of_history_is_healed_and_one_full_of_keys_gets_a_diff(s
         f"etcdpilot {repair} >said & for _ in $(seq 3000); do grep -q 1/ said && break; sleep 0.02; done; kill -9 $!"
     )
     site.pilot(repair)
-    down_and_up(site, "etcd")
+    site.down_and_up("etcd")
     site.run("docker exec etcd etcdctl put works again")
     advice = fill_until_unhealed(site, "$$-$n", repair, size=200_000)  # larger ones leave room
     assert "+       - ETCD_QUOTA_BACKEND_BYTES=" in advice
@@ -150,7 +131,7 @@ def test_a_quorum_that_was_lost_with_two_volumes_needs_consent(site):
     site.run("docker stop etcd1 etcd3; rm -r etcd1/member etcd3/member; docker start etcd1 etcd3")
     until(lambda: "--rebuild" in site.pilot("repair --yes", code=None).stderr, within=120)
     site.pilot("repair --yes --rebuild", over_ssh=True)
-    down_and_up(site, *THREE)
+    site.down_and_up(*THREE)
 
 
 @only_long
@@ -192,7 +173,7 @@ def test_one_damaged_member_of_three_rejoins_with_its_options_unchanged(site, mo
     assert "3 of 3" in site.pilot("status").stdout
     assert site.run(processes).stdout == before
     site.run("test -f etcd2/member.aside-*/snap/db")
-    down_and_up(site, *THREE)
+    site.down_and_up(*THREE)
 
 
 @only_long
@@ -293,17 +274,17 @@ def recreations(site, **how):
 
 def test_data_on_no_volume_comes_first_and_survives_the_printed_move(site):
     compose_file(site)
-    site.run("docker-compose up -d")
+    site.run("docker compose up -d")
     site.fill("etcd")
 
     first, *others = findings(site)
 
     assert first["rule"] == "DATA-022" and MOVED in first["remedy"]
     assert "up -d" not in json.dumps(others)
-    compose_file(site, f"volumes: ['{MOVED}']")
+    edit_files(first, site.host)
     for line in lines_of(first):
         site.run(line)
-    down_and_up(site, "etcd")
+    site.down_and_up("etcd")
 
 
 @only_long
@@ -348,12 +329,12 @@ def test_compose_is_advised_only_with_the_variables_that_lead_to_the_data(site, 
     named = "volumes:\n  store:\n    name: ${STORE:-other}\n"
     compose_file(site, f"volumes: ['{volume}:/d']", end=named)
     variables = "DATA=./etcd STORE=kept"
-    site.run(f"{variables} docker-compose up -d")
+    site.run(f"{variables} docker compose up -d")
     site.fill("etcd")
     assert not recreations(site)
 
     site.run(f"printf '%s\\n' {variables} >prod.env")
-    site.run("docker-compose down && docker-compose --env-file prod.env up -d")
+    site.run("docker compose down && docker compose --env-file prod.env up -d")
     site.wait_for_keys("etcd")
     (line,) = recreations(site, over_ssh=True)
     site.run(f"cd /; {line.replace(' up ', ' up --force-recreate ')}")
@@ -366,7 +347,7 @@ def test_a_backup_reaches_a_volume_that_is_mounted_only_while_it_is_used(site):
     compose_file(
         site, "volumes: ['bound:/d']", end=f"volumes:\n  bound:\n    driver_opts: {options}"
     )
-    site.run("mkdir etcd; docker-compose up -d")
+    site.run("mkdir etcd; docker compose up -d")
     site.fill("etcd")
     site.pilot("backup save saved.db")
     site.run("docker exec etcd etcdctl put /app/late value; docker stop etcd")

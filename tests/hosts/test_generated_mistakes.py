@@ -6,6 +6,7 @@ import sys
 
 import pytest
 
+from lab.engine_image import why_no_engines
 from lab.mistakes.command import what_is_missing
 from tests.extent import only_long
 from tests.paths import ROOT
@@ -109,3 +110,11 @@ def test_members_that_run_on_empty_data_do_not_get_their_old_data_one_at_a_time(
 def test_data_beside_a_cluster_without_keys_is_shown(tmp_path):
     (record,) = records_of(tmp_path, "--seed", "30148", "--repair", code=1)
     assert "there is data in /var/lib/etcd/default" in record["repair"]["output"]
+
+
+@only_long
+@pytest.mark.skipif(bool(why_no_engines()), reason=str(why_no_engines()))
+@pytest.mark.timeout(1200)
+def test_the_printed_steps_heal_containers_for_good(tmp_path):
+    for record in records_of(tmp_path, "--containers", "--seed", "17,18,19,24", "--repair"):
+        assert record["repair"]["outcome"] == "healed", record["case"]

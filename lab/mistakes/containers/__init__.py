@@ -1,0 +1,1 @@
+"""`lab/broken --containers`: installations with Compose and `docker run`, on one test host."""
