@@ -216,6 +216,8 @@ async def require_no_new_alarm(context: StepContext) -> None:
 async def prove_write(step: ProveWrite, context: StepContext) -> None:
     membership = await context.membership()
     waiting = context.wanted.names - membership.names  # etcd may list old ones with these names
+    if context.installed:  # a host of --host may have been removed, and rejoin later
+        waiting |= context.connection.endpoints.keys() - membership.names
     absent = context.wanted.former_names | waiting
     found = await prove(context.connection, nonce=secrets.token_hex(8), former=absent)
     if failed := [
