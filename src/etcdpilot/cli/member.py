@@ -29,12 +29,13 @@ from etcdpilot.console.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.options import ALLOW_REDUCED_REDUNDANCY
+from etcdpilot.console.options import ALLOW_REDUCED_REDUNDANCY, TOOLS_IMAGE
 from etcdpilot.console.text import columns
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec, Discovery, Dns
 from etcdpilot.model.spec.managers import PLAIN
+from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
 
 if TYPE_CHECKING:
@@ -174,8 +175,14 @@ def remove(call: Invocation, name: str) -> None:
 @click.option("--host", hidden=True)
 @shared(FILE, ENDPOINTS_OR_VIA, CHANGES)
 @ALLOW_REDUCED_REDUNDANCY
+@TOOLS_IMAGE
 def replace(
-    call: Invocation, name: str, place: str | None, host: str | None, reduced_redundancy: bool
+    call: Invocation,
+    name: str,
+    place: str | None,
+    host: str | None,
+    reduced_redundancy: bool,
+    tools_image: str,
 ) -> None:
     """Replace a member by an empty one of the same name, because its machine or data is lost, or to
     move it to HOST.
@@ -186,6 +193,11 @@ def replace(
     from etcdpilot.workflows.commands import changes
 
     chosen, name = choose_member(call, name)
+    if isinstance(chosen, ExternalCluster) and chosen.in_pods and not (host or place):
+        from etcdpilot.console.repair.pod_replacement import replace_in_pods
+
+        if isinstance(chosen.manager, InPods) and not chosen.manager.obstacle:
+            return replace_in_pods(call, chosen, name, tools_image)
     change = changes.member_replace(
         if_managed(chosen), name, host or place, allow_reduced_redundancy=reduced_redundancy
     )

@@ -8,6 +8,7 @@ from dataclasses import replace
 import click
 
 from etcdpilot.console import invocation
+from etcdpilot.console.options import TOOLS_IMAGE
 from etcdpilot.console.restores import LOST
 from etcdpilot.model.errors import EtcdpilotError
 
@@ -35,7 +36,7 @@ PATH = click.Path(exists=True, resolve_path=True)
 @click.option("--wal-dir", type=FOLDER, help="With --data-dir: the member's separate WAL.")
 @click.option("--etcd-dir", type=FOLDER, help="For an adoption: directory with etcd's binaries.")
 @click.option("--ca-key", type=PATH, help="The key of the cluster's CA, for new certificates.")
-@click.option("--tools-image", default="", help="With --pods: an image with sh and GNU coreutils.")
+@TOOLS_IMAGE
 @invocation.shared(invocation.ENDPOINTS)
 def repair(
     call: invocation.Invocation,

@@ -7,6 +7,9 @@ import click
 from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.invocation import Decorator
 
+TOOLS_IMAGE = click.option(
+    "--tools-image", default="", help="With --pods: an image with sh and GNU coreutils."
+)
 ALLOW_REDUCED_REDUNDANCY = renamed_option(
     "--allow-reduced-redundancy",
     "--allow-thin",

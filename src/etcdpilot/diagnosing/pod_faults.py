@@ -9,6 +9,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 from etcdpilot.diagnosing.cluster_state import quorum_of, standing, statuses_of
+from etcdpilot.diagnosing.pod_rollouts import depends_on_data, has_untried_image
 from etcdpilot.diagnosing.start_faults import has_run_less
 from etcdpilot.diagnosing.starts import OF_CLUSTER, OF_MEMBER, following
 from etcdpilot.diagnosing.thresholds import LAST_HOUR, MANY_RESTARTS
@@ -19,6 +20,7 @@ from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.model.reports.pods import PodCondition, PodReport, PodsEvidence
 from etcdpilot.model.reports.starts import Crash, LogReport, StartFault
+from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.managers import OF_KUBELET
 from etcdpilot.model.spec.pod_manager import OLDER_CLAIM, InPods, helm_values
 from etcdpilot.model.units import size
@@ -31,6 +33,11 @@ OF_IDENTITY = (
     StartFault.OTHER_CLUSTER,
     StartFault.MEMBER_LIST,
     StartFault.NOT_ADDED,
+)
+# An empty member would have these faults too.
+OF_TEMPLATE_OR_DISK = (
+    *(StartFault.OPTION, StartFault.CERTIFICATE, StartFault.PORT, StartFault.RELEASE),
+    *(StartFault.PERMISSION, StartFault.DISK_FULL, StartFault.DISK_FAILS),
 )
 BLOCKED = "blocked-by-repair"  # in the catalogue
 HAS_VOLUME = (PodCondition.RUNNING, PodCondition.ENDED)
@@ -53,11 +60,13 @@ def with_pod_faults(
     faults = [(each, fault) for each in advisers if (fault := each.fault())]
     if evidence.managed:
         return [*found, *(fault for _, fault in faults if fault.rule == "POD-005")]
-    causes = {fault.where: fault for x, fault in faults if not x.works}
+    waiting = {each.name for each in advisers if each.awaited}
+    causes = {fault.where: fault for x, fault in faults if not (x.works or x.name in waiting)}
     rest = (
         following(each, causes, has_fault=False) if causes and each.rule not in OF_CLUSTER else each
         for each in found
         if not (each.rule == NOT_A_MEMBER and causes)  # such as a pod that has never started
+        if not (each.rule in OF_MEMBER and each.where in waiting)
     )
     kept = [with_kubectl(each, evidence, pods, causes) for each in rest if each is not None]
     return [*(fault for _, fault in faults), *kept]
@@ -66,6 +75,10 @@ def with_pod_faults(
 def advisers_of(evidence: ClusterEvidence) -> list[PodAdviser]:
     pods = evidence.pods
     return [PodAdviser(each, pods, evidence) for each in pods.pods] if pods else []
+
+
+def failing_pods(evidence: ClusterEvidence) -> list[str]:
+    return [each.pod.name for each in advisers_of(evidence) if not each.works]
 
 
 def is_under_repair(evidence: ClusterEvidence) -> bool:
@@ -77,8 +90,8 @@ def needs_volumes(evidence: ClusterEvidence, *, is_split: bool) -> bool:
     advisers = advisers_of(evidence)
     if not advisers or advisers[0].manager.obstacle:
         return False
-    has_all = all(each.pod.condition in HAS_VOLUME for each in advisers)
-    has_suspect = any(each.is_suspect for each in advisers)
+    has_all = all(x.pod.condition in HAS_VOLUME and not x.pod.data_volume for x in advisers)
+    has_suspect = any(each.needs_reading for each in advisers)
     return (is_split or has_suspect) and (has_all or quorum_of(evidence).holds)
 
 
@@ -156,6 +169,10 @@ class PodAdviser:
                 what = f"The node {pod.node} of the pod {pod.name} does not report to Kubernetes."
                 why = "etcd may still run there. Kubernetes starts no second pod until the node is back or deleted."
                 return self.finding("POD-006", what, self.for_silent_node, why)
+            case PodCondition.ENDED | PodCondition.RUNNING if awaited := self.awaited:
+                what = f"The pod {pod.name} waits for {listed(awaited)}."
+                why = "It needs the other pods to start, and its log shows no fault of its own."
+                return Finding.warning("POD-004", self.name, what, why, "Repair those first.")
             case PodCondition.ENDED | PodCondition.RUNNING:
                 logged = self.wrong_value() or self.after_an_end() or self.while_running()
                 return logged or self.in_script()
@@ -170,6 +187,41 @@ class PodAdviser:
         return Finding(
             code, Severity.WARNING if is_fine else severity, self.name, what, why, remedy
         )
+
+    @property
+    def awaited(self) -> tuple[str, ...]:
+        """Name the pods that cannot start, if this one shows only that it waits for others."""
+        pod, end = self.pod, self.pod.last_end
+        is_quiet = not self.crash and not (end and end.is_out_of_memory)
+        waits = self.log.awaits_quorum or (pod.script_step and not (end and pod.last_line))
+        has_lost_data = self.blames_data or (pod.starts_empty and self.has_run)
+        if quorum_of(self.evidence).holds or has_lost_data:
+            return ()
+        others = [each for each in advisers_of(self.evidence) if each.pod is not pod]
+        absent = tuple(x.pod.name for x in others if x.pod.message and not x.works)
+        crashing = tuple(x.pod.name for x in others if x.crash and not x.pod.lacks_dns)
+        return absent if pod.lacks_dns else (*absent, *crashing) if is_quiet and waits else ()
+
+    @property
+    def should_rejoin(self) -> bool:
+        """Tell whether it keeps failing beside a quorum, and an empty member may do better.
+        Start scripts have files of their own, so sound data does not rule that out."""
+        pod, end, evidence = self.pod, self.pod.last_end, self.evidence
+        if self.works or pod.condition not in HAS_VOLUME or not quorum_of(evidence).holds:
+            return False
+        if self.wrong_value() or (end and end.is_out_of_memory):
+            return False
+        if has_untried_image(self.pods, failing_pods(evidence)):
+            return False
+        fails = pod.script_step or (end and not self.log.version and not self.log.has_served)
+        if self.crash:
+            fails = self.crash.fault not in OF_TEMPLATE_OR_DISK
+        return bool(fails) and pod.has_had_its_chance(evidence.now)
+
+    @property
+    def needs_reading(self) -> bool:
+        is_down = not self.works and self.pod.condition in HAS_VOLUME
+        return self.is_suspect or self.should_rejoin or (is_down and depends_on_data(self.pods))
 
     @property
     def loop(self) -> Crash | None:
@@ -216,7 +268,7 @@ class PodAdviser:
             return None
         if self.manager.cluster_state == "new" and not quorum_of(self.evidence).holds:
             values.append("initialClusterState=new")  # an upgrade would make it `existing`
-        stuck = [each.pod.name for each in advisers_of(self.evidence) if not each.works]
+        stuck = failing_pods(self.evidence)
         remedy = Remedy(helm_values(*values), "Then:", self.kubectl.plus("delete pod {}", stuck))
         what = f"The pod {pod.name} does not start: {cause}."
         return self.finding("POD-004", what, remedy, f"Its log says: {pod.last_error}")
@@ -301,13 +353,15 @@ class PodAdviser:
 
     def separate_history(self, signs: str) -> Finding:
         cause = "its volume may hold a separate history"
+        risk = "Clients may now reach a cluster without their keys"
         if self.pod.is_stranger and not self.crash:
             cause = "it was removed from the cluster, or its volume holds a separate history"
+            risk = risk if OLDER_CLAIM in signs else "Only its data shows which"
         return self.finding(
             "POD-004",
             f"The pod {self.pod.name} is in a crash loop: {cause}.",
             self.manager.replacement(self.pod.member),
-            f"Clients may now reach a cluster without their keys: {signs}. Its log says: {self.pod.last_error}",
+            f"{risk}: {signs}. Its log says: {self.pod.last_error}",
         )
 
     @property
@@ -320,12 +374,13 @@ class PodAdviser:
         log = self.kubectl.plus("logs {} -c {} --tail 50", pod.name, pod.container)
         if pod.condition is PodCondition.RUNNING and pod.last_end and not self.log.waiting:
             log = log.plus("--previous")
-        if self.blames_data and not self.works:
+        if (self.blames_data and not self.works) or self.should_rejoin:
             return self.manager.replacement(pod.member)
         if self.loop and not self.loop.line:
             return Remedy(OF_KUBELET, "Its events:", self.kubectl.plus("describe pod {}", pod.name))
         place = self.evidence.manager.options_place
-        return Remedy("Keep its volume, and correct what its log names:", log, place)
+        todo = self.crash.general_todo if self.crash else ""
+        return Remedy("Keep its volume, and correct what its log names:", log, todo or place)
 
     @property
     def scheduling(self) -> Remedy:

@@ -22,6 +22,12 @@ from etcdpilot.model.spec.pod_manager import UNDER_REPAIR, Kubectl
 from etcdpilot.model.spec.pods import CONTAINER
 
 OTHER_IMAGE = "Pass --tools-image with an image that has sh and GNU coreutils."
+# A missing tool must not show only after the member was removed.
+HAS_TOOLS = r"""
+for tool in cat chmod chown dd head mkdir mv rm rmdir stat sync touch truncate; do
+    command -v $tool >/dev/null || { echo "Its image has no $tool. $1" >&2; exit 1; }
+done
+"""
 
 
 @dataclass
@@ -99,10 +105,26 @@ class ChartPods:
             await self.api.create(helper)
             events = self.kubectl.command.plus("events --for pod/{}", name)
             await started(self.api, namespace, name, failed, events, OTHER_IMAGE)
-        target = (namespace, self.helpers[pod], ("sh", "-c", script, "sh", *arguments))
+            await self.run_in(name, CONTAINER, pod, "checking its tools", HAS_TOOLS, OTHER_IMAGE)
+        target = (self.helpers[pod], CONTAINER, pod, doing, script)
+        return await self.run_in(*target, *arguments, stdin=stdin, seconds=seconds)
+
+    async def run_in(
+        self,
+        pod: str,
+        container: str,
+        member: str,
+        doing: str,
+        script: str,
+        *arguments: str,
+        stdin: bytes = b"",
+        seconds: float = 0,
+    ) -> bytes:
+        failed = partial(helper_failure, member)
+        target = (self.kubectl.namespace, pod, ("sh", "-c", script, "sh", *arguments))
         try:
             async with asyncio.timeout(seconds or START_SECONDS):
-                outcome = await self.api.exec(*target, container=CONTAINER, stdin=stdin)
+                outcome = await self.api.exec(*target, container=container, stdin=stdin)
         except TimeoutError:
             raise failed(doing, "It has stalled.") from None
         if outcome.code:

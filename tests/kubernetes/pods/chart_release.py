@@ -46,6 +46,9 @@ class ChartRelease:
         check += ["--dial-timeout=20s", "--command-timeout=20s"]
         health = {"exec": {"command": check}, "periodSeconds": 5, "timeoutSeconds": 30}
         pod["containers"][0]["readinessProbe"] = health | {"initialDelaySeconds": 10}
+        if values.get("persistence.enabled") == "false":
+            documents[-1]["spec"]["volumeClaimTemplates"] = []
+            pod["volumes"].append({"name": "data", "emptyDir": {}})
         if not self.has_fs_group:
             del pod["securityContext"]
         if values.get("volumePermissions.enabled") == "true":
@@ -112,7 +115,8 @@ class ChartRelease:
 
 def upgrade_hook(member: dict[str, Any]) -> dict[str, Any]:
     pod = copy.deepcopy(member) | {"restartPolicy": "Never", "initContainers": []}
-    pod["volumes"].append({"name": "data", "emptyDir": {}})
+    others = (each for each in pod["volumes"] if each["name"] != "data")
+    pod["volumes"] = [*others, {"name": "data", "emptyDir": {}}]
     pod["containers"][0]["command"] = [f"{charts.SCRIPTS}/preupgrade.sh"]
     job = charts.document("Job", "etcd-pre-upgrade", spec={"template": {"spec": pod}})
     job["metadata"]["annotations"] = {"helm.sh/hook": "pre-upgrade"}

@@ -9,13 +9,17 @@ from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.diagnosing.pod_faults import with_pod_faults
 from etcdpilot.etcd.cluster_connection import ClientConfig
-from etcdpilot.model.next_step import ACCEPT_LOSS, REPAIR
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.next_step import ACCEPT_LOSS, REPAIR, ManualTask
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.copies import DataCopy, judged
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.workflows.repair import chart_pods
 from etcdpilot.workflows.repair.external import foreign_step
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
+from etcdpilot.workflows.repair.loop import RepairLoop
 from tests.unit.pod_evidence import CRASHED, failing
 
 REJOIN = Move(Cure.REJOIN, ("m2",))
@@ -25,7 +29,7 @@ SERVING = answering_copies(EVIDENCE)[0]
 
 @pytest.fixture
 def volumes(monkeypatch):
-    volumes = Mock(helping=nullcontext, unusable_data=AsyncMock(return_value={"m2": None}))
+    volumes = Mock(helping=nullcontext, read=AsyncMock(return_value={"m2": DataReport()}))
     volumes.rebuild.members = dict.fromkeys(("m1", "m2", "m3"), Mock(**{"place.peer_urls": ()}))
     platform = chart_pods.ChartMembers
     monkeypatch.setattr(chart_pods, "ChartRepair", lambda *_: volumes)
@@ -46,7 +50,7 @@ async def step_with(volumes, copy, *options, dry_run=False):
 
 async def test_a_dry_run_reads_no_volume(volumes):
     assert (await step_with(volumes, DataCopy("m2", ""), dry_run=True)).command == REPAIR
-    volumes.unusable_data.assert_not_called()
+    volumes.read.assert_not_called()
 
 
 async def test_an_empty_member_rejoins_without_a_question(volumes):
@@ -70,3 +74,11 @@ async def test_only_a_name_chooses_between_the_only_copy_and_a_quorum(volumes):
     assert question.answered_by([ACCEPT_LOSS]) is None
     assert question.answered_by([("--member", "m2")]).move.cure is Cure.REBUILD
     assert question.answered_by([("--member", "m3")]).move == REJOIN
+
+
+def test_a_failed_rejoin_keeps_its_exit_code():
+    findings = tuple(with_pod_faults([], EVIDENCE, EVIDENCE.pods))
+    loop = RepairLoop(RepairRun(Mock(), [], None), failure=HostFailed("m2", "m2 has not started."))
+    task = ManualTask(findings[0], Remedy("Go back."))
+    error = loop.leaving_to_person(task, Diagnosis(EVIDENCE, quorum_of(EVIDENCE), findings))
+    assert (error.exit_code, error.advice) == (5, "Go back.")

@@ -18,7 +18,7 @@ from etcdpilot.model.errors import HostFailed, StalePlanError
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.reports.starts import LogSource, StartQuestion
 from etcdpilot.model.steps.volume_steps import JOINING, ChangeVolumes
-from etcdpilot.workflows.repair.pods import ChartRejoin
+from etcdpilot.workflows.repair.pod_rejoin import ChartRejoin
 
 URLS = ("http://m:2380",)
 READY = {"metadata": {"name": "m"}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}

@@ -67,7 +67,7 @@ POD_CODES: dict[str, Explanation] = {
     ),
     "POD-011": Explanation(
         "The pods of a chart cannot all be stopped",
-        "The chart would delete its claims, restore an old snapshot, or wait for a first pod that needs a quorum.",
+        "The chart would delete its claims or emptyDirs, restore an old snapshot, or wait for a first pod that needs a quorum.",
         "The repaired data would be lost, or the cluster would stay down.",
         "Set the values in the message until the repair is done.",
     ),

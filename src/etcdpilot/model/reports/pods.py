@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from datetime import datetime
+from datetime import datetime, timedelta
 from enum import Enum, auto
 
 from etcdpilot.libs.values import dataclass
@@ -12,6 +12,7 @@ from etcdpilot.model.reports.starts import LogReport
 from etcdpilot.model.spec.pod_manager import Kubectl
 
 UNRESOLVED = re.compile(r"does not have an IP per initial member|no such host|failed to resolve")
+START_TIME = timedelta(minutes=2)  # for a start script
 
 
 class PodCondition(Enum):
@@ -75,6 +76,13 @@ class PodReport:
     is_stranger: bool = False  # its log says that the others do not know its member or its cluster
     script_step: str = ""  # the last line of Bitnami's start script, while etcd has logged nothing
     starts_empty: bool = False  # that script has found no data
+    started: datetime | None = None  # its present container
+
+    def has_had_its_chance(self, now: datetime) -> bool:
+        """Tell whether waiting is in vain, if it does not work. One failed start may be bad luck,
+        but without a claim it leaves files that keep the script from joining."""
+        is_overdue = self.started is not None and now - self.started > START_TIME
+        return is_overdue or self.restarts >= (1 if self.data_volume else 2)
 
     @property
     def last_error(self) -> str:
@@ -93,6 +101,15 @@ class PodBudget:
 
 
 @dataclass(frozen=True, slots=True)
+class Rollout:
+    """Describes an unfinished one. `revision` and `image` are those from before it."""
+
+    revision: int
+    image: str
+    updated: tuple[str, ...]  # the pods that have left that revision
+
+
+@dataclass(frozen=True, slots=True)
 class PodsEvidence:
     """`selector`: of the pods, as kubectl takes it. `budgets`: those that cover them. `unread`:
     what could not be read, each with the reason."""
@@ -104,6 +121,7 @@ class PodsEvidence:
     unread: tuple[str, ...] = ()
     is_under_repair: bool = False
     dns_domain: str = ""  # of Kubernetes; read only if a pod lacks DNS
+    rollout: Rollout | None = None
 
     def of(self, member: str) -> PodReport | None:
         """The newest pod, if an old one is still stopping."""

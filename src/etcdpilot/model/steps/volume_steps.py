@@ -16,6 +16,7 @@ class VolumeAction(Enum):
     START = "start {}"
     CLEAN = "remove the temporary files of {}"
     SET_ASIDE = "stop {}, and set any data of it aside"
+    DELETE_POD = "delete the pod of {} with its emptyDir, and let the new one join"
     ADD = "add {} to the member list"
     START_EMPTY = "start {} with an empty WAL"
     PROMOTE = "let {} vote once it has caught up"
@@ -27,6 +28,7 @@ JOINING = {
     VolumeAction.START_EMPTY: MemberState.LEARNING,
     VolumeAction.PROMOTE: MemberState.VOTING,
 }
+STATE_AFTER = JOINING | {VolumeAction.DELETE_POD: MemberState.VOTING}
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +40,7 @@ class ChangeVolumes(OfMembers):
 
     @property
     def traits(self) -> Trait:
-        if self.action in JOINING:
+        if self.action in STATE_AFTER:
             return Trait.NEEDS_NO_MEMBERS | Trait.NEEDS_MAJORITY | Trait.BLOCKED_BY_ALARM
         return Trait.NEEDS_NO_MEMBERS | Trait.MAY_COST_QUORUM | Trait.PAUSES_MEMBER
 
@@ -46,5 +48,5 @@ class ChangeVolumes(OfMembers):
         return self.action.value.format(listed(self.members))
 
     def after(self, before: Membership) -> Membership:
-        state = JOINING.get(self.action)
+        state = STATE_AFTER.get(self.action)
         return before.with_state(self.members[0], state) if state else before

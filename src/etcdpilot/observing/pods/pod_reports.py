@@ -132,6 +132,7 @@ def report_of(pod: KubeObject, member: str, warnings: Sequence[KubeObject]) -> P
         liveness=liveness_of(part(container, "livenessProbe"), own),
         has_readiness=bool(container.get("readinessProbe")),
         leaves_on_stop=leaves_on_stop(container),
+        started=time_in(part(status, "state", "running").get("startedAt")),
     )
 
 

@@ -1,5 +1,6 @@
 """Finds the claims that have the data of somebody else's pods, and how to reach them."""
 
+import posixpath
 import re
 from collections.abc import Iterator, Sequence
 from datetime import timedelta
@@ -8,6 +9,7 @@ from etcdpilot.kube.interface import KubeObject
 from etcdpilot.kube.objects import items, name_of, part, time_in
 from etcdpilot.model.spec.pod_manager import MemberVolume
 from etcdpilot.model.spec.pods import CLUSTER_LABEL, CONTAINER
+from etcdpilot.observing.pods.pod_groups import planned_pod
 from etcdpilot.observing.pods.pod_settings import PodSettings
 
 TOGETHER = timedelta(seconds=30)  # one installation makes its claims within this time
@@ -35,6 +37,19 @@ def data_volume(pod: PodSettings) -> KubeObject:
 
 def claim_of(pod: PodSettings) -> str:
     return str(part(data_volume(pod), "persistentVolumeClaim").get("claimName", ""))
+
+
+def short_lived_volume(pod: PodSettings) -> str:
+    """`emptyDir` or `container`. Empty if the data outlives the pod, or if that is not known."""
+    volumes = [pod.mount_of(x["mountPath"])[0] for x in pod.container.get("volumeMounts") or ()]
+    data = pod.options.get("data-dir", "")
+    if data.startswith("/"):
+        volumes = [pod.mount_of(posixpath.normpath(data))[0]]
+    only_settings = {"name", "secret", "configMap", "projected", "downwardAPI"}
+    writable = [each for each in volumes if each.keys() - only_settings]
+    if not all("emptyDir" in each for each in writable):
+        return ""
+    return "emptyDir" if writable else "container"
 
 
 def mount_point(pod: PodSettings) -> str:
@@ -70,12 +85,21 @@ def obstacle_to_repair(stateful_set: KubeObject | None, pod: PodSettings) -> str
         return "they have a cluster file, which -f must name"
     if not has_known_start(pod):
         return "it does not know how they start etcd"
-    if not claim_of(pod) or pod.options.get("wal-dir"):
-        return "their data is not in one directory on a claim"
+    is_in_pod = "emptyDir" in data_volume(pod)
+    if not (claim_of(pod) or is_in_pod) or pod.options.get("wal-dir"):
+        return "their data is not in one directory on a claim or in an emptyDir"
+    if is_in_pod and not joins_if_empty(PodSettings(planned_pod(stateful_set, 0), pod.values)):
+        return "without a claim, a pod can rejoin only if its `initial-cluster-state` is `existing`"
     is_named = pod.name in pod.options.get("initial-advertise-peer-urls", "")
     if stateful_set["spec"]["replicas"] > 1 and not is_named:
         return "their peer URLs do not have the names of the pods"
     return ""
+
+
+def joins_if_empty(pod: PodSettings) -> bool:
+    """Without the option, Bitnami's script decides."""
+    usual = "existing" if pod.is_bitnami else "new"
+    return pod.options.get("initial-cluster-state", usual) == "existing"
 
 
 def has_known_start(pod: PodSettings) -> bool:

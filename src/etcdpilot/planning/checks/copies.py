@@ -94,6 +94,9 @@ def stakes_of(plan: Plan, done: Sequence[Step]) -> Stakes:
             case AddLearner():
                 filled.add(step.member)
                 handled.add(step.member)
+            case ChangeVolumes(action=VolumeAction.DELETE_POD):
+                set_aside.update(step.hosts)
+                filled.update(step.hosts)
             case StartLearner() | ChangeVolumes(action=VolumeAction.START_EMPTY):
                 filled.update(step.hosts)
         down = (x for x in started_by(step) if plan.start.state_of(x) not in WORKING)

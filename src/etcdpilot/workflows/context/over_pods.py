@@ -4,7 +4,6 @@ ports. Nothing is changed in Kubernetes, and nothing that is read there is writt
 from __future__ import annotations
 
 import asyncio
-import posixpath
 import re
 from collections.abc import Awaitable, Iterator, Sequence
 from contextlib import contextmanager
@@ -32,7 +31,12 @@ from etcdpilot.observing.pods import pod_access
 from etcdpilot.observing.pods.pod_access import PodLogin
 from etcdpilot.observing.pods.pod_groups import PodGroup, find_group, workload_of
 from etcdpilot.observing.pods.pod_settings import NamespaceValues, PodSettings
-from etcdpilot.observing.pods.pod_volumes import member_volumes, obstacle_to_repair
+from etcdpilot.observing.pods.pod_volumes import (
+    member_volumes,
+    obstacle_to_repair,
+    short_lived_volume,
+)
+from etcdpilot.observing.pods.rollouts import rollout_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,6 +197,7 @@ async def look_again(
     found = await evidence_of(api, kubectl, group.selector, group.pods, members, has_failure)
     reports = (replace(x, data_volume=short_lived_volume(pods[x.name])) for x in found.pods)
     found = replace(found, pods=tuple(reports), is_under_repair=bool(group.repair_note))
+    found = replace(found, rollout=await rollout_of(api, kubectl.namespace, group))
     if any(each.lacks_dns for each in found.pods):
         return replace(found, dns_domain=await dns_domain(api))
     return found
@@ -205,19 +210,6 @@ async def dns_domain(api: KubeApi) -> str:
         return ""
     zone = re.search(r"(?m)^\s*kubernetes\s+([\w.-]*\w)", settings.get("Corefile", ""))
     return zone[1] if zone else ""
-
-
-def short_lived_volume(pod: PodSettings) -> str:
-    """`emptyDir` or `container`. Empty if the data outlives the pod, or if that is not known."""
-    volumes = [pod.mount_of(x["mountPath"])[0] for x in pod.container.get("volumeMounts") or ()]
-    data = pod.options.get("data-dir", "")
-    if data.startswith("/"):
-        volumes = [pod.mount_of(posixpath.normpath(data))[0]]
-    only_settings = {"name", "secret", "configMap", "projected", "downwardAPI"}
-    writable = [each for each in volumes if each.keys() - only_settings]
-    if not all("emptyDir" in each for each in writable):
-        return ""
-    return "emptyDir" if writable else "container"
 
 
 def etcdctl_lines(found: FoundPods) -> Iterator[str]:

@@ -3,20 +3,24 @@
 Its picture is complete only with the volumes. Reading them takes pods, so only `repair` does that.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
 from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.diagnosing.pod_faults import (
     PodAdviser,
     advisers_of,
+    failing_pods,
     is_under_repair,
     needs_volumes,
 )
+from etcdpilot.diagnosing.pod_rollouts import going_back
 from etcdpilot.etcd.client import CoreClient
-from etcdpilot.model.advice import Command
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import (
     REPAIR,
+    ManualTask,
     NextStep,
     Repair,
 )
@@ -34,10 +38,12 @@ from etcdpilot.model.reports.copies import may_set_aside
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.histories import contested
 from etcdpilot.model.reports.starts import DataReport
+from etcdpilot.model.sentences import listed
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.context.over_pods import FoundPods
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
-from etcdpilot.workflows.repair.pods import ChartRejoin, ChartRepair
+from etcdpilot.workflows.repair.pod_rejoin import ChartRejoin, EmptyDirRejoin
+from etcdpilot.workflows.repair.pods import ChartRepair
 from etcdpilot.workflows.repair.symptoms import INTERRUPTED, NO_LOGIN, picture_with
 from etcdpilot.workflows.repair.volume_members import VolumeMembers
 
@@ -54,9 +60,15 @@ async def chart_of(
     return chart
 
 
+def is_unusable(pod: PodAdviser, data: DataReport) -> bool:
+    is_bad = pod.blames_data or bool(data.damage) or data.has_no_write
+    return pod.should_rejoin or (pod.is_suspect and is_bad)
+
+
 class ChartMembers(VolumeMembers):
     machine = "node"
     volumes: ChartRepair | None = None  # once they were read
+    reports: Mapping[str, DataReport] = {}  # of the volumes that were read
     unusable: Collection[str] = ()
 
     @property
@@ -72,9 +84,12 @@ class ChartMembers(VolumeMembers):
         )
 
     def can_rebuild(self) -> bool:
-        return self.volumes is not None and bool(self.unusable or self.picture.histories)
+        """A rebuild stops all pods, which only data on claims survives."""
+        has_claims = self.volumes is not None and self.volumes.has_claims
+        return has_claims and bool(self.unusable or self.picture.histories)
 
-    async def complete_picture(self, found: FoundPods, run: RepairRun) -> None:
+    async def complete_picture(self, found: FoundPods, run: RepairRun, requested: str = "") -> None:
+        """`requested`: a member that the user wants to rejoin, whatever ails it."""
         volumes = self.volumes = ChartRepair(found, run.tools_image)
         self.namespace = found.kubectl.namespace
         self.rebuild, note = volumes.rebuild, found.group.repair_note
@@ -86,7 +101,17 @@ class ChartMembers(VolumeMembers):
         run.user.tell("reading the volumes of the members that do not work", "… ")
         with self.lock():
             async with volumes.helping():
-                self.unusable = await volumes.unusable_data([x for x in advisers if x.is_suspect])
+                suspects = {
+                    x.pod.member: x
+                    for x in advisers
+                    if x.needs_reading or x.pod.member == requested
+                }
+                self.reports = await volumes.read([*suspects])
+                self.unusable = {
+                    name: data
+                    for name, data in self.reports.items()
+                    if name == requested or is_unusable(suspects[name], data)
+                }
                 if self.unusable and self.picture.has_quorum:
                     await self.compare(volumes, self.unusable)
         members = [self.picture_of(each) for each in advisers]
@@ -138,6 +163,29 @@ class ChartMembers(VolumeMembers):
             yield Repair.by(INTERRUPTED, REPAIR, "Finish it")
         yield from super().ways(move, picture)
 
+    def task(self, fault: Finding) -> ManualTask:
+        """Say what the volumes have shown, so that no finding sends the user back to `repair`."""
+        evidence, reports = self.diagnosis.evidence, self.reports
+        assert evidence.pods is not None
+        versions = [each.version for each in reports.values()]  # no later look reads more
+        back = going_back(evidence.pods, failing_pods(evidence), versions)
+        sound = tuple(
+            x for x, data in reports.items() if x not in self.unusable and not data.damage
+        )
+        if not sound:
+            return ManualTask(fault, Remedy(super().task(fault).remedy, back))
+        if fault.where in sound and REPAIR in Remedy(fault.remedy).commands:
+            pod = self.rebuild.members[fault.where].place.host
+            log = evidence.pods.kubectl.command.plus("logs {} --tail 50", pod)
+            fault = replace(fault, remedy=Remedy("Unless it is still starting, see its log:", log))
+        anyway = Remedy("To let it rejoin anyway:", Command("member replace {}", sound[0]))
+        remedy = Remedy(
+            f"No damage was found on the volume of {listed(sound)}.",
+            back or super().task(fault).remedy,
+            anyway if self.picture.has_quorum else None,
+        )
+        return ManualTask(fault, remedy)
+
     def ways_to_rejoin(self, repair: Repair, member: MemberPicture) -> Iterator[NextStep]:
         if member.name in self.unusable:
             yield repair
@@ -145,7 +193,8 @@ class ChartMembers(VolumeMembers):
     def rejoin_of(self, name: str, client: CoreClient) -> ChartRejoin:
         assert self.volumes is not None
         chart, is_since_11 = self.volumes.chart, self.volumes.is_since_11
-        return ChartRejoin(self.rebuild.members[name], client, chart, is_since_11=is_since_11)
+        kind = ChartRejoin if self.volumes.has_claims else EmptyDirRejoin
+        return kind(self.rebuild.members[name], client, chart, is_since_11=is_since_11)
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
         if self.needs_reading:  # in a dry run
@@ -155,6 +204,8 @@ class ChartMembers(VolumeMembers):
     async def change_volumes(self, repair: Repair, run: RepairRun, state: LockedState) -> None:
         volumes, cure = self.volumes, repair.move.cure
         assert volumes is not None
+        if not volumes.has_claims:
+            volumes.require_safe_rollout()
         async with volumes.helping():
             if cure in (Cure.REJOIN, Cure.REMOVE):
                 await self.rejoin(repair, run)
@@ -167,5 +218,7 @@ class ChartMembers(VolumeMembers):
                     ):
                         await super().change_volumes(repair, run, state)
         await volumes.chart.mark(None)
+        if cure is not Cure.REMOVE:
+            await volumes.follow_rollout(run.user.tell)
         if repair.cause == INTERRUPTED:
             run.report.changes.append("finish the interrupted repair")

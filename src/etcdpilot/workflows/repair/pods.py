@@ -5,31 +5,38 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
+from datetime import UTC, datetime
 from functools import partial
 
-from etcdpilot.diagnosing.pod_faults import PodAdviser
 from etcdpilot.drivers.chart_pods import ChartPods, ready_names
+from etcdpilot.drivers.pod_facts import is_ending
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.kube.errors import KubeFailed
-from etcdpilot.kube.objects import part
+from etcdpilot.kube.objects import name_of, part
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.copies import DataCopy, judged
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.starts import DataReport
-from etcdpilot.model.spec.pod_manager import REJOINING, helm_values
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.pod_manager import helm_values
 from etcdpilot.observing.keys.separate_histories import data_served_by, log_served_by, with_samples
 from etcdpilot.observing.pods.old_charts import has_upgrade_hook
-from etcdpilot.observing.pods.pod_volumes import helper_spec, mount_point
+from etcdpilot.observing.pods.pod_groups import etcd_container, find_group
+from etcdpilot.observing.pods.pod_reports import report_of
+from etcdpilot.observing.pods.pod_volumes import claim_of, helper_spec, mount_point
+from etcdpilot.observing.pods.rollouts import awaiting_update
 from etcdpilot.observing.starts.data_files import entries_at
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.context.over_pods import FoundPods
 from etcdpilot.workflows.repair.rebuild import Rebuild
-from etcdpilot.workflows.repair.rejoin import VolumeRejoin
+
+ROLLOUT_LOOKS = 150  # for each pod
+ON_DELETE = '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}'
 
 
 class ChartRepair:
@@ -38,8 +45,11 @@ class ChartRepair:
         self.found = found
         self.chart = ChartPods(found.api, found.kubectl, found.group.stateful_set, len(found.pods))
         self.members: dict[str, MemberData] = {}
+        self.has_claims = all(map(claim_of, found.pods))
         for pod, member in zip(found.pods, found.config.installed, strict=True):
             run = partial(self.chart.run_script, pod.name, helper_spec(pod, tools_image))
+            if not claim_of(pod):  # no other pod can mount an emptyDir
+                run = partial(self.chart.run_in, pod.name, pod.container["name"], pod.name)
             security = part(pod.pod, "spec", "securityContext")
             security = security | part(pod.container, "securityContext")
             place = replace(question_about(member), user=str(security.get("runAsUser", "")))
@@ -48,17 +58,16 @@ class ChartRepair:
         self.rebuild = Rebuild(self.members, self.chart, trusts_options=True)
         self.is_since_11 = has_upgrade_hook(found.group.stateful_set, found.pods[0])
 
-    async def unusable_data(self, suspects: list[PodAdviser]) -> dict[str, DataReport]:
-        """Read their volumes, and describe the data with which a member cannot start."""
-        unusable = {}
-        await asyncio.gather(*(self.members[each.pod.member].look() for each in suspects))
-        for suspect in suspects:
-            member = self.members[suspect.pod.member]
-            seen = (await examine(member.run_script, member.place)).data
-            data = seen.value if isinstance(seen, Known) else DataReport(unchecked=seen.why)
-            if suspect.blames_data or data.damage or data.has_no_write:
-                unusable[suspect.pod.member] = data
-        return unusable
+    async def read(self, names: list[str]) -> dict[str, DataReport]:
+        """A helper that fails is an error. An emptyDir is unchecked while its container is down."""
+        reports = {}
+        await asyncio.gather(*(self.members[each].look() for each in names if self.has_claims))
+        for name in names:
+            seen = (await examine(self.members[name].run_script, self.members[name].place)).data
+            reports[name] = (
+                seen.value if isinstance(seen, Known) else DataReport(unchecked=seen.why)
+            )
+        return reports
 
     async def judged_copies(
         self, client: CoreClient, working: DataCopy, unusable: dict[str, DataReport]
@@ -79,6 +88,46 @@ class ChartRepair:
             log = await entries_at(member.run_script, member.place, serving.member_id, indexes)
             serving = replace(serving, log=replace(serving.log, marks=log.marks))
         return judged((serving, *copies))
+
+    def require_safe_rollout(self) -> None:
+        """Refuse to resume a rollout that would delete the emptyDirs of most members."""
+        template = part(self.chart.stateful_set, "spec", "template")
+        probe = part(etcd_container(template), "readinessProbe")
+        is_paced = len(self.members) > 2 and probe and "tcpSocket" not in probe
+        if awaiting_update(self.found.group) and not is_paced:
+            patch = self.chart.kubectl.command.plus(
+                "patch statefulset/{}", name_of(self.chart.stateful_set)
+            )
+            raise Refused(
+                "The rollout would go on, and delete the data of pods that the quorum needs.",
+                why="Without claims, it needs three members, and a readiness probe that asks etcd.",
+                remedy=Remedy(
+                    "Pause it, then run this command again:", patch.plus("-p {}", ON_DELETE)
+                ),
+                code="POD-011",
+            )
+
+    async def follow_rollout(self, tell: Callable[[str, str], None]) -> None:
+        """A pod that is ready again lets a halted rollout go on. Wait until that is complete, or
+        until the next pod fails: the next round then repairs that one."""
+        api, name = self.chart.api, name_of(self.chart.stateful_set)
+        if not (waiting := awaiting_update(self.found.group)):
+            return
+        tell(f"the rollout goes on with {listed(tuple(reversed(waiting)))}", "… ")
+        volume = "" if self.has_claims else "emptyDir"
+        for _ in range(ROLLOUT_LOOKS * len(waiting)):
+            group = await find_group(api, self.chart.kubectl, name)
+            unready = [x for x in group.pods if name_of(x) not in ready_names(group.pods)]
+            pods = [
+                replace(report_of(x, "", ()), data_volume=volume)
+                for x in unready
+                if not is_ending(x)
+            ]
+            is_halted = any(x.message or x.has_had_its_chance(datetime.now(UTC)) for x in pods)
+            if is_halted or not (unready or awaiting_update(group)):
+                return
+            await asyncio.sleep(2)
+        raise self.chart.failure("finished their rollout")
 
     def require_safe_stop(self) -> None:
         """Refuse if the chart would discard data, or not come back, after all pods have stopped."""
@@ -127,29 +176,3 @@ class ChartRepair:
         finally:
             with suppress(KubeFailed):  # the next repair removes them
                 await self.chart.remove_helpers()
-
-
-@dataclass
-class ChartRejoin(VolumeRejoin):
-    """A stop hook removes the member, so the pod ends before that is added. The next pod crashes
-    until it has its WAL. Since chart 11 it would hang, but has no hook, so it ends last."""
-
-    supervisor: ChartPods
-    is_since_11: bool = False
-
-    async def vacate(self) -> None:
-        await self.supervisor.mark(REJOINING)
-        await self.set_aside()
-        if not self.is_since_11:
-            await self.supervisor.renew(self.member.place.host)
-
-    def must_vote_at_once(self) -> bool:
-        return super().must_vote_at_once() and not self.is_since_11
-
-    async def start(self) -> None:
-        await self.supervisor.remove_helpers()
-        if self.is_since_11:
-            await self.supervisor.renew(self.member.place.host)
-
-    async def is_ready(self) -> bool:
-        return self.member.place.host in ready_names(await self.supervisor.pods())

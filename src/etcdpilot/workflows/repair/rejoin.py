@@ -47,6 +47,7 @@ class VolumeRejoin:
     working: int = 0
     old_data: list[str] = field(default_factory=list)  # a place for each attempt
     is_given_up: bool = False  # a person has chosen other data, so it rejoins even if it votes
+    actions = tuple(JOINING)
 
     async def plan(self, cure: Cure, context: ClusterContext) -> Plan:
         """The old ID leaves before the data does, so the member never votes with an empty log."""
@@ -63,7 +64,7 @@ class VolumeRejoin:
             steps.append(RemoveMember(name, as_hex(entry.id), because="it must rejoin"))
         refusals = learner_support_refusals(inputs, (*steps, AddLearner(name, urls)))
         if cure is Cure.REJOIN:
-            steps += (ChangeVolumes(action, (name,)) for action in JOINING)
+            steps += (ChangeVolumes(action, (name,)) for action in self.actions)
         return plan_of(inputs, steps, refusals, without=WAS_READ)
 
     async def take(self, step: ChangeVolumes) -> None:

@@ -25,6 +25,7 @@ from etcdpilot.model.repair_picture import (
 )
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
+from etcdpilot.model.steps.volume_steps import VolumeAction
 from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.lock import locked
@@ -142,7 +143,9 @@ class VolumeMembers(ForeignMembers, ABC):
         async with self.open_quorum(name) as (opened, client), AsyncExitStack() as held:
             rejoin = self.rejoin_of(name, client)
             rejoin.is_given_up = bool(repair.consent.keeps) and name not in repair.consent.keeps
-            had_data = (await rejoin.member.look()).files
+            had_data = (
+                VolumeAction.SET_ASIDE in rejoin.actions and (await rejoin.member.look()).files
+            )
             opened.change_volumes, opened.volume_copies = rejoin.take, self.volume_copies
             state = held.enter_context(locked(opened.state, "repair", opened.clock.now()))
             if not run.dry_run:

@@ -1,0 +1,23 @@
+"""Runs `member replace --pods` with the output of the other `member` commands."""
+
+import asyncio
+
+from etcdpilot.console.dialog import Terminal, confirm_steps
+from etcdpilot.console.endpoints import ExternalCluster
+from etcdpilot.console.invocation import Invocation
+from etcdpilot.console.repair.terminal import RepairTerminal
+from etcdpilot.workflows.members.adopt import AdoptionOptions
+from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
+from etcdpilot.workflows.repair.pod_replacement import replace_pod
+
+
+class ReplacementTerminal(RepairTerminal):
+    def dialog(self) -> Terminal:
+        return Terminal(confirm_steps(yes=self.call.yes), self.call.format)
+
+
+def replace_in_pods(call: Invocation, pods: ExternalCluster, name: str, tools_image: str) -> None:
+    cluster = ForeignCluster(pods.config(), pods.name, pods.state, pods.in_pods)
+    user = ReplacementTerminal(call, dry_run=False)
+    run = RepairRun(user, [], AdoptionOptions(()), tools_image=tools_image)
+    asyncio.run(replace_pod(cluster, name, run))

@@ -1,0 +1,60 @@
+"""Lets the pod of somebody else's StatefulSet rejoin, between the scripts of its chart."""
+
+import asyncio
+from contextlib import suppress
+from dataclasses import dataclass
+
+from etcdpilot.drivers.chart_pods import ChartPods, ready_names
+from etcdpilot.model.spec.pod_manager import REJOINING
+from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
+from etcdpilot.workflows.repair.rejoin import ATTEMPTS, TRANSIENT, VolumeRejoin, patiently
+
+
+@dataclass
+class ChartRejoin(VolumeRejoin):
+    """A stop hook removes the member, so the pod ends before that is added. The next pod crashes
+    until it has its WAL. Since chart 11 it would hang, but has no hook, so it ends last."""
+
+    supervisor: ChartPods
+    is_since_11: bool = False
+
+    async def vacate(self) -> None:
+        await self.supervisor.mark(REJOINING)
+        await self.set_aside()
+        if not self.is_since_11:
+            await self.supervisor.renew(self.member.place.host)
+
+    def must_vote_at_once(self) -> bool:
+        return super().must_vote_at_once() and not self.is_since_11
+
+    async def start(self) -> None:
+        await self.supervisor.remove_helpers()
+        if self.is_since_11:
+            await self.supervisor.renew(self.member.place.host)
+
+    async def is_ready(self) -> bool:
+        return self.member.place.host in ready_names(await self.supervisor.pods())
+
+
+class EmptyDirRejoin(ChartRejoin):
+    """A new pod has no data, so Bitnami's script adds it, if its old member is gone. Plain etcd
+    with `initial-cluster-state: existing` crashes until we have added it."""
+
+    actions = (VolumeAction.DELETE_POD,)
+
+    async def take(self, step: ChangeVolumes) -> None:
+        await patiently(self.remove)
+        await self.supervisor.mark(REJOINING)
+        await self.supervisor.renew(self.member.place.host)
+        if not self.member.bitnami_volume:
+            await patiently(self.add)
+        for _ in range(ATTEMPTS):
+            with suppress(*TRANSIENT):
+                if (entry := await self.entry()) and entry.name and await self.see_through(entry):
+                    return
+            await asyncio.sleep(1)
+        raise self.failure("joined")
+
+    def must_vote_at_once(self) -> bool:
+        """If a learner passed the readiness probe, a rollout would delete a voter beside it."""
+        return True
