@@ -35,7 +35,6 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec, Discovery, Dns
 from etcdpilot.model.spec.managers import PLAIN
-from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
 
 if TYPE_CHECKING:
@@ -196,8 +195,8 @@ def replace(
     if isinstance(chosen, ExternalCluster) and chosen.in_pods and not (host or place):
         from etcdpilot.console.repair.pod_replacement import replace_in_pods
 
-        if isinstance(chosen.manager, InPods) and not chosen.manager.obstacle:
-            return replace_in_pods(call, chosen, name, tools_image)
+        if replace_in_pods(call, chosen, name, tools_image):
+            return
     change = changes.member_replace(
         if_managed(chosen), name, host or place, allow_reduced_redundancy=reduced_redundancy
     )

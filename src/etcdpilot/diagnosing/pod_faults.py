@@ -100,6 +100,8 @@ def chart_advice(evidence: ClusterEvidence, *, is_full: bool) -> Advice:
     manager = evidence.manager
     if not isinstance(manager, InPods):
         return ""
+    if not (manager.has_claims or quorum_of(evidence).holds):
+        return Remedy("Pods without claims cannot be rebuilt in place.", manager.recovery)
     if not is_full:
         return manager.refusal
     quota = 2 * max((each.db_size for each in statuses_of(evidence).values()), default=0)
@@ -379,8 +381,7 @@ class PodAdviser:
         if self.loop and not self.loop.line:
             return Remedy(OF_KUBELET, "Its events:", self.kubectl.plus("describe pod {}", pod.name))
         place = self.evidence.manager.options_place
-        todo = self.crash.general_todo if self.crash else ""
-        return Remedy("Keep its volume, and correct what its log names:", log, todo or place)
+        return Remedy("Keep its volume, and correct what its log names:", log, place)
 
     @property
     def scheduling(self) -> Remedy:

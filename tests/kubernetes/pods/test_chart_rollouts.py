@@ -98,5 +98,6 @@ def test_plain_etcd_without_a_claim_rejoins_once_the_rollout_is_paused(
     assert "--accept-data-loss" in release.repair(code=3).stderr  # nothing can read its data
     refused = release.repair("--accept-data-loss", "-o", "json", code=1)
     namespace.shell(json.loads(refused.stdout)["error"]["commands"][0]["line"])
-    replace(release, "etcd-2")
+    namespace.laptop.run("member", "replace", "etcd-2", "--yes", *release.selection, code=3)
+    assert "POD-009" in release.repair("--accept-data-loss", code=1).stderr
     release.require_key()

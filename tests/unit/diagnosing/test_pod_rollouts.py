@@ -5,11 +5,12 @@ from datetime import timedelta
 
 import pytest
 
-from etcdpilot.diagnosing.pod_faults import advisers_of
+from etcdpilot.diagnosing.pod_faults import advisers_of, chart_advice, needs_volumes
 from etcdpilot.diagnosing.pod_rollouts import going_back
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.pods import Rollout
+from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.observing.starts.log_endings import log_report
 from tests.unit.doctor_evidence import NOW, SILENT, dead
 from tests.unit.pod_evidence import (
@@ -77,3 +78,13 @@ def test_pods_that_wait_for_a_pending_one_are_no_faults_of_their_own():
 def test_a_member_that_may_only_have_been_removed_raises_no_alarm_about_keys():
     first = diagnose(failing(replace(UNKNOWN, is_stranger=True)))[0]
     assert "removed" in first.what and "without their keys" not in first.why
+
+
+def test_pods_without_claims_and_without_a_quorum_are_saved_and_never_stopped():
+    evidence = in_pods(
+        replace(CRASHED, data_volume="emptyDir"),
+        failed=tuple(dead(number, SILENT) for number in (1, 2, 3)),
+        shown_manager=InPods(has_claims=False),
+    )
+    assert not needs_volumes(evidence, is_split=False)
+    assert chart_advice(evidence, is_full=False).commands[0].verb == "backup save"

@@ -16,7 +16,8 @@ from etcdpilot.model.selection import TAKE_ENDPOINTS, PodsAsked, Selection
 from etcdpilot.observing.pods import pod_access
 from etcdpilot.observing.pods.pod_groups import etcd_container
 from etcdpilot.observing.pods.pod_reports import budgets_of
-from etcdpilot.workflows.context.over_pods import listener_of, short_lived_volume
+from etcdpilot.observing.pods.pod_volumes import short_lived_volume
+from etcdpilot.workflows.context.over_pods import listener_of
 from tests.unit.doctor_evidence import NO_LEADER, dead, member
 from tests.unit.observing.sample_pods import Stored, settings
 from tests.unit.pod_evidence import CRASHED, KILLED, KUBECTL, NO_IMAGE, failing, in_pods, pod

@@ -16,10 +16,12 @@ from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.copies import DataCopy, judged
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.starts import DataReport
+from etcdpilot.observing.pods.pod_groups import PodGroup
 from etcdpilot.workflows.repair import chart_pods
 from etcdpilot.workflows.repair.external import foreign_step
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.loop import RepairLoop
+from etcdpilot.workflows.repair.rebuild_change import RebuildChange
 from tests.unit.pod_evidence import CRASHED, failing
 
 REJOIN = Move(Cure.REJOIN, ("m2",))
@@ -43,7 +45,7 @@ async def step_with(volumes, copy, *options, dry_run=False):
     volumes.judged_copies = AsyncMock(return_value=judged((SERVING, copy)))
     findings = tuple(with_pod_faults([], EVIDENCE, EVIDENCE.pods))
     diagnosis = Diagnosis(EVIDENCE, quorum_of(EVIDENCE), findings)
-    cluster = ForeignCluster(ClientConfig(()), pods=Mock(**{"group.repair_note": ""}))
+    cluster = ForeignCluster(ClientConfig(()), pods=Mock(group=PodGroup("", ())))
     run = RepairRun(Mock(), [*options], None, dry_run=dry_run)
     return (await foreign_step(cluster, diagnosis, run.attempts, run))[1]
 
@@ -82,3 +84,12 @@ def test_a_failed_rejoin_keeps_its_exit_code():
     task = ManualTask(findings[0], Remedy("Go back."))
     error = loop.leaving_to_person(task, Diagnosis(EVIDENCE, quorum_of(EVIDENCE), findings))
     assert (error.exit_code, error.advice) == (5, "Go back.")
+
+
+async def test_nobody_is_asked_about_a_rebuild_if_the_quorum_returns_during_the_reading(
+    monkeypatch,
+):
+    monkeypatch.setattr(RebuildChange, "read", AsyncMock())
+    run = RepairRun(Mock(), [], None)
+    assert await RebuildChange(run, Mock(), Mock(), AsyncMock(return_value=False)).choose() is None
+    run.user.ask.assert_not_called()

@@ -6,6 +6,7 @@ from etcdpilot.console.dialog import Terminal, confirm_steps
 from etcdpilot.console.endpoints import ExternalCluster
 from etcdpilot.console.invocation import Invocation
 from etcdpilot.console.repair.terminal import RepairTerminal
+from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.workflows.members.adopt import AdoptionOptions
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.pod_replacement import replace_pod
@@ -16,8 +17,11 @@ class ReplacementTerminal(RepairTerminal):
         return Terminal(confirm_steps(yes=self.call.yes), self.call.format)
 
 
-def replace_in_pods(call: Invocation, pods: ExternalCluster, name: str, tools_image: str) -> None:
+def replace_in_pods(call: Invocation, pods: ExternalCluster, name: str, tools_image: str) -> bool:
+    """Return False if this member is not in a pod that etcdpilot can repair."""
+    if not isinstance(pods.manager, InPods) or pods.manager.obstacle:
+        return False
     cluster = ForeignCluster(pods.config(), pods.name, pods.state, pods.in_pods)
     user = ReplacementTerminal(call, dry_run=False)
     run = RepairRun(user, [], AdoptionOptions(()), tools_image=tools_image)
-    asyncio.run(replace_pod(cluster, name, run))
+    return asyncio.run(replace_pod(cluster, name, run))

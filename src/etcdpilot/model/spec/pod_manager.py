@@ -60,6 +60,7 @@ class InPods(Manager):
     cluster_state: str = ""  # ETCD_INITIAL_CLUSTER_STATE, which Bitnami's chart sets before 11
     volumes: tuple[MemberVolume, ...] = ()
     obstacle: str = ""  # why `repair` leaves the volumes alone
+    has_claims: bool = True
 
     @property
     def page(self) -> str:
@@ -181,7 +182,8 @@ class InPods(Manager):
 
     @property
     def recovery(self) -> Remedy:
-        return Remedy(BACKUP_FIRST, self.restoring) if self.obstacle else Remedy(REPAIR)
+        is_in_place = self.has_claims and not self.obstacle
+        return Remedy(REPAIR) if is_in_place else Remedy(BACKUP_FIRST, self.restoring)
 
     def steps_for(self, command: Command) -> Remedy | None:
         if command.verb in ("member add", "member replace") and not self.joins_itself:

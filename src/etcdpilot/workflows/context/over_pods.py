@@ -154,6 +154,7 @@ def installed_member(
         cluster_state=pod.options.get("initial-cluster-state", ""),
         volumes=volumes,
         obstacle=obstacle_to_repair(group.stateful_set, pod),
+        has_claims=bool(volumes),
     )
     of_etcdctl = ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY")
     return InstalledMember(

@@ -39,6 +39,7 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.histories import contested
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.model.sentences import listed
+from etcdpilot.observing.pods.rollouts import awaiting_update
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.context.over_pods import FoundPods
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
@@ -98,6 +99,10 @@ class ChartMembers(VolumeMembers):
             self.picture = replace(self.picture, is_rebuilding=note.isdecimal())
             return
         advisers = advisers_of(self.diagnosis.evidence)
+        waiting = awaiting_update(found.group)
+        self.about_to_stop = tuple(x.name for x in advisers if x.works and x.pod.name in waiting)[
+            -1:
+        ]
         run.user.tell("reading the volumes of the members that do not work", "… ")
         with self.lock():
             async with volumes.helping():
@@ -170,7 +175,9 @@ class ChartMembers(VolumeMembers):
         versions = [each.version for each in reports.values()]  # no later look reads more
         back = going_back(evidence.pods, failing_pods(evidence), versions)
         sound = tuple(
-            x for x, data in reports.items() if x not in self.unusable and not data.damage
+            x
+            for x, data in reports.items()
+            if x not in self.unusable and data.has_wal and not data.damage
         )
         if not sound:
             return ManualTask(fault, Remedy(super().task(fault).remedy, back))

@@ -43,6 +43,7 @@ class EmptyDirRejoin(ChartRejoin):
     actions = (VolumeAction.DELETE_POD,)
 
     async def take(self, step: ChangeVolumes) -> None:
+        self.is_given_up = False  # the new pod has other data, so a later plan leaves it alone
         await patiently(self.remove)
         await self.supervisor.mark(REJOINING)
         await self.supervisor.renew(self.member.place.host)

@@ -1,7 +1,7 @@
 """`member replace --pods`: makes one move of a repair on request."""
 
 from etcdpilot.diagnosing.pod_faults import HAS_VOLUME, advisers_of
-from etcdpilot.model.errors import Refused, unknown_member
+from etcdpilot.model.errors import Refused
 from etcdpilot.model.next_step import REPAIR, USE_REPAIR, Repair
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.planning.repair.table import moves
@@ -11,22 +11,29 @@ from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.symptoms import cause_of
 
 
-async def replace_pod(cluster: ForeignCluster, name: str, run: RepairRun) -> None:
-    """The request gives up the member's data, but chooses between no histories."""
+async def replace_pod(cluster: ForeignCluster, name: str, run: RepairRun) -> bool:
+    """The request gives up the member's data, but chooses between no histories.
+
+    Return False if it has no pod on a node, so that only the member list can be changed.
+    """
     assert cluster.pods is not None
     diagnosis = await diagnose_external_cluster(cluster.config, cluster.name)
     pods = {each.pod.member: each for each in advisers_of(diagnosis.evidence)}
-    if name not in pods:
-        raise unknown_member(name, sorted(pods))
+    if name not in pods or pods[name].pod.condition not in HAS_VOLUME:
+        return False
     entry = (member := pods[name].member) and member.entry
     if pods[name].works and not (entry and entry.is_learner):
-        return run.user.tell(f"{name} works, so it is not replaced.")
+        run.user.tell(f"{name} works, so it is not replaced.")
+        return True
     chart, move = ChartMembers(cluster, diagnosis, run.attempts), Move(Cure.REJOIN, (name,))
-    if diagnosis.quorum.holds and pods[name].pod.condition in HAS_VOLUME:
+    if diagnosis.quorum.holds:
         await chart.complete_picture(cluster.pods, run, name)
-    if name not in chart.unusable or move not in moves(chart.picture.giving_up([name])):
-        why = "That needs its pod on a node, all other members up, no alarm, and one history."
+    is_kept = not pods[name].pod.data_volume  # an emptyDir is deleted, so it must hold no write
+    picture = chart.picture.giving_up([name] if is_kept else [])
+    if name not in chart.unusable or move not in moves(picture):
+        why = "That needs all other members up, no alarm, and no doubt about its data."
         raise Refused(f"{name} cannot rejoin now.", why=why, remedy=USE_REPAIR, code="REF-009")
     await chart.carry_out(Repair(cause_of(diagnosis, move), USE_REPAIR, REPAIR, move=move), run)
     for _, path in run.report.kept:
         run.user.tell(f"Its old data is in {path}")
+    return True

@@ -48,6 +48,7 @@ class VolumeMembers(ForeignMembers, ABC):
 
     rebuild: Rebuild
     namespace = ""  # of its lock
+    about_to_stop: tuple[str, ...] = ()  # when a rejoin resumes a rollout, so they cannot watch it
     volume_copies: tuple[DataCopy, ...] = ()
 
     @abstractmethod
@@ -126,7 +127,8 @@ class VolumeMembers(ForeignMembers, ABC):
         """Open the cluster that was diagnosed, and a member that worked in it."""
         async with open_external(self.cluster.config) as context:
             connection = context.connection
-            for copy in answering_copies(self.diagnosis.evidence):
+            copies = answering_copies(self.diagnosis.evidence)
+            for copy in sorted(copies, key=lambda each: each.name in self.about_to_stop):
                 is_same = copy.leader and copy.cluster_id == context.identity.cluster_id
                 if (
                     is_same
