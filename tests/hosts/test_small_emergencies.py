@@ -157,7 +157,9 @@ def test_two_commands_get_rid_of_a_voter_that_never_started(lab, tmp_path):
     site = Tutorial(lab, tmp_path, DEBIAN, 1)
     assert site.etcdctl(f"member add second --peer-urls http://{SECOND}:2380")
     until(lambda: not site.etcdctl("get a"), 60)
+    steps = site.adopt()[0]
+    assert "has every write. Shall" in site.run("repair", "--yes", code=3).stderr
 
-    site.follow(site.adopt()[0])
+    site.follow(steps)
 
     assert site.has_its_keys() and site.ctl("put", "new", "value")

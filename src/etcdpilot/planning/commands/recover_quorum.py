@@ -10,7 +10,7 @@ from etcdpilot.model.next_step import ON_NEW_MEMBERS, USE_REPAIR
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.reports.survivors import RECOVER_DATA
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.member_state import majority
+from etcdpilot.model.state.member_state import Standing, majority
 from etcdpilot.planning.checks.data import lost_data
 from etcdpilot.planning.checks.scattered import moved_members
 
@@ -86,6 +86,13 @@ def nothing_to_recover(inputs: PlanningInput) -> Refusal:
 
 def voters_of(inputs: PlanningInput) -> frozenset[str]:
     return inputs.observed.membership.voters or frozenset(dict(inputs.recorded.member_ids))
+
+
+def only_writer(inputs: PlanningInput) -> frozenset[str]:
+    """Name the one voter that has ever started, or none. It has every acknowledged write."""
+    members = inputs.observed.membership
+    started = {x for x in members.voters if members.standing_of(x) is not Standing.NEVER_STARTED}
+    return frozenset(started if len(started) == 1 and len(members.voters) == 2 else ())
 
 
 def again(inputs: PlanningInput, verb: str, lost: tuple[str, ...]) -> Command:

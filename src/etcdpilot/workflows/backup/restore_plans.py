@@ -45,6 +45,7 @@ from etcdpilot.observing.starts.failed_starts import damage_of
 from etcdpilot.planning.checks.data import moved_data
 from etcdpilot.planning.commands.recover_quorum import (
     find_survivors,
+    only_writer,
     quorum_refusals,
     survivors_among,
     voters_of,
@@ -293,7 +294,7 @@ def look_for_survivors(
     else:
         found = find_survivors(inputs, lost)
         member_ids = frozenset(dict(inputs.recorded.member_ids).values())
-        old = OldCluster(old.id, member_ids, voters_of(inputs))
+        old = OldCluster(old.id, member_ids, only_writer(inputs) or voters_of(inputs))
     return SurvivorCollector(
         found.running,
         found.stopped,

@@ -30,6 +30,7 @@ from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.steps.steps import StopMembers
 from etcdpilot.planning.checks.data import host_name, lost_data
 from etcdpilot.planning.checks.scattered import moved_members
+from etcdpilot.planning.commands.recover_quorum import only_writer
 from etcdpilot.planning.commands.rescue import no_authority_to_sign, rescue_steps
 from etcdpilot.planning.commands.space import disarm_steps
 from etcdpilot.planning.converge.encryption import needs_tls_migration
@@ -188,9 +189,15 @@ class OwnWays:
         ways = {} if picture.is_rebuilding else {REBUILD: recover}  # it would only continue
         if not picture.kept:
             ways[ACCEPT_LOSS] = Command("restore latest")
-        text = "Too few members have sound data for a quorum. Do you accept a loss of writes?"
         for option, command in ways.items():
-            repair = Repair.by(cause, command.option("--lost", *lost), loses=LOSSES[command.verb])
+            text = "Too few members have sound data for a quorum. Do you accept a loss of writes?"
+            loses = LOSSES[command.verb]
+            if command.verb == "recover quorum" and (alone := only_writer(self.inputs)):
+                text, loses = (
+                    f"{min(alone)} has every write. Shall it be the only member again?",
+                    "",
+                )
+            repair = Repair.by(cause, command.option("--lost", *lost), loses=loses)
             yield Question(cause, Topic.DATA_LOSS, text, (replace(repair, options=(option,)),))
 
     def has_unmounted_disk(self) -> bool:
