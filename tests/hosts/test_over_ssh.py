@@ -153,7 +153,7 @@ def test_embedded_etcd_is_healthy_and_gets_the_advice_of_its_distribution(
         site.run("backup", "save", "saved.db", *selecting(hosts[1:2]))
         site.run("defrag", "--all", "--yes", *selecting(hosts))
 
-    hosts[2].run(f"systemctl stop {UNITS[program]}")
+    hosts[2].run("rke2-killall.sh" if program == "rke2" else f"systemctl stop {UNITS[program]}")
     lines = lines_of(finding_about(site, hosts[:2], "h3"))
     last = "k0s start" if program == "k0s" else " delete node h3"
     assert [each for each in lines if each.endswith(last)]

@@ -158,7 +158,8 @@ def test_two_commands_get_rid_of_a_voter_that_never_started(lab, tmp_path):
     assert site.etcdctl(f"member add second --peer-urls http://{SECOND}:2380")
     until(lambda: not site.etcdctl("get a"), 60)
     steps = site.adopt()[0]
-    assert "has every write. Shall" in site.run("repair", "--yes", code=3).stderr
+    question = site.run("repair", "--yes", code=3).stderr
+    assert "Rebuild" in question and "are lost" not in question
 
     site.follow(steps)
 

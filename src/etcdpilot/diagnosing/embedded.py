@@ -9,6 +9,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.room import COMPACT_ALL
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded, K0s
 
@@ -64,9 +65,9 @@ def blocked_starts(idle: list[FailedMember], evidence: ClusterEvidence) -> Itera
     names, steps = tuple(each.name for each in blocked), manager.recovery
     if quorum_of(evidence).holds:
         steps = Remedy(
-            "From here, free the space of the others:",
+            "From here, free the space of the others. That deletes old revisions, as Kubernetes does:",
             *(Command("member remove {}", each.name) for each in blocked if each.entry),
-            Command("recover nospace"),
+            COMPACT_ALL,
             manager.rejoining(names),
         )
         steps = manager.with_caveat(steps)
