@@ -192,7 +192,7 @@ def replace(
     from etcdpilot.workflows.commands import changes
 
     chosen, name = choose_member(call, name)
-    if isinstance(chosen, ExternalCluster) and chosen.in_pods and not (host or place):
+    if isinstance(chosen, ExternalCluster) and chosen.manager.owns_members and not (host or place):
         from etcdpilot.console.repair.pod_replacement import replace_in_pods
 
         if replace_in_pods(call, chosen, name, tools_image):

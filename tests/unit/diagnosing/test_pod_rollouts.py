@@ -9,7 +9,7 @@ from etcdpilot.diagnosing.pod_faults import advisers_of, chart_advice, needs_vol
 from etcdpilot.diagnosing.pod_rollouts import going_back
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.pods import Rollout
+from etcdpilot.model.reports.pods import PodRollout
 from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.observing.starts.log_endings import log_report
 from tests.unit.doctor_evidence import NOW, SILENT, dead
@@ -43,7 +43,7 @@ ALL = ("m1", "m2", "m3")
 )
 def test_a_pod_rejoins_if_it_keeps_failing_and_an_empty_one_may_do_better(report, rejoins):
     evidence = failing(report)
-    pods = replace(evidence.pods, rollout=Rollout(1, "bitnami/etcd:3.5", ("m2",)))
+    pods = replace(evidence.pods, rollout=PodRollout(1, "bitnami/etcd:3.5", ("m2",)))
     assert advisers_of(replace(evidence, pods=pods))[1].should_rejoin is rejoins
 
 
@@ -58,7 +58,7 @@ def test_a_pod_rejoins_if_it_keeps_failing_and_an_empty_one_may_do_better(report
     ],
 )
 def test_the_data_decides_whether_an_upgrade_can_go_back(image, versions, words):
-    pods = replace(everywhere(image="etcd:v3.6.4").pods, rollout=Rollout(7, image, ALL))
+    pods = replace(everywhere(image="etcd:v3.6.4").pods, rollout=PodRollout(7, image, ALL))
     steps = str(going_back(pods, ALL, versions))
     assert words in steps and image in steps
     assert ("--to-revision 7" in steps) == (words != "Do not go back")

@@ -30,6 +30,7 @@ ABOUT_PODS = {
     "applying/chart_migration.py",
     "applying/client_secrets.py",
     "diagnosing/pod_faults.py",
+    "diagnosing/pod_rollouts.py",
     "diagnosing/pod_risks.py",
     "diagnosing/pod_rules.py",
     "planning/checks/old_chart.py",

@@ -19,7 +19,7 @@ class ReplacementTerminal(RepairTerminal):
 
 def replace_in_pods(call: Invocation, pods: ExternalCluster, name: str, tools_image: str) -> bool:
     """Return False if this member is not in a pod that etcdpilot can repair."""
-    if not isinstance(pods.manager, InPods) or pods.manager.obstacle:
+    if not (pods.in_pods and isinstance(pods.manager, InPods)) or pods.manager.obstacle:
         return False
     cluster = ForeignCluster(pods.config(), pods.name, pods.state, pods.in_pods)
     user = ReplacementTerminal(call, dry_run=False)

@@ -101,7 +101,7 @@ class PodBudget:
 
 
 @dataclass(frozen=True, slots=True)
-class Rollout:
+class PodRollout:
     """Describes an unfinished one. `revision` and `image` are those from before it."""
 
     revision: int
@@ -121,7 +121,7 @@ class PodsEvidence:
     unread: tuple[str, ...] = ()
     is_under_repair: bool = False
     dns_domain: str = ""  # of Kubernetes; read only if a pod lacks DNS
-    rollout: Rollout | None = None
+    rollout: PodRollout | None = None
 
     def of(self, member: str) -> PodReport | None:
         """The newest pod, if an old one is still stopping."""

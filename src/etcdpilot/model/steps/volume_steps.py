@@ -16,7 +16,7 @@ class VolumeAction(Enum):
     START = "start {}"
     CLEAN = "remove the temporary files of {}"
     SET_ASIDE = "stop {}, and set any data of it aside"
-    DELETE_POD = "delete the pod of {} with its emptyDir, and let the new one join"
+    RECREATE = "delete the pod of {} with its emptyDir, and let the new one join"
     ADD = "add {} to the member list"
     START_EMPTY = "start {} with an empty WAL"
     PROMOTE = "let {} vote once it has caught up"
@@ -28,7 +28,7 @@ JOINING = {
     VolumeAction.START_EMPTY: MemberState.LEARNING,
     VolumeAction.PROMOTE: MemberState.VOTING,
 }
-STATE_AFTER = JOINING | {VolumeAction.DELETE_POD: MemberState.VOTING}
+STATE_AFTER = JOINING | {VolumeAction.RECREATE: MemberState.VOTING}
 
 
 @dataclass(frozen=True, slots=True)

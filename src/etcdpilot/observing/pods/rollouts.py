@@ -6,7 +6,7 @@ from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeFailed
 from etcdpilot.kube.interface import REVISION, KubeObject
 from etcdpilot.kube.objects import name_of, part
-from etcdpilot.model.reports.pods import Rollout
+from etcdpilot.model.reports.pods import PodRollout
 from etcdpilot.observing.pods.pod_groups import PodGroup, etcd_container
 
 
@@ -24,7 +24,7 @@ def awaiting_update(group: PodGroup) -> list[str]:
     return [name_of(each) for each in pods if revision_of(each) not in ("", newest)]
 
 
-async def rollout_of(api: KubeApi, namespace: str, group: PodGroup) -> Rollout | None:
+async def rollout_of(api: KubeApi, namespace: str, group: PodGroup) -> PodRollout | None:
     """`currentRevision` changes only when all pods are updated and ready."""
     status = part(group.stateful_set, "status")
     current = status.get("currentRevision")
@@ -33,5 +33,5 @@ async def rollout_of(api: KubeApi, namespace: str, group: PodGroup) -> Rollout |
         with suppress(KubeFailed):  # it only adds advice
             if former := await api.get(REVISION, namespace, current):
                 container = etcd_container(part(former, "data", "spec", "template")) or {}
-                return Rollout(former["revision"], container.get("image", ""), updated)
+                return PodRollout(former["revision"], container.get("image", ""), updated)
     return None

@@ -94,7 +94,7 @@ def stakes_of(plan: Plan, done: Sequence[Step]) -> Stakes:
             case AddLearner():
                 filled.add(step.member)
                 handled.add(step.member)
-            case ChangeVolumes(action=VolumeAction.DELETE_POD):
+            case ChangeVolumes(action=VolumeAction.RECREATE):
                 set_aside.update(step.hosts)
                 filled.update(step.hosts)
             case StartLearner() | ChangeVolumes(action=VolumeAction.START_EMPTY):

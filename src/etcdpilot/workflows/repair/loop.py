@@ -163,14 +163,18 @@ class RepairLoop:
                 self.run.options += self.answered.options
 
     def leaving_to_person(self, task: ManualTask, diagnosis: Diagnosis) -> EtcdpilotError:
-        cause = task.cause
+        cause, manager = task.cause, diagnosis.evidence.manager
         self.run.report.causes.setdefault((cause.rule, cause.where), cause)
         self.run.user.show_finding(replace(cause, remedy="") if diagnosis.inputs else cause)
         if isinstance(self.failure, SpecError | Refused):  # no trial shows that
             task = task_for(cause, self.failure)
-        elif self.failure and diagnosis.evidence.pods and not diagnosis.inputs:
+        elif (
+            self.failure
+            and manager.owns_members
+            and not (manager.allows_repair or diagnosis.inputs)
+        ):
             self.failure.advice = Remedy(self.failure.advice, task.remedy)
-            return self.failure  # a chart has no second way, so its own exit code counts
+            return self.failure  # these have no second way, so its own exit code counts
         what = "etcdpilot cannot repair this by itself."
         if "topic" in task.facts:
             return Refused(what, remedy=task.remedy, code="REF-001").with_facts(**task.facts)

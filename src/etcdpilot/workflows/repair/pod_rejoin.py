@@ -40,7 +40,7 @@ class EmptyDirRejoin(ChartRejoin):
     """A new pod has no data, so Bitnami's script adds it, if its old member is gone. Plain etcd
     with `initial-cluster-state: existing` crashes until we have added it."""
 
-    actions = (VolumeAction.DELETE_POD,)
+    actions = (VolumeAction.RECREATE,)
 
     async def take(self, step: ChangeVolumes) -> None:
         self.is_given_up = False  # the new pod has other data, so a later plan leaves it alone
