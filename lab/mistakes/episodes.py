@@ -15,7 +15,7 @@ from lab.mistakes.judge import is_error
 from lab.mistakes.program import Program
 from lab.mistakes.stage import wait_for
 
-STEPS = {"campaigning"}  # it may end between two looks
+STEPS = {"campaigning", "stops"}  # these may end between two looks
 BETWEEN = 62  # seconds, after which a fault counts as another episode
 
 
