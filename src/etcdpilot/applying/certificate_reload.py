@@ -5,8 +5,6 @@ without a restart, while open connections, such as etcdpilot's own, go on and hi
 new handshake shows whether clients and peers can still connect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from etcdpilot.applying.context import StepContext

@@ -1,7 +1,5 @@
 """Writes the files of client certificates, and keeps their authorities up to date."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

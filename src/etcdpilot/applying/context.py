@@ -1,7 +1,5 @@
 """What steps need: the cluster, its hosts, the state directory, and what this run has found out."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
 

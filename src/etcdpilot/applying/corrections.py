@@ -1,7 +1,5 @@
 """Corrects members in their own files, watches them start, and takes a failed correction back."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from etcdpilot.applying.context import StepContext

@@ -1,7 +1,5 @@
 """Carries out a plan step by step, and checks the lock and the membership before each."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Carries out each kind of step. Nothing else changes a host or a cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import assert_never

@@ -1,8 +1,6 @@
 """Writes files on all hosts at once, except certificates that running members serve. Does not start
 or stop members."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ Every voter must answer a linearizable read, one key is written and deleted, and
 hold the same data. The key has a lease, so that an interrupted check leaves nothing behind.
 """
 
-from __future__ import annotations
-
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.model.advice import Advice

@@ -1,7 +1,5 @@
 """Tells members that hang from those that are busy, while a step waits for their answers."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from etcdpilot.applying.context import StepContext

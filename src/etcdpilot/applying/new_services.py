@@ -1,7 +1,5 @@
 """Tries new services while the members still run, and returns to the user's units if they fail."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdpilot.applying.context import StepContext

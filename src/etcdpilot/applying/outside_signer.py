@@ -1,7 +1,5 @@
 """Lets a command of the user sign certificate requests. The CA key stays wherever that has it."""
 
-from __future__ import annotations
-
 import math
 import os
 import shutil

@@ -3,8 +3,6 @@
 The source and the new identity are recorded in the state directory before the first step.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager

@@ -4,8 +4,6 @@ A member has ended if the process that first answered with the change is gone. I
 have started another one, so an answer proves nothing.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Starts, stops and restarts members, and waits until they are ready."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import aclosing
 from dataclasses import replace

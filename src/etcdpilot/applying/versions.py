@@ -1,7 +1,5 @@
 """Installs etcd on hosts. Releases are downloaded and verified on this machine."""
 
-from __future__ import annotations
-
 import asyncio
 import posixpath
 from collections.abc import Iterator

@@ -13,8 +13,6 @@ An export of the v2 store has `"api": "v2"` in its head, and further kinds of li
 {"directory": "/app"}
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import json

@@ -1,7 +1,5 @@
 """Collects the snapshots that timers on the hosts have taken, verifies them, and stores them."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ S3 accepts the deletion of a locked file: it hides the file behind a delete mark
 then be missing from `backup list` during the very time for which it was locked.
 """
 
-from __future__ import annotations
-
 import http.client
 import ssl
 import urllib.request

@@ -6,8 +6,6 @@ part of their SHA-256, so two uploads with the same name have the same content, 
 written last, shows which one was first.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

@@ -1,8 +1,6 @@
 """Signs manifests and other documents in a store, and decides whether to believe one. A manifest
 has the digests of all files of its backup, so its signature covers them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime

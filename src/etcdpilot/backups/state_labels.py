@@ -1,7 +1,5 @@
 """Ties backups to the state: a manifest and a copy of the state say which CAs they belong to."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 from hashlib import sha256

@@ -1,8 +1,6 @@
 """Reads every copy of a cluster's backups and chains, and leaves marks on the damaged ones, so that
 a listing comes to the same judgement."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Collection

@@ -1,8 +1,6 @@
 """Why a request to an object store failed. obstore's classes do not tell enough (a denied listing
 is a GenericError), so the code in the store's answer decides."""
 
-from __future__ import annotations
-
 import re
 from enum import Enum
 

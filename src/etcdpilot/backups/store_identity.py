@@ -4,8 +4,6 @@ The first backup gives a store the empty file `<cluster>.store/<random ID>`, and
 A directory that lacks it later is a mount point without its disk, or another disk.
 """
 
-from __future__ import annotations
-
 import copy
 import secrets
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Opens a backup store by its URL: a path, `file:///…`, `s3://…`, `gs://…` or `az://…`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path

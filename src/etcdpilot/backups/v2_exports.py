@@ -4,8 +4,6 @@ v3 has neither directories nor TTLs. A key keeps its whole path, and gets a leas
 that are left until it or one of its directories expires. The ID of that lease is this number.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterable, Iterator
 

@@ -1,7 +1,5 @@
 """Finds and checks backups."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator, Callable

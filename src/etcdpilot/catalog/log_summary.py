@@ -1,7 +1,5 @@
 """Sums up a log of any length: what its lines mean, how often and when, in bounded memory."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Finds the entry for a message."""
 
-from __future__ import annotations
-
 import re
 from functools import cache, lru_cache
 

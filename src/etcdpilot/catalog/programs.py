@@ -1,7 +1,5 @@
 """Fits the advice of an entry to the program that a log comes from."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

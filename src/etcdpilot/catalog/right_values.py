@@ -1,7 +1,5 @@
 """Says what would be right, for a message about a wrong option or value."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 

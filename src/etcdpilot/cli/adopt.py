@@ -1,7 +1,5 @@
 """`adopt` prints the cluster file of a cluster that something else has built."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

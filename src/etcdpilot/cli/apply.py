@@ -1,7 +1,5 @@
 """`apply`: makes the cluster match its file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

@@ -1,7 +1,5 @@
 """`completion`: prints the script for the TAB key of a shell."""
 
-from __future__ import annotations
-
 import click
 
 

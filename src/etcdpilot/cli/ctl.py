@@ -1,7 +1,5 @@
 """`ctl`: runs etcdctl with endpoints and certificates set."""
 
-from __future__ import annotations
-
 import os
 import sys
 from typing import NoReturn

@@ -1,7 +1,5 @@
 """`defrag`: returns free space in the databases to the disks."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

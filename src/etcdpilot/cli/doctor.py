@@ -1,7 +1,5 @@
 """`doctor`: finds out what is wrong with a cluster, and what to do."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from pathlib import Path

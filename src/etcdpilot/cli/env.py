@@ -1,7 +1,5 @@
 """`env`: prints the settings for etcdctl and other clients."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`explain`: explains codes, messages of etcd and logs."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

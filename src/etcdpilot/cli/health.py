@@ -1,7 +1,5 @@
 """`health`: tests reading and writing, and compares the data of all members."""
 
-from __future__ import annotations
-
 import sys
 
 import click

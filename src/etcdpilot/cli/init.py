@@ -1,7 +1,5 @@
 """`init`: prints a cluster file for new hosts, or for pods."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

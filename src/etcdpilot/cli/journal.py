@@ -1,7 +1,5 @@
 """`journal`: shows what was done to the cluster."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict
 

@@ -1,7 +1,5 @@
 """`plan`: shows what `apply` would do."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from contextlib import nullcontext

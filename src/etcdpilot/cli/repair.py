@@ -1,7 +1,5 @@
 """`repair`: leads from a broken cluster to a healthy one."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """`restart`: one member at a time, the leader last."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 

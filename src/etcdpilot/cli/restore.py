@@ -1,7 +1,5 @@
 """`restore`: restores a whole cluster from a snapshot."""
 
-from __future__ import annotations
-
 import click
 
 from etcdpilot.console.backup_stores import store_option, with_keys

@@ -1,7 +1,5 @@
 """`schema`: prints the JSON schema of the cluster file."""
 
-from __future__ import annotations
-
 import json
 
 import click

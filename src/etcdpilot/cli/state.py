@@ -1,7 +1,5 @@
 """`state`: shares the state with a team, exports and imports it, and takes it over."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from pathlib import Path

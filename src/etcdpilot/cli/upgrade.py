@@ -1,7 +1,5 @@
 """`upgrade`: moves all members to another release of etcd, one at a time."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import Any

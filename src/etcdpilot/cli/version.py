@@ -1,7 +1,5 @@
 """`version`: prints the version of etcdpilot."""
 
-from __future__ import annotations
-
 import json
 
 import click

@@ -1,7 +1,5 @@
 """The section `auth` of a cluster file: users and roles of etcd's access control."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Annotated, Literal
 

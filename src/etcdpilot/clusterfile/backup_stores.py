@@ -1,7 +1,5 @@
 """The keys of a cluster file that say where backups are stored, and how they are protected."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from pydantic import AfterValidator, BeforeValidator, Field

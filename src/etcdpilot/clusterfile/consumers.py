@@ -1,7 +1,5 @@
 """The section `consumers` of a cluster file: programs that use the cluster."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Annotated, Literal

@@ -1,7 +1,5 @@
 """A cluster file with its defaults, before it is checked."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from etcdpilot.model.etcd.versions import Version

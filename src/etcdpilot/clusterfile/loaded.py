@@ -1,7 +1,5 @@
 """The result of loading a cluster file. The cache reads it without pydantic and YAML."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from etcdpilot.libs.values import dataclass

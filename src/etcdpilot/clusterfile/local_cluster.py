@@ -1,7 +1,5 @@
 """Creates the cluster file of a new local cluster, with free ports."""
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Explains pydantic's errors: what is wrong, and what to write instead."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, get_args

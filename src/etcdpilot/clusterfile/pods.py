@@ -1,7 +1,5 @@
 """The section `hosts.kubernetes` of a cluster file, and the short form `members: 3`."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Any, Literal
 

@@ -1,7 +1,5 @@
 """Collects the problems and warnings of a cluster file."""
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Iterable
 from dataclasses import dataclass, field

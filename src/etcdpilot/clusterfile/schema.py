@@ -4,8 +4,6 @@
 descriptions are also used in the JSON schema for editors, and in the reference.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 from pydantic import AfterValidator, BeforeValidator, Field, WithJsonSchema

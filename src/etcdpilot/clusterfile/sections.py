@@ -3,8 +3,6 @@
 `schema.py` has the sections. Large ones have their own modules.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import timedelta
 from typing import Annotated, Any, Literal

@@ -1,7 +1,5 @@
 """The section `state` of a cluster file."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from pydantic import AfterValidator, Field

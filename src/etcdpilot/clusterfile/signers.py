@@ -1,7 +1,5 @@
 """The section `tls.signer`."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated
 

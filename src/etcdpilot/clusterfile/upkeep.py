@@ -1,7 +1,5 @@
 """The section `upkeep` of a cluster file: what the automatic maintenance may change."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 from pydantic import AfterValidator

@@ -1,8 +1,6 @@
 """Writes the cluster files of `etcdpilot init` and `etcdpilot up`, without a YAML library, to be
 quick."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass

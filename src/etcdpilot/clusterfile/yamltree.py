@@ -5,8 +5,6 @@ two equal keys. Here the field decides how to read a text. Only an unquoted empt
 `null` mean "missing". It uses the parser's events, to limit depth, size and aliases while reading.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any

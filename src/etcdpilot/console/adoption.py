@@ -1,7 +1,5 @@
 """What `adopt` says beside the cluster file."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdpilot.libs import pem

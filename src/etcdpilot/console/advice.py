@@ -1,7 +1,5 @@
 """Shows advice for the cluster that this call has selected."""
 
-from __future__ import annotations
-
 import sys
 from dataclasses import replace
 from pathlib import Path

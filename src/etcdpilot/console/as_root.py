@@ -1,7 +1,5 @@
 """Runs a command again with `sudo` if only root can carry it out."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """Shows the certificates of a cluster, as text and as JSON."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from datetime import datetime

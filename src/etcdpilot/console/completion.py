@@ -3,8 +3,6 @@
 It must be fast, so it does not use the network and does not check the cluster file.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Shows the findings of `doctor`, as text and as JSON."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections import Counter

@@ -1,7 +1,5 @@
 """The texts of `etcdpilot explain`."""
 
-from __future__ import annotations
-
 import click
 
 from etcdpilot.console.advice import shown

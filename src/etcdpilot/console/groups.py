@@ -1,7 +1,5 @@
 """A command that has commands of its own, with help that is never cut off."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

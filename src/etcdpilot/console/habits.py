@@ -1,7 +1,5 @@
 """Translates options that people know from etcdctl and kubectl. Help shows only our own."""
 
-from __future__ import annotations
-
 import click
 
 # A habit, and our words for it. It applies to the commands that have the option of ours.

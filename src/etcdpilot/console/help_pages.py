@@ -1,7 +1,5 @@
 """Writes what `COMMAND --help` shows. `help COMMAND` has all paragraphs, and all options."""
 
-from __future__ import annotations
-
 import re
 from importlib.resources import files
 from inspect import cleandoc

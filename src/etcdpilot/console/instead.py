@@ -1,7 +1,5 @@
 """What to do instead of a command that needs hosts, if etcdpilot does not manage them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The journal for people: one line for each step, with its result."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from datetime import datetime
 

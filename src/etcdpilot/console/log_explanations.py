@@ -1,7 +1,5 @@
 """Shows what `explain` has found in a message or a log."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

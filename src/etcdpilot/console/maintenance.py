@@ -1,7 +1,5 @@
 """What the automatic maintenance has done, for people and for programs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Any

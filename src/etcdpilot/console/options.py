@@ -1,7 +1,5 @@
 """Options that several commands have."""
 
-from __future__ import annotations
-
 import click
 
 from etcdpilot.console.groups import renamed_option

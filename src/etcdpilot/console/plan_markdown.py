@@ -4,8 +4,6 @@ Whatever comes from the cluster file, the hosts or etcd stands in code blocks. N
 forge from making links and mentions of other text.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager

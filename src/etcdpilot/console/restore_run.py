@@ -1,7 +1,5 @@
 """One run of `restore`: finds the state and the data, asks, and restores."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace

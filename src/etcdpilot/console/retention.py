@@ -1,7 +1,5 @@
 """The options that say how many backups are kept."""
 
-from __future__ import annotations
-
 import click
 
 from etcdpilot.console.invocation import together

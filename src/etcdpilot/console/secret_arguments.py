@@ -1,7 +1,5 @@
 """Refuses secrets on the command line before it is parsed, because usage errors repeat words."""
 
-from __future__ import annotations
-
 import os
 import re
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Shows what the commands for a shared state will do, and have done."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any

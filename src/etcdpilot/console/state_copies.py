@@ -1,7 +1,5 @@
 """Asks for what opens a copy of the state, and whether to believe one."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

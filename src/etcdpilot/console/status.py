@@ -1,7 +1,5 @@
 """Shows the results of `status` and `health`."""
 
-from __future__ import annotations
-
 from etcdpilot.console.advice import shown
 from etcdpilot.console.text import clean, columns, mark, marked, wrapped
 from etcdpilot.diagnosing.cluster_state import CLUSTER

@@ -1,7 +1,5 @@
 """Formats sizes, tables and long lines."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """Shows values of keys: decoded, and without secrets."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Iterator

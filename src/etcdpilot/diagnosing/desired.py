@@ -1,7 +1,5 @@
 """The cluster held against its cluster file, and against what is recorded of it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import timedelta
 

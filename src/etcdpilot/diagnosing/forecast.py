@@ -1,7 +1,5 @@
 """When the database will be full, if it goes on growing."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Reports members with separate histories, and the steps to keep each. Only the user can choose."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

@@ -4,8 +4,6 @@ A log tells of the past. So the files count more, and a line is dropped if they 
 is gone.
 """
 
-from __future__ import annotations
-
 import re
 import stat
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Finds the directives of a unit that keep its member down, and advises how to change them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 Its template is never changed. An annotation records an unfinished repair, for any machine.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Callable, Sequence

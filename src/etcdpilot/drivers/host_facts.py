@@ -1,7 +1,5 @@
 """Parses the facts of a host: its certificates, marker, version, and other etcds on it."""
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Iterable

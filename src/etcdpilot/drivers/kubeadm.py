@@ -1,7 +1,5 @@
 """A member that is a static pod of kubeadm, on a node that is reached with SSH."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from etcdpilot.drivers.host_facts import certificates

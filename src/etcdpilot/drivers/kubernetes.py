@@ -1,8 +1,6 @@
 """A member in a pod. `configure` writes its ConfigMap and its Secret. Only `start` and `restart`
 make its StatefulSet from them, so an eviction never brings in a change before its turn."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

@@ -1,7 +1,5 @@
 """What local processes and systemd services have in common: both are on a `Host`."""
 
-from __future__ import annotations
-
 import posixpath
 from abc import abstractmethod
 from collections.abc import Iterable, Mapping, Sequence

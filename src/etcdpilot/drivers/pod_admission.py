@@ -1,7 +1,5 @@
 """Asks Kubernetes in a dry run whether it would create the next pod or claim of a member."""
 
-from __future__ import annotations
-
 import re
 
 from etcdpilot.drivers import pod_facts

@@ -1,7 +1,5 @@
 """Why a member has no pod, or why that is pending. Only the events of Kubernetes tell."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Its image has no shell, so nothing looks at its disk. Its claim says whether it 
 guard says if the data is gone.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Sequence
 from datetime import datetime

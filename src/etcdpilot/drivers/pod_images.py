@@ -3,8 +3,6 @@
 No member then stops for an image that is missing, and none waits for a download while it is down.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """The base of all that works on the objects of one cluster in Kubernetes."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from etcdpilot.hosts.cluster_hosts import kube_of

@@ -1,7 +1,5 @@
 """What the members in pods share: the two Services, and the disruption budget."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

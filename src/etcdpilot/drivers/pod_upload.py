@@ -6,8 +6,6 @@ file as such a database (`rafthttp/http.go`, the same from 3.4 to 3.7). The raft
 is outdated, so that etcd never opens the file.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from pathlib import Path

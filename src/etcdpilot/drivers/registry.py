@@ -1,7 +1,5 @@
 """The driver of a member."""
 
-from __future__ import annotations
-
 from etcdpilot.drivers.interface import Driver
 from etcdpilot.drivers.local import LocalDriver
 from etcdpilot.drivers.systemd import SystemdDriver

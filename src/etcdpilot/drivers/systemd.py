@@ -1,7 +1,5 @@
 """A member that is a systemd service of a machine that is reached with SSH."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import replace

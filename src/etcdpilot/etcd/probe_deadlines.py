@@ -1,7 +1,5 @@
 """One factor for the short deadlines of probes, for slow links and busy machines."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 

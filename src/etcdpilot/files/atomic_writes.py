@@ -1,7 +1,5 @@
 """Writes files so that readers never see half of one, and other users never see a key."""
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Iterator

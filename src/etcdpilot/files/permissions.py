@@ -5,8 +5,6 @@ Root and the present user are trusted. With `sudo`, the user who called it is tr
 that user decides what root does anyway.
 """
 
-from __future__ import annotations
-
 import errno
 import grp
 import os

@@ -1,8 +1,6 @@
 """The one reader for files that users have chosen. It enforces the limits of `model/inputs.py`,
 reads every ordinary encoding, and names the file and the cause in each error."""
 
-from __future__ import annotations
-
 import codecs
 import io
 import os

@@ -1,7 +1,5 @@
 """Runs several operations at once, and waits for all of them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from typing import TypeVar

@@ -1,7 +1,5 @@
 """Explains errors of asyncssh and of sockets: why a host cannot be reached, and what to do."""
 
-from __future__ import annotations
-
 import os
 import socket
 

@@ -1,7 +1,5 @@
 """Hosts of programs that use the cluster: over SSH, or this machine. Both run the same scripts."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import os

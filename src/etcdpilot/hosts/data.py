@@ -4,8 +4,6 @@ WAL files are named `<sequence>-<index of their first entry>.wal` and snapshots
 `<term>-<index>.snap`, both in hex.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from pathlib import Path

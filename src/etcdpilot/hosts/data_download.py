@@ -3,8 +3,6 @@
 The host is not trusted: only plain files with names that etcd uses are taken from its stream.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

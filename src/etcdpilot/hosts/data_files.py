@@ -1,7 +1,5 @@
 """The scripts that list and copy the files of a member. They need no GNU tools."""
 
-from __future__ import annotations
-
 import stat
 from pathlib import Path
 

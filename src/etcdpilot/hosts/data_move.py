@@ -1,8 +1,6 @@
 """Moves the data of a stopped member to another path of its host. If that is on another disk, the
 data is copied, and the original is renamed."""
 
-from __future__ import annotations
-
 from etcdpilot.hosts.labels import LABEL
 from etcdpilot.hosts.write import GO_TO, MAKE_USER
 

@@ -5,8 +5,6 @@ mark that identifies the restore. If the data directory is a mount point, it is 
 `member.restoring` inside.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

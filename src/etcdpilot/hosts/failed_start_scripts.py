@@ -1,8 +1,6 @@
 """The scripts that read the log and the data directory of a member that does not start, or shows
 signs of a fault. They change nothing, and run on this machine or over SSH."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable
 

@@ -3,8 +3,6 @@
 Every script can be repeated. Contents go through stdin, because they may hold secrets.
 """
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

@@ -1,8 +1,6 @@
 """Accepts host keys that are in known_hosts and, if the cluster file allows it, those of new hosts.
 If the cluster file says nothing about that, ~/.ssh/config decides."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 from contextlib import suppress

@@ -1,8 +1,6 @@
 """The keys that a login offers, chosen and ordered as by `ssh`: those of the agent that the
 configuration names, the agent's others, then the files. A file that cannot be used is skipped."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator

@@ -4,8 +4,6 @@ All calls raise HostFailed if the host cannot be reached, or a command on it fai
 absolute. Nothing here deletes data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Protocol

@@ -4,8 +4,6 @@ that systemd or Kubernetes would start.
 Each is described in lines of `name=value`: the properties of its unit, and facts about its data.
 """
 
-from __future__ import annotations
-
 from etcdpilot.hosts.programs import OF_ROOT, VERSION_OF
 
 # Properties of units to read with systemctl.

@@ -1,7 +1,5 @@
 """Reads and changes kubeadm's ClusterConfiguration, with the kubectl of a control plane node."""
 
-from __future__ import annotations
-
 import json
 
 from etcdpilot.hosts.consumer_host import LOOK_SECONDS, Runner

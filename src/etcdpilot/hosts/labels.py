@@ -5,8 +5,6 @@ systemd's own domain, which may not connect to the other members, only if its bi
 bin_t or usr_t (`corecmd_bin_domtrans` in Fedora's policy).
 """
 
-from __future__ import annotations
-
 # relabel [-R] PATH…: as the policy says. It is no error if a file system has no labels.
 # label_binaries PATH…: also where the policy has no type for binaries, such as below /srv.
 LABEL = r"""

@@ -3,8 +3,6 @@
 Instead of a systemd unit, a script starts each member, and its output goes to `etcd.log`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import platform

@@ -4,8 +4,6 @@ change on the host checks it.
 It is in /run, so it is gone after a restart of the host.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@ It prints pairs of a word and a value, each ended by a NUL, and at the end the o
 `ip` if that exists.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 import stat

@@ -7,8 +7,6 @@ The directory belongs to etcd's user, and root writes there: `dd` must not follo
 user has put in the place of the file.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

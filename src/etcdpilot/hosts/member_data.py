@@ -5,8 +5,6 @@ directory with the name of a WAL file blocks the member: etcd neither starts emp
 can it open it.
 """
 
-from __future__ import annotations
-
 import posixpath
 from datetime import UTC, datetime
 from io import BytesIO

@@ -4,8 +4,6 @@ For each port, the process that has chosen it locks one byte of a file. The kern
 when the process ends.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import tempfile

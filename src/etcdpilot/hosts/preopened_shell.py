@@ -4,8 +4,6 @@ Opening a channel, requesting a shell and sending the script take three round tr
 sudo have to start processes. With an open shell, a script takes one round trip.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import suppress

@@ -4,8 +4,6 @@ other members can connect to it before it joins.
 It ends with the SSH connection, so that an interrupted command leaves no process behind.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import AsyncIterator

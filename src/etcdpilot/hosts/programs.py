@@ -4,8 +4,6 @@ On hosts that were set up by hand, such files may belong to the user of etcd. An
 controls etcd must not become root.
 """
 
-from __future__ import annotations
-
 # of_root FILE: fails, and prints which part of its path another user can change. A line of namei
 # has a mode, an owner, a group and a name. Allowed are links, entries that only root can write to,
 # and directories like /tmp.

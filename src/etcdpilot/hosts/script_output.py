@@ -1,7 +1,5 @@
 """Parses what scripts print with `say`: pairs of a word and a value, each ended by a NUL."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 

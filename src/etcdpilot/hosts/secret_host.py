@@ -1,7 +1,5 @@
 """The Secret of a program in Kubernetes, in the place of the files on its host."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import Mapping, Sequence

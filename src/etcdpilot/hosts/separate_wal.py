@@ -5,8 +5,6 @@ and the last to arrive. etcd creates the directory beside its place, deletes wha
 renames it. So it must be able to write to the directory above, and nothing is kept inside.
 """
 
-from __future__ import annotations
-
 from etcdpilot.hosts.data_restore import BESIDE
 from etcdpilot.hosts.write import GO_TO, MAKE_USER
 

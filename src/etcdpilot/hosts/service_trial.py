@@ -1,7 +1,5 @@
 """Tries the access of a service to its files, with its real user and sandbox, before it starts."""
 
-from __future__ import annotations
-
 from etcdpilot.hosts.write import MAKE_USER, REPLACED_DROP_INS
 
 # Runs as the service. Each line of the file $1 is a kind of access and a path. It exits with 10

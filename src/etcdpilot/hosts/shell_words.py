@@ -1,7 +1,5 @@
 """Quotes all values that are passed to a shell, and builds command lines."""
 
-from __future__ import annotations
-
 # su, sudo and sshd set different paths. Flatcar has kubeadm in /opt/bin, and snaps have Docker in
 # /snap/bin. These count only if no other user, such as that of etcd, can put programs there.
 PREAMBLE = (

@@ -1,7 +1,5 @@
 """Lists and reads the snapshots that a timer on a host has written."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

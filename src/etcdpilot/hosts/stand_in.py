@@ -4,8 +4,6 @@ It ends with the input of its script, so an interrupted command leaves none behi
 same script then starts the member again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import tempfile

@@ -7,8 +7,6 @@ it does not know the pod, and the process gets its signal from here. The restart
 back-off of a crash loop, which lasts up to five minutes. It does not disturb other pods.
 """
 
-from __future__ import annotations
-
 import base64
 
 from etcdpilot.hosts.interface import STACK

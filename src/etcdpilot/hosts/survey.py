@@ -1,8 +1,6 @@
 """Finds every etcd that runs on a host, with all that its process shows: its options, its user, and
 what started it. Changes nothing."""
 
-from __future__ import annotations
-
 import posixpath
 
 from etcdpilot.hosts import look

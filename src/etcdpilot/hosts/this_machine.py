@@ -1,7 +1,5 @@
 """The files of this machine, for finding an etcd that something else has installed."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

@@ -1,7 +1,5 @@
 """Removes everything that etcdpilot has installed on a host, except data."""
 
-from __future__ import annotations
-
 from etcdpilot.hosts.write import UNITS
 from etcdpilot.libs.values import dataclass
 

@@ -7,8 +7,6 @@ The v2 store is JSON in the raft snapshots, and its later changes are requests i
 the path of a key begins with `/1/`, and a `"` follows it: in the WAL, that is the tag of the value.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """How far a write-ahead log goes, also behind a damaged record, where etcd stops reading."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from etcdpilot.libs.wal.frames import ends_properly, last_entry_after

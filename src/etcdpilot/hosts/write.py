@@ -1,7 +1,5 @@
 """Writes files on a host: one stream with temporary names, synced, then all renamed."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """The one place where a `KubeApi` is made."""
 
-from __future__ import annotations
-
 import os
 from functools import lru_cache
 from importlib.util import find_spec

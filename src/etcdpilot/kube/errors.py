@@ -1,7 +1,5 @@
 """What a request to Kubernetes can end with. A wrong kubeconfig is a SpecError."""
 
-from __future__ import annotations
-
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.store_errors import StoreSilent, WriteConflict
 

@@ -1,7 +1,5 @@
 """The credentials for the next request. Token files and exec plugins give new ones over time."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """A key as etcd returns it and as its database stores it."""
 
-from __future__ import annotations
-
 from etcdpilot.libs.values import dataclass
 
 

@@ -5,8 +5,6 @@ between them, DER, and certificates and a key in one file. It returns PEM as Ope
 Nothing here imports cryptography, which takes longer than `status`.
 """
 
-from __future__ import annotations
-
 import binascii
 import re
 from collections.abc import Iterator

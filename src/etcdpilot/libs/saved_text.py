@@ -1,7 +1,5 @@
 """Turns the bytes of a text file into text, whichever editor has saved it, and back."""
 
-from __future__ import annotations
-
 import codecs
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """The ways in which a service of systemd fails. The table is in systemd_failures.toml."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from collections.abc import Mapping, Sequence

@@ -1,8 +1,6 @@
 """Reads units and environment files as systemd does: systemd.syntax(7), systemd.service(5) and
 systemd.exec(5). Offsets are those in the given text."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Rules about cfssl's JSON files: will the certificates suit the members that use them?"""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

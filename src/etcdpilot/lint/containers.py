@@ -1,7 +1,5 @@
 """Finds what containers run: in manifests of Kubernetes, in Compose files, and in `docker run`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace

@@ -3,8 +3,6 @@
 Markdown has them in blocks, and scripts in texts between `<<EOF` and `EOF`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field

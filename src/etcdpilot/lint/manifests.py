@@ -1,7 +1,5 @@
 """Reads configuration files of etcd and manifests of pods, with the place of each value."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,8 +1,6 @@
 """Makes a text readable for the parsers without moving anything in it: the parts of a template, and
 characters that only look like plain ones, are replaced by as many others."""
 
-from __future__ import annotations
-
 import re
 
 TEMPLATE_SUFFIXES = (".j2", ".jinja", ".jinja2", ".tmpl", ".tpl", ".template", ".erb", ".in")

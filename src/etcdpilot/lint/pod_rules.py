@@ -1,7 +1,5 @@
 """Rules about manifests that start etcd in a container."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """One model for every way to start etcd: options from flags, variables and configuration files."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Finds every etcd that the given texts start, with all its options from wherever they come."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence

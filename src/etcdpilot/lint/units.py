@@ -1,7 +1,5 @@
 """Gives the settings of units and environment files their places, and finds broken lines."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Tells which files, and which lines, `lint` has not understood. It must not call them fine."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence

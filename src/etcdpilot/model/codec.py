@@ -8,8 +8,6 @@ Most records of the state directory are not `tagged`: their objects have no `is`
 text, and fields that this release does not know are ignored.
 """
 
-from __future__ import annotations
-
 import types
 from dataclasses import MISSING, fields, is_dataclass
 from datetime import datetime, timedelta

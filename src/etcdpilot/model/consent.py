@@ -1,7 +1,5 @@
 """What a person has allowed one command to give up."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from etcdpilot.libs.values import dataclass

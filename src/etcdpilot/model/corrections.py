@@ -1,7 +1,5 @@
 """All edits of one member that somebody else has installed, as `repair` carries them out."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterable

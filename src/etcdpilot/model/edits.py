@@ -6,8 +6,6 @@
 An edit is a guess unless evidence determines it. Only a person may accept a guess.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import field

@@ -1,8 +1,6 @@
 """The kinds of files that users give to etcdpilot, and their limits. docs/reference/input-limits.md
 is generated from this table."""
 
-from __future__ import annotations
-
 from etcdpilot.libs.values import dataclass
 
 KIB, MIB = 2**10, 2**20

@@ -3,8 +3,6 @@
 "Could not be asked" never counts as "not there": every use has to handle all three cases.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Generic, TypeVar
 

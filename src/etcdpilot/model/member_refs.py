@@ -3,8 +3,6 @@
 Only this module knows how they are written. Other code asks for `name` and `role`.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import Self
 

@@ -1,7 +1,5 @@
 """What to do next about a broken cluster: a repair, a question, or a task for a person."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import field, replace
 from enum import Enum

@@ -1,7 +1,5 @@
 """How the user has selected a cluster, and which commands can be given the same options."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """Errors of the places where several machines keep one state: Kubernetes, or a store."""
 
-from __future__ import annotations
-
 from etcdpilot.model.errors import HostFailed, NamedRefusal
 
 

@@ -1,7 +1,5 @@
 """Why a member does not answer."""
 
-from __future__ import annotations
-
 from enum import Enum
 
 

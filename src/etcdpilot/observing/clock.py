@@ -1,8 +1,6 @@
 """Clocks: one for dates, one for waits, and one for locks, which also runs while the machine
 sleeps."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Checks the snapshot of a restore before anything is changed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Creates and loads certificate authorities, and signs certificates with them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import cast

@@ -1,7 +1,5 @@
 """Reads certificates and requests, and tells which key or signature belongs to which."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TypeVar
 

@@ -4,8 +4,6 @@ Nothing here opens a file, a connection or a key: the caller passes in what it h
 `CertificateContext` means "not looked at", and the rules that need it find nothing.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What the user asks for in a client certificate, and where its files go."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path

@@ -4,8 +4,6 @@ They are written as PKCS#8 ("BEGIN PRIVATE KEY"), the only form that Go, OpenSSL
 all read, encrypted or not.
 """
 
-from __future__ import annotations
-
 import hashlib
 from contextlib import suppress
 from itertools import product

@@ -1,7 +1,5 @@
 """Converts subjects, alternative names and usages between text and X.509."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Checks what an outside signer has answered to a certificate request, before it is used."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import datetime, timedelta
 

@@ -3,8 +3,6 @@
 What a platform can do at all is in `model/spec/abilities.py`, and its I/O is in `drivers/`.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -1,8 +1,6 @@
 """Members as static pods of kubeadm. etcdpilot writes no file that starts them, and no marker: the
 data alone says to which cluster a node belongs, so kubeadm can reset it and join it again."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.model.advice import Command, Remedy

@@ -1,7 +1,5 @@
 """Members in pods. Each has a StatefulSet of its own, which is to it what a unit is on a host."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterator, Sequence
 

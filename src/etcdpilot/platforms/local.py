@@ -1,7 +1,5 @@
 """Members as processes of this machine. Each has a folder with its name, and a script in it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

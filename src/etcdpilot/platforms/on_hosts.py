@@ -1,7 +1,5 @@
 """What local processes and systemd services have in common: directories and ports."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.model.advice import Command, Remedy

@@ -1,8 +1,6 @@
 """Other etcds on the host of a systemd service: what they would share with it, and how to get rid
 of them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Members as systemd services, each on its own machine."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Gets etcd's programs for hosts, verifies them, and keeps them in the cache."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from pathlib import Path

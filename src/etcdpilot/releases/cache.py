@@ -6,8 +6,6 @@ The origin is the SHA-256 of their archive, or identifies the packages. So a clu
 a digest never gets programs that another one has downloaded from elsewhere.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

@@ -1,8 +1,6 @@
 """Downloads a file. It waits as long as there is progress, repeats requests that may succeed later,
 and names the host that has failed."""
 
-from __future__ import annotations
-
 import http.client
 import re
 import socket

@@ -4,8 +4,6 @@ Since 3.4, etcdctl fails if an option is set as a variable and as a flag. So var
 if the user passes the flag.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Tells whether a host can run a build of etcd. Official archives need no glibc, packages do."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

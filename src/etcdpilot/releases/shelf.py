@@ -1,7 +1,5 @@
 """The releases of etcd in the directories that a user has named for an upgrade."""
 
-from __future__ import annotations
-
 import errno
 import os
 import re

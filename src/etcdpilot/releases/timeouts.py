@@ -1,7 +1,5 @@
 """Waits for networks and programs, with limits for those that do not answer."""
 
-from __future__ import annotations
-
 import math
 import subprocess
 import tempfile

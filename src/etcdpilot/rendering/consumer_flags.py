@@ -4,8 +4,6 @@ A new option is put right before the endpoints. So it is inside the same quotes,
 continued line, wherever these begin and end.
 """
 
-from __future__ import annotations
-
 import re
 
 from etcdpilot.libs.values import dataclass

@@ -1,7 +1,5 @@
 """Settings for programs that use the cluster, such as kube-apiserver and Patroni."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Sequence

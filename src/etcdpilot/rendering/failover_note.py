@@ -5,8 +5,6 @@ A pause may be resumed from another host while the first one cannot be reached. 
 noted too, and the newest note of all hosts counts.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from contextlib import suppress

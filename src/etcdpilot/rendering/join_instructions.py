@@ -1,7 +1,5 @@
 """Instructions to start a new member of an external cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 

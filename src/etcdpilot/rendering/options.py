@@ -4,8 +4,6 @@ Each option is in only one of them: since 3.4, etcd does not start if it is in b
 same value.
 """
 
-from __future__ import annotations
-
 from typing import Literal
 
 from etcdpilot.libs.values import dataclass

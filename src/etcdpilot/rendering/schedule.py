@@ -1,8 +1,6 @@
 """Scheduled backups: a systemd service with its timer, a line for cron, and the script for
 hosts."""
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import replace
 from datetime import timedelta

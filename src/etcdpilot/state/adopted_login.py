@@ -1,8 +1,6 @@
 """The password with which etcdpilot logs in to an adopted cluster. `adopt` writes no state, so the
 first command takes it from the environment."""
 
-from __future__ import annotations
-
 import os
 
 from etcdpilot.model.advice import Command, Remedy

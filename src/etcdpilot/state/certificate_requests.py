@@ -4,8 +4,6 @@
 use. An import deletes the request last, so that it can be repeated after an interruption.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from etcdpilot.state.directory import LockedState

@@ -1,8 +1,6 @@
 """Which machine manages a cluster. Each machine that takes over has a higher generation, and hosts
 refuse the lock to all earlier ones."""
 
-from __future__ import annotations
-
 import secrets
 import socket
 from datetime import datetime

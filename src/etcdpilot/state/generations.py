@@ -1,7 +1,5 @@
 """What a generation says about the records of a state, and which cluster files a clone has had."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

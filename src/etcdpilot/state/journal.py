@@ -1,7 +1,5 @@
 """The journal: a JSON line for the beginning and the end of every step, flushed before the next."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from datetime import datetime

@@ -1,8 +1,6 @@
 """What this machine keeps of a shared state: the file as it last was in the store, still encrypted,
 and plain copies of the few records that other programs read."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from contextlib import suppress

@@ -14,8 +14,6 @@ There is one shortcut. The holder also holds a lock of the kernel in its local f
 identity there. Whoever gets that lock, and finds this identity in the Lease, knows that it is dead.
 """
 
-from __future__ import annotations
-
 import secrets
 import socket
 import threading

@@ -1,7 +1,5 @@
 """The lock on the records of a cluster, so that only one command writes them at a time."""
 
-from __future__ import annotations
-
 import getpass
 import os
 import socket

@@ -1,8 +1,6 @@
 """Reads the passphrase for CA keys from the environment, a file or the terminal. Not from the
 command line, which every user of the machine can read."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Records which programs have no automatic failover at the moment, because etcdpilot paused it."""
 
-from __future__ import annotations
-
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.state.directory import LockedState, StateFolder
 

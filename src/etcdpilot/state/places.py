@@ -1,7 +1,5 @@
 """Where records are, for people and for other programs. Only the store knows how they are kept."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from etcdpilot.model.advice import Command

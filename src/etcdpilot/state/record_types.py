@@ -1,7 +1,5 @@
 """How a record is declared. `records.py` has the declarations."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

@@ -4,8 +4,6 @@ A `Record` or a `Family` is written with the lock, and exported. A `Note` is nei
 `upkeep run` are in `upkeep.py`, so that `status` does not import their types.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Reads the unfinished work that earlier releases have noted, each kind in its own file."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Records restores: an unfinished one, and the identities of the cluster before earlier ones."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

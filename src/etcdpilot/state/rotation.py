@@ -1,7 +1,5 @@
 """The CAs of a cluster during and after a rotation. Its phase decides which of two signs."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from etcdpilot.model.state.operations import OpenOperation, OperationKind

@@ -8,8 +8,6 @@ The local folder has what only one machine needs, and copies of the records that
 read as files.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

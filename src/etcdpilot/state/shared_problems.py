@@ -1,7 +1,5 @@
 """Why a shared state cannot be used, and what to do about it."""
 
-from __future__ import annotations
-
 from enum import Enum
 from pathlib import Path
 

@@ -1,8 +1,6 @@
 """Where a shared state lies: small files with conditional writes. A directory implements it here,
 an object store in `backups/bucket_shelf.py`."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

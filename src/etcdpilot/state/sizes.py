@@ -1,7 +1,5 @@
 """Records how the database grows, for forecasts."""
 
-from __future__ import annotations
-
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import SIZES
 

@@ -1,7 +1,5 @@
 """Records which members were stopped with `member stop`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from datetime import datetime
 

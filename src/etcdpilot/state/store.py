@@ -3,8 +3,6 @@
 Commands know a cluster by its local folder. `keep_elsewhere` gives such a folder another store.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable, Iterator, Mapping

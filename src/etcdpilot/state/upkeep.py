@@ -1,7 +1,5 @@
 """The notes of `upkeep run`, and the lock that keeps two of its runs apart."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any

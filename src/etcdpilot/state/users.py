@@ -4,8 +4,6 @@ etcd never returns a password. So a digest of the password that was last set is 
 with the ID of the cluster: a restored cluster has a new ID, and the passwords of its backup.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from contextlib import suppress

@@ -3,8 +3,6 @@
 This decides whether to believe them. `shared_store.py` makes records of them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress

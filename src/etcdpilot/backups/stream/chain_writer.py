@@ -1,7 +1,5 @@
 """Appends segments to the chain of one cluster ID, through any failure of the store."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable

@@ -1,8 +1,6 @@
 """Copies segments and their bases to the second store, as they are. The first store gets back
 what it lacks of the present stretch, such as what was recorded while it was full."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass, field
 

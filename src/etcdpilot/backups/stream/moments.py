@@ -1,7 +1,5 @@
 """Finds the revision and the base for a moment."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """The periods that can be restored, and the gaps between them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta

@@ -4,8 +4,6 @@ The invariant: each segment continues the one before it without a hole, or it na
 says why. A segment is written only where none is, so of two recorders only one writes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress

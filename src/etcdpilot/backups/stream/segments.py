@@ -8,8 +8,6 @@ The body has the number of leases, the leases, and then the records as etcd's da
 Each record follows the lengths of its name and of its value. A revision is never split.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -1,8 +1,6 @@
 """The commands about backups. verify, show, diff, list and prune need neither etcd nor a running
 cluster."""
 
-from __future__ import annotations
-
 import click
 
 from etcdpilot.cli.backup import (

@@ -1,7 +1,5 @@
 """`backup collect`: fetches the snapshots that members have taken."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from typing import Any

@@ -1,7 +1,5 @@
 """`backup diff`: compares two snapshots, key by key."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 

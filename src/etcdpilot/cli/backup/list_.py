@@ -1,7 +1,5 @@
 """`backup list`: lists the backups of a cluster."""
 
-from __future__ import annotations
-
 import asyncio
 
 import click

@@ -1,7 +1,5 @@
 """`backup prune`: deletes old backups."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 

@@ -1,7 +1,5 @@
 """`backup schedule`: takes backups regularly."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import sys

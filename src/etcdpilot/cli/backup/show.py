@@ -1,7 +1,5 @@
 """`backup show`: shows the contents of a snapshot."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """`backup sign`: signs backups again after a change of the signing key."""
 
-from __future__ import annotations
-
 import asyncio
 
 import click

@@ -1,7 +1,5 @@
 """`check`: measures hosts before they run a cluster, and the speed of running clusters."""
 
-from __future__ import annotations
-
 import click
 
 from etcdpilot.cli.check import hosts, perf

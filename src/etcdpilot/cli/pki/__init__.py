@@ -1,8 +1,6 @@
 """`etcdpilot pki`: the certificates of a cluster. The commands that work like cfssl's are in
 features/cfssl/."""
 
-from __future__ import annotations
-
 import click
 
 from etcdpilot.cli.pki import check, client, import_, renew, request, rescue, rotate_ca, status

@@ -1,7 +1,5 @@
 """`pki status`: lists the certificates of a cluster and their problems."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 

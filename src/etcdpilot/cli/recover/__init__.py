@@ -1,7 +1,5 @@
 """`recover`: the commands for a cluster that does not work any more."""
 
-from __future__ import annotations
-
 import click
 
 from etcdpilot.cli.recover import data, nospace, password, quorum

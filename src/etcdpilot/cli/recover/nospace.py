@@ -1,7 +1,5 @@
 """`recover nospace`: frees space in a full database."""
 
-from __future__ import annotations
-
 import click
 
 from etcdpilot.console.changes import maintain

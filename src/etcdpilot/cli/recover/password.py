@@ -1,7 +1,5 @@
 """`recover password`: sets a new password for etcd's user root."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """`recover quorum`: rebuilds a cluster whose majority is lost for good."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

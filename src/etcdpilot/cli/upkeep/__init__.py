@@ -1,7 +1,5 @@
 """`upkeep`: the maintenance that a cluster needs regularly."""
 
-from __future__ import annotations
-
 import click
 
 from etcdpilot.cli.upkeep import install, run, status

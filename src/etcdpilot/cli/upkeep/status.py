@@ -1,7 +1,5 @@
 """`upkeep status`: shows what the maintenance has done, and what is due."""
 
-from __future__ import annotations
-
 import sys
 from datetime import UTC, datetime
 

@@ -1,7 +1,5 @@
 """`repair --data-dir`: repairs the data of a stopped member on this machine."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

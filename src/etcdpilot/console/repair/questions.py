@@ -1,7 +1,5 @@
 """Asks a question of `repair` on the terminal, or names the options that answer it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Shows what a repair has found and changed."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from enum import Enum
 from typing import Any

@@ -1,7 +1,5 @@
 """`bundle`: a certificate with what lies between it and a trusted root, in cfssl's JSON."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,8 +1,6 @@
 """`info`: what a certificate or a request says, in the JSON of `cfssl certinfo`, and what a signer
 would sign with."""
 
-from __future__ import annotations
-
 import json
 from datetime import datetime, timedelta
 from typing import Any

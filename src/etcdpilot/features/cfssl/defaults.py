@@ -1,7 +1,5 @@
 """`print-defaults`: a configuration and a request to begin with, as cfssl 1.2 prints them."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """An error with cfssl's code and words, and ours."""
 
-from __future__ import annotations
-
 import json
 
 from etcdpilot.model.advice import Advice

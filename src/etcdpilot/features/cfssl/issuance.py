@@ -3,8 +3,6 @@
 Certificates are issued as requested. A warning says which clients will not accept one.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from cryptography import x509

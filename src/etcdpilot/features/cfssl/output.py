@@ -1,7 +1,5 @@
 """What cfssl prints, and the files that `cfssljson -bare` makes of it."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
 

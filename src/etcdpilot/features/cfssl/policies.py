@@ -1,7 +1,5 @@
 """The JSON of a signing configuration: `{"signing": {"default": {…}, "profiles": {NAME: {…}}}}`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

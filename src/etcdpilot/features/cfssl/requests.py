@@ -1,8 +1,6 @@
 """The JSON of a certificate request: `{"CN": …, "hosts": […], "key": {…}, "names": […], "ca":
 {…}}`."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Certificates and requests as cfssl lays them out, with the key identifiers that it leaves out."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 

@@ -1,7 +1,5 @@
 """The command confd: confd's own flags, with one dash or two, and its exit codes."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

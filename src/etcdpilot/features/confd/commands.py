@@ -1,8 +1,6 @@
 """Runs check and reload commands: through the shell, with an end in time, and with everything they
 started."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """The keys of a real etcd."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Sequence
 

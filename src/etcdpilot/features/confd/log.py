@@ -1,8 +1,6 @@
 """confd's log, line by line as it writes it: `2026-01-31T02:03:17Z host confd[42]: INFO Backend set
 to etcdv3`."""
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

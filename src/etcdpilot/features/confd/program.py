@@ -1,7 +1,5 @@
 """The whole program: settings in, exit code out."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

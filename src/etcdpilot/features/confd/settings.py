@@ -4,8 +4,6 @@ The documents of confd say that flags beat the file; the program does it the oth
 flags win, unless `compat` asks for the program's way.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any

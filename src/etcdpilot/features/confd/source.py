@@ -1,7 +1,5 @@
 """Where keys come from: a state of some paths at one revision, and every change after it."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol

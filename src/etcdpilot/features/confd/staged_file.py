@@ -1,8 +1,6 @@
 """Puts a file in place whole: written beside its destination, compared, renamed over it. No reader
 sees half of one."""
 
-from __future__ import annotations
-
 import errno
 import grp
 import os

@@ -1,7 +1,5 @@
 """confd's words: what a template resource asks for, and how the whole program is set."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 # What Go's strconv.ParseBool accepts.

@@ -5,8 +5,6 @@ another process can make a link for a server that runs, and a browser stays logg
 server was restarted.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import secrets

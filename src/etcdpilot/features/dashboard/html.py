@@ -1,7 +1,5 @@
 """Writes HTML. Text is escaped, unless it is `Html` already."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from html import escape
 from typing import Any

@@ -1,7 +1,5 @@
 """Values of keys as text, and the difference between two."""
 
-from __future__ import annotations
-
 import difflib
 import json
 

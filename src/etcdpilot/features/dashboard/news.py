@@ -1,7 +1,5 @@
 """Wakes pages when something has changed."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -1,7 +1,5 @@
 """What is measured of each member every few seconds."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from typing import NamedTuple

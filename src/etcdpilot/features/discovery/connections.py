@@ -1,8 +1,6 @@
 """Connections that say nothing are closed: uvicorn itself waits for the head of a request for
 ever."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

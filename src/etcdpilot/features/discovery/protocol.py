@@ -5,8 +5,6 @@ A client reads the last part of a node's key, its value and its two indexes, and
 X-Etcd-Index, without which a member waits from the beginning and counts itself twice.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Every change is one index, as in etcd's v2 store: a member's place in its cluste
 these.
 """
 
-from __future__ import annotations
-
 import secrets
 import sqlite3
 from collections.abc import Iterator

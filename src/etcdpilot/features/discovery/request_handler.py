@@ -1,7 +1,5 @@
 """One request, one answer: what is asked of which token, and who is woken by it."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import time

@@ -1,7 +1,5 @@
 """Shows what `kv del` would delete."""
 
-from __future__ import annotations
-
 import click
 
 from etcdpilot.console import documents

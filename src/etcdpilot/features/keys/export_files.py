@@ -1,7 +1,5 @@
 """Reads files of exports, line by line."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from collections import deque

@@ -5,8 +5,6 @@ Source: flannel's reading of its configuration (`pkg/subnet/config.go`, 0.26). W
 an impossible value and fails later, that too is a problem here.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterator
 from dataclasses import dataclass

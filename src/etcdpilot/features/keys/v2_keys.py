@@ -1,7 +1,5 @@
 """Exports the keys of etcd's v2 API, and writes an export back to that API."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import click

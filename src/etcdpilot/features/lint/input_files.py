@@ -1,7 +1,5 @@
 """Reads the files that were named, and those environment files that belong to them."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The client certificate with which Prometheus reads the metrics of members."""
 
-from __future__ import annotations
-
 import os
 import pwd
 from datetime import UTC, datetime

@@ -3,8 +3,6 @@
 It asks only for metrics that every release of etcd has, and for those of `monitor export`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Serves metrics over HTTP, or writes them into a file."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Iterable

@@ -4,8 +4,6 @@ Members are counted as working if they had a leader within the last 45 seconds. 
 then, so that restarting all members one after the other raises no alert.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import timedelta
 from typing import Any

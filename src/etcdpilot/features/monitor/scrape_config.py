@@ -1,7 +1,5 @@
 """The configuration with which Prometheus collects the metrics of a cluster."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import yaml

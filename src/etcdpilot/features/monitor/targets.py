@@ -1,8 +1,6 @@
 """What is monitored: the members of one cluster, at the addresses where Prometheus reaches their
 metrics."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

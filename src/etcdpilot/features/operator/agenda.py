@@ -1,7 +1,5 @@
 """Decides which clusters get a round, and when. No I/O: the time is an argument."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from math import inf
 

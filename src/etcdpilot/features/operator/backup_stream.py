@@ -1,7 +1,5 @@
 """Runs `backup stream` for one cluster, in a process of its own, while its spec asks for it."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from contextlib import suppress

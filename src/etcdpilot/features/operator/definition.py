@@ -1,7 +1,5 @@
 """The CustomResourceDefinition of `EtcdCluster`."""
 
-from __future__ import annotations
-
 from etcdpilot.clusterfile.resource_schema import ANY, spec_schema
 from etcdpilot.kube.interface import DEFINITION, KubeObject
 from etcdpilot.model.spec.pods import GROUP

@@ -3,8 +3,6 @@
 This only avoids double work. What keeps two changes of a cluster apart is the lock of that cluster.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Decides whether a new resource starts empty or from a backup, as `spec.start` says."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Rewords advice for the reader of a status, who has a spec and kubectl, and has run no command."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from contextlib import suppress

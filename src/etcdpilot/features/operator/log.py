@@ -1,7 +1,5 @@
 """The operator's log: one line for each message, on stderr."""
 
-from __future__ import annotations
-
 import os
 from datetime import UTC, datetime
 

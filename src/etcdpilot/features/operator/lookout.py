@@ -1,7 +1,5 @@
 """Keeps the status current while a round works, and ends a wait that has lost its purpose."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from contextlib import suppress

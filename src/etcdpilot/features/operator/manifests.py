@@ -1,7 +1,5 @@
 """The objects that install the operator. The Helm chart has the same ones, and a test compares."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdpilot.files.permissions import SAFE

@@ -1,7 +1,5 @@
 """The operator's metrics. Those of a cluster repeat the status of its resource."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Gets the plan that waits for a person, for the command line."""
 
-from __future__ import annotations
-
 import time
 
 from etcdpilot.features.operator.approval import Approval, ApprovalState, approval_in

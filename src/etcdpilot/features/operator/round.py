@@ -4,8 +4,6 @@ Each part uses the workflow of its command, with the same lock and the same refu
 nothing for the next one, so it can be killed at any moment.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

@@ -1,7 +1,5 @@
 """Gets the snapshot that a requested restore names: a backup, or a recorded moment."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The loop of the operator. Watches only wake it: each round reads everything again."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import socket

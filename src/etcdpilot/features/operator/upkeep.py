@@ -1,7 +1,5 @@
 """`upkeep run` within a round: the operator takes the place of its timer."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from math import inf

@@ -1,7 +1,5 @@
 """What etcdpilot does with a cluster right now, as the state directory tells."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from etcdpilot.model.plans.runs import RecordedRun

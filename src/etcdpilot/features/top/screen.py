@@ -1,7 +1,5 @@
 """Lays out the view for a terminal of any size. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 
 from rich.text import Text

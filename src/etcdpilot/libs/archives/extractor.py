@@ -4,8 +4,6 @@ Everything is read once, in pieces. A name in an archive never becomes a path: t
 kept get numbers, or one of the few names that etcd uses.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import posixpath

@@ -1,7 +1,5 @@
 """Recognises a file by its first bytes. Names say nothing: k3s gives its snapshots no ending."""
 
-from __future__ import annotations
-
 import re
 from enum import Enum
 

@@ -1,7 +1,5 @@
 """Reads compressed files and archives as streams, with one kind of error for all formats."""
 
-from __future__ import annotations
-
 import bz2
 import errno
 import gzip

@@ -1,7 +1,5 @@
 """Signatures with Ed25519. Public keys are written as those of SSH."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Errors of templates. The texts and the positions are those that Go reports."""
 
-from __future__ import annotations
-
 
 class TemplateError(Exception):
     """A template that cannot be parsed or executed. As in Go, the text begins with `template:

@@ -4,8 +4,6 @@ reports.
 Statements are generators, and one loop runs them. So a template that calls itself without end
 reaches Go's limit and not Python's."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 

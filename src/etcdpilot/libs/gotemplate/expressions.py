@@ -1,7 +1,5 @@
 """Pipelines, commands, fields and calls: everything in a template that has a value."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial

@@ -1,8 +1,6 @@
 """Go's `fmt`: print, println and printf, with its verbs, its flags and its texts for wrong
 arguments."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Go's `fmt.Sprintf`: reads a format and hands each verb with its argument to a Printer."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

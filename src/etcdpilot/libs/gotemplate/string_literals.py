@@ -1,7 +1,5 @@
 r"""Go's string literals: written as `strconv.Quote` does, read as `strconv.Unquote` does."""
 
-from __future__ import annotations
-
 import re
 
 from etcdpilot.libs.gotemplate.values import from_bytes

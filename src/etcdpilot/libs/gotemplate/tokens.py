@@ -1,7 +1,5 @@
 """Tokens, which the lexer creates and the parser reads."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum, auto
 

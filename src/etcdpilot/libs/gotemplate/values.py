@@ -7,8 +7,6 @@ such as that of a missing key. It is printed differently.
 
 No template gets arrays, byte slices, float32, nil pointers or functions as data."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum

@@ -1,7 +1,5 @@
 """The tables as values: which field of which type has which number, name and kind."""
 
-from __future__ import annotations
-
 import functools
 import re
 

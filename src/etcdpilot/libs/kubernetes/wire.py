@@ -1,8 +1,6 @@
 """Protobuf's wire format: fields by number, without a schema. Source: the public encoding document
 of Protocol Buffers."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Users, roles and permissions, as etcd changes and checks them (server/auth/store.go)."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 from collections.abc import Callable, Iterator

@@ -3,8 +3,6 @@
 The keys before it may be known only in part. Then the result is the likely one, and says so.
 """
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field

@@ -6,8 +6,6 @@ patch releases decide it differently, the outcome is marked as a guess. No file 
 release.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field

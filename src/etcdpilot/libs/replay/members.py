@@ -1,7 +1,5 @@
 """The members of a cluster and its version, as the entries of a WAL change them."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

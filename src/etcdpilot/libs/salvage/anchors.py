@@ -5,8 +5,6 @@ both the database and the WAL. It counts only if it also gives the records that 
 gap. The tables at the anchor follow from those of the database and from the entries between.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_right
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """An older snapshot of the same cluster, which gives what the database has lost."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from itertools import islice
 from pathlib import Path

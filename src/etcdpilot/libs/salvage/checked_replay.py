@@ -1,7 +1,5 @@
 """Replays entries into the history, and checks each outcome against the records that survived."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 
 from etcdpilot.libs.key_value import KeyValue

@@ -5,8 +5,6 @@ later request may have changed its key. That needs no revisions, so it also work
 compaction. Values are compared by their hashes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path

@@ -4,8 +4,6 @@ Only where a record lies is kept, in a temporary SQLite file. The values stay in
 come from.
 """
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Applies the entries that are newer than the database, and completes its tables."""
 
-from __future__ import annotations
-
 from etcdpilot.libs.replay.auth import AUTH, ROLES, USERS
 from etcdpilot.libs.replay.machine import UnknownRequest, request_in
 from etcdpilot.libs.salvage.anchors import unsure_tables

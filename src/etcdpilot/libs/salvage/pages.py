@@ -1,7 +1,5 @@
 """Reads a damaged bbolt file: walks its trees around bad pages, and finds pages outside of them."""
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ which ones are missing: the gaps. The WAL closes a gap only by a replay that als
 that survived. What stays open decides which keys are doubtful.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 from collections import Counter

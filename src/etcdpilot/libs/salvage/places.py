@@ -1,7 +1,5 @@
 """Finds the database and the WAL of a member."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from etcdpilot.libs.salvage.results import Unsalvageable

@@ -1,7 +1,5 @@
 """What a salvage has found and made."""
 
-from __future__ import annotations
-
 from enum import Enum
 
 from etcdpilot.libs.snapshot.table_values import StoredMember

@@ -1,7 +1,5 @@
 """Finds the newest state of a damaged database, and reads its buckets other than the keys."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 So the pages of a snapshot are verified while it is received, on another processor. This takes about
 a second for each gigabyte."""
 
-from __future__ import annotations
-
 import threading
 
 from etcdpilot.libs.snapshot.trailer import Trailer

@@ -1,8 +1,6 @@
 """The keys in a snapshot: every record in the order of revisions, and the keys that live at one of
 them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

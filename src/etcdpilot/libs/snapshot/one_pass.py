@@ -4,8 +4,6 @@ keys.
 Records after the compaction are read first. If a key has one, the server's hash omits its older
 records. Then both parts are combined in their order."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from google_crc32c import extend

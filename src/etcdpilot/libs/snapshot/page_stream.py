@@ -5,8 +5,6 @@ its old header, which can claim pages that were used again, and a value can look
 each place that looks like a page is read, and `pages_in_use` decides at the end.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Iterator
 from contextlib import suppress

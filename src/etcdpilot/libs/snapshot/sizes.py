@@ -1,7 +1,5 @@
 """Computes how many bytes of a snapshot each prefix uses, for present keys and for the history."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

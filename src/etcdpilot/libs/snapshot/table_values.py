@@ -1,8 +1,6 @@
 """Content of a snapshot other than keys: members, alarms, leases, users, roles, and how far the log
 was applied."""
 
-from __future__ import annotations
-
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass

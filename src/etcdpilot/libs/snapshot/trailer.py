@@ -5,8 +5,6 @@ database is a multiple of its page size). `snapshot status` does not look at it;
 does. A copied `member/snap/db` has none.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from dataclasses import dataclass

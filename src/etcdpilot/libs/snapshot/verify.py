@@ -3,8 +3,6 @@
 `snapshot status` is not enough: it ignores the checksum, and crashes with SIGBUS if the file is
 truncated."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field

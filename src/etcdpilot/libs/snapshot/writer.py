@@ -5,8 +5,6 @@ known last, so the checksum needs a second reading of the file. No page is free,
 an empty freelist: etcd before 3.3 needs one.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import struct

@@ -4,8 +4,6 @@ Raft overwrites entries that were never committed: the file then has an index tw
 entry counts. The entries stay in their files. Memory: one file, and 32 bytes for each entry.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

@@ -1,7 +1,5 @@
 """What a code in a message means."""
 
-from __future__ import annotations
-
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
 

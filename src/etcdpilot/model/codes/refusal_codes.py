@@ -1,7 +1,5 @@
 """The codes of refusals that neither a promise nor a finding describes."""
 
-from __future__ import annotations
-
 from etcdpilot.model.advice import Command
 from etcdpilot.model.codes.explanation import Explanation
 

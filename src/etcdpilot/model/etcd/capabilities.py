@@ -3,8 +3,6 @@
 Source: etcd's changelogs. tests/local/releases/test_old_releases.py asks the real releases.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 from etcdpilot.model.etcd.versions import PATTERN, Version

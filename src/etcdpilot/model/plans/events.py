@@ -1,7 +1,5 @@
 """Events while a plan is carried out, for the terminal, the journal and `--events`."""
 
-from __future__ import annotations
-
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.steps.steps import Step

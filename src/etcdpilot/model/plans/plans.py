@@ -1,7 +1,5 @@
 """Plans and their input."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from datetime import datetime
 from typing import Any

@@ -3,8 +3,6 @@
 It contains no secrets: steps are sentences, and files are only named.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from etcdpilot.libs.values import dataclass

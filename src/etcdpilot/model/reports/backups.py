@@ -1,7 +1,5 @@
 """What `status` and `doctor` know of the backups of a cluster."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from etcdpilot.libs.values import dataclass

@@ -1,7 +1,5 @@
 """Results of TLS handshakes. etcdctl only reports "context deadline exceeded" for most of them."""
 
-from __future__ import annotations
-
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass

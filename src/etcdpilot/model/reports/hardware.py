@@ -4,8 +4,6 @@ Source: https://etcd.io/docs/latest/op-guide/hardware/ and the FAQ there. Writes
 disk, so the time that one takes counts more than the throughput.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from enum import Enum
 

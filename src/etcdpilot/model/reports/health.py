@@ -1,7 +1,5 @@
 """The results of health checks."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from etcdpilot.libs.values import dataclass

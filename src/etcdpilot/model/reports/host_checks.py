@@ -1,7 +1,5 @@
 """What `check hosts` measures on the machines that are to run a cluster."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from enum import Enum

@@ -1,7 +1,5 @@
 """The log of a member."""
 
-from __future__ import annotations
-
 from etcdpilot.libs.values import dataclass
 
 

@@ -1,7 +1,5 @@
 """DNS records of a cluster, as its hosts receive them."""
 
-from __future__ import annotations
-
 from dataclasses import field
 
 from etcdpilot.libs.values import dataclass

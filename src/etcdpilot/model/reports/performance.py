@@ -1,7 +1,5 @@
 """What `check perf` measures, and when a cluster is fast enough."""
 
-from __future__ import annotations
-
 import math
 from statistics import pstdev
 

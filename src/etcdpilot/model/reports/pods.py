@@ -1,7 +1,5 @@
 """What Kubernetes says about the pods of members."""
 
-from __future__ import annotations
-
 import re
 from datetime import datetime, timedelta
 from enum import Enum, auto

@@ -1,7 +1,5 @@
 """Progress of long operations, such as downloads, for the command line."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextvars import ContextVar
 

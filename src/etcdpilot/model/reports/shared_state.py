@@ -1,7 +1,5 @@
 """What the commands for a shared state show."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from enum import Enum
 

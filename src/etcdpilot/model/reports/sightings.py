@@ -1,7 +1,5 @@
 """What the hosts that answer see of members that seem lost."""
 
-from __future__ import annotations
-
 from dataclasses import field
 
 from etcdpilot.libs.values import dataclass

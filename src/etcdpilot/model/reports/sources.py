@@ -1,7 +1,5 @@
 """Chooses the copy from which a cluster is rebuilt, and says which known writes it lacks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 

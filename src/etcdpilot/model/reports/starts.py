@@ -1,7 +1,5 @@
 """What the log and the data directory of a member say about why it does not start."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field
 from enum import Enum, auto

@@ -1,7 +1,5 @@
 """What the recorder of `backup stream` notes about its work."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 from etcdpilot.libs.values import dataclass

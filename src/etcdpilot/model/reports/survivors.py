@@ -1,8 +1,6 @@
 """What is left of a cluster that has lost its majority: who still has data, and how far each one's
 reach."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from etcdpilot.libs.key_value import KeyValue

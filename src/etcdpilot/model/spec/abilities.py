@@ -3,8 +3,6 @@
 No ability has a default, so a new platform has to answer all of them.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from enum import Enum
 

@@ -3,8 +3,6 @@
 It is recorded before it is used, because the cluster keeps the peer URLs from its first start.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from etcdpilot.libs.values import dataclass

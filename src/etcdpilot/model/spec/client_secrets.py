@@ -1,7 +1,5 @@
 """The Secret from which a program in Kubernetes reads how it reaches the cluster."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 

@@ -1,7 +1,5 @@
 """Programs that use the cluster, as the cluster file lists them under `consumers`."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from enum import Enum
 

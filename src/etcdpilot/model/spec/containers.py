@@ -1,7 +1,5 @@
 """The steps for a member in a container of Docker or Podman."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from enum import Enum

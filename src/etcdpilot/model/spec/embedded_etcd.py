@@ -1,7 +1,5 @@
 """The steps for k3s, RKE2 and k0s, which own everything about their embedded etcd."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

@@ -4,8 +4,6 @@ that it needs, never for the source.
 No field has a default, so a new source has to answer all of them.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from etcdpilot.libs.values import dataclass

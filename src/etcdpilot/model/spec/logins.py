@@ -1,7 +1,5 @@
 """How to log in to a host over SSH."""
 
-from __future__ import annotations
-
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass

@@ -1,7 +1,5 @@
 """The phrases of plans that differ between platforms. They are shown, and never compared."""
 
-from __future__ import annotations
-
 from etcdpilot.libs.values import dataclass
 
 

@@ -1,8 +1,6 @@
 """Advice for etcd in pods that a chart or a manifest has made: kubectl takes the place of
 systemctl."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from etcdpilot.libs.values import dataclass

@@ -1,7 +1,5 @@
 """Members in pods (`hosts.kind: kubernetes`): their settings, and the names of their objects."""
 
-from __future__ import annotations
-
 import re
 from enum import Enum
 

@@ -1,8 +1,6 @@
 """The names of the resource `EtcdCluster`, and of the annotations by which people steer its
 operator."""
 
-from __future__ import annotations
-
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command
 from etcdpilot.model.spec.pods import GROUP

@@ -1,7 +1,5 @@
 """The section `state` of a cluster file: where a team keeps the state, and who can read it."""
 
-from __future__ import annotations
-
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.spec.backups import StoreSpec
 

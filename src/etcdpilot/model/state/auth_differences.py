@@ -1,7 +1,5 @@
 """How the authentication of a cluster, or of a backup, differs from the cluster file."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from etcdpilot.libs.values import dataclass

@@ -1,7 +1,5 @@
 """What `adopt` finds on the hosts, and writes a cluster file from."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Mapping
 

@@ -1,8 +1,6 @@
 """A member of etcd that something else has installed on a machine, as the files there describe
 it. It need not run."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterable, Mapping
 from dataclasses import field

@@ -1,8 +1,6 @@
 """What is recorded about the last start of a member, so that its next start uses the same
 release."""
 
-from __future__ import annotations
-
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.etcd.versions import Version
 

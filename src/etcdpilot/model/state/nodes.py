@@ -1,7 +1,5 @@
 """What a node of kubeadm has beside its member."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from etcdpilot.libs.values import dataclass

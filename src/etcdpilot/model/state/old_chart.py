@@ -1,7 +1,5 @@
 """A StatefulSet that `migrate` takes over, as Kubernetes shows it."""
 
-from __future__ import annotations
-
 from etcdpilot.libs.values import dataclass
 
 OLD = "old-"  # before the name of its pod, because the new members may have the same names

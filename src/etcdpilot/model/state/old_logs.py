@@ -1,7 +1,5 @@
 """How far the logs of the old cluster went when a recovery took its data."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from etcdpilot.libs.values import dataclass

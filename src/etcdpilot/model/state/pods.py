@@ -1,7 +1,5 @@
 """What Kubernetes says about a member in a pod, beyond what a host would."""
 
-from __future__ import annotations
-
 from etcdpilot.libs.values import dataclass
 
 

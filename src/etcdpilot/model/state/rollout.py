@@ -1,7 +1,5 @@
 """A change that the members get one after the other, as it is recorded between commands."""
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import field, replace
 

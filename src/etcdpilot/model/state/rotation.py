@@ -1,7 +1,5 @@
 """The phases of a rotation of authorities, which decide who signs and who is trusted."""
 
-from __future__ import annotations
-
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass

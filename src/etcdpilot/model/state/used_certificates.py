@@ -1,7 +1,5 @@
 """Files of certificates that etcdpilot has not written, and that a member or a client reads."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterator, Mapping
 from datetime import datetime

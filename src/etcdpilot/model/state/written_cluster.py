@@ -1,7 +1,5 @@
 """What a restore or a rebuild has written, which its members must show once they run."""
 
-from __future__ import annotations
-
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import ClusterFailed

@@ -1,7 +1,5 @@
 """Steps for members that something else has started."""
 
-from __future__ import annotations
-
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.step_facts import HasReason, KeepsMembership, OfMember, Trait

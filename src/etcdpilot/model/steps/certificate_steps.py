@@ -1,7 +1,5 @@
 """Steps that change certificate authorities and the certificate of etcdpilot itself."""
 
-from __future__ import annotations
-
 from typing import assert_never
 
 from etcdpilot.libs.values import dataclass

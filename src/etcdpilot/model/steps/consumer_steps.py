@@ -2,8 +2,6 @@
 `model/steps/steps.py`.
 """
 
-from __future__ import annotations
-
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.files import FileSpec, LeafCertificate

@@ -1,8 +1,6 @@
 """The steps that repair members in their own files. Part of the closed set of
 `model/steps/steps.py`. Corrections hold whole files, so they are not stored with a step."""
 
-from __future__ import annotations
-
 from dataclasses import field
 
 from etcdpilot.libs.values import dataclass

@@ -1,7 +1,5 @@
 """Steps that change the members of a cluster, or their leader."""
 
-from __future__ import annotations
-
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.member_refs import MemberRole, plain_name, role_of
 from etcdpilot.model.sentences import listed

@@ -1,7 +1,5 @@
 """Steps that take over the StatefulSet of a chart."""
 
-from __future__ import annotations
-
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.step_facts import KeepsMembership, StepFacts, Trait, stopped

@@ -1,7 +1,5 @@
 """Steps on the nodes of kubeadm."""
 
-from __future__ import annotations
-
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.step_facts import HasReason, KeepsMembership, OfMembers, Trait

@@ -1,7 +1,5 @@
 """Steps that prepare a cluster for another release of etcd."""
 
-from __future__ import annotations
-
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.step_facts import HasReason, KeepsMembership, Trait

@@ -1,7 +1,5 @@
 """Steps that restore a whole cluster."""
 
-from __future__ import annotations
-
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import Membership, MemberState

@@ -1,7 +1,5 @@
 """The steps that free space in the databases. Part of the closed set of `model/steps/steps.py`."""
 
-from __future__ import annotations
-
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.step_facts import HasReason, KeepsMembership, OfMember, Trait

@@ -1,8 +1,6 @@
 """The properties of each kind of step. They have no defaults, so the type checker asks for them
 when a step is added. The bases below answer several of them at once."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from enum import Flag, auto
 

@@ -4,8 +4,6 @@ Each kind has its properties, the membership after it, the sentence that plans s
 `applying/` that carries it out, and a test.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 
 from etcdpilot.libs.values import dataclass

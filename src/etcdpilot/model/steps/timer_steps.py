@@ -1,8 +1,6 @@
 """The steps for the timers that take backups on the members' hosts. Part of the closed set of
 `model/steps/steps.py`."""
 
-from __future__ import annotations
-
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.step_facts import KeepsMembership, OfMembers, Trait

@@ -3,8 +3,6 @@
 They contain no passwords.
 """
 
-from __future__ import annotations
-
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.spec.users import Grant, Login

@@ -1,7 +1,5 @@
 """Checks certificates in files of this machine."""
 
-from __future__ import annotations
-
 import stat
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -2,8 +2,6 @@
 that were given, those of its members there, and those of programs that use it. `status` does this
 too, so nothing is parsed."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Collects the certificates in files of the hosts. Keys are not read, only their digests."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime

@@ -4,8 +4,6 @@ Until the last restart some members have the old files and some the new ones. So
 old or new, must accept every certificate, old or new.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from itertools import product

@@ -1,7 +1,5 @@
 """Reads a member as it will be once its files are edited."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """Through which machine each address of a cluster is reached, and where it leads there."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from etcdpilot.etcd.endpoints import Endpoint

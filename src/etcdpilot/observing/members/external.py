@@ -1,8 +1,6 @@
 """Who answers at the endpoints of a cluster that no file describes, and how each member is reached
 from here."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence

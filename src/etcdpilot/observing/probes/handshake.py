@@ -4,8 +4,6 @@ etcd rejects a client with an alert, by closing the connection, or by not answer
 its version and the listener. etcdctl only reports a deadline in all of these cases.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from datetime import UTC, datetime

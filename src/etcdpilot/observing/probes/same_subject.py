@@ -4,8 +4,6 @@ etcd and gRPC accept such a certificate, but OpenSSL takes it for self-signed (T
 signature is checked here. OpenSSL then trusts only this one, and checks its names and dates.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Fetches the certificates that the ports of members show."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Reads from /proc which etcd on this machine listens at a port, and who is connected to it."""
 
-from __future__ import annotations
-
 import ipaddress
 import os
 import re

@@ -1,7 +1,5 @@
 """Finds the reason why a member does not work in its log, with the help of the catalogue."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

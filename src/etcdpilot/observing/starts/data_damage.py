@@ -4,8 +4,6 @@ The files are read in pieces through a function, so they may be on another machi
 written to this one.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 import stat

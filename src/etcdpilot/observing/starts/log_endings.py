@@ -1,8 +1,6 @@
 """Finds the line with which etcd ended. A stack or the list of all options may follow it, and so
 may the beginning of the next run."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Tells what the entries of a raft log do: change keys, change something else, or nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from etcdpilot.libs.replay.machine import (

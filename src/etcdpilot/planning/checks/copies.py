@@ -4,8 +4,6 @@ Three kinds of steps can cost an acknowledged write. The leader overwrites a mem
 member that joins copies the leader, right or wrong. And data that is set aside is no longer served.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 

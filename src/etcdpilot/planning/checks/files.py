@@ -1,7 +1,5 @@
 """Finds files that differ from the desired ones."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator
 from datetime import datetime

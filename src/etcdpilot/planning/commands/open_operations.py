@@ -3,8 +3,6 @@
 A cell only says whether the command may be planned. Its plan still passes all safety checks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import Enum
 

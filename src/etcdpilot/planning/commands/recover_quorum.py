@@ -1,7 +1,5 @@
 """Checks whether a cluster has lost its majority for good, and which members still have data."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 

@@ -4,8 +4,6 @@ A member does not answer while it is defragmented. So this is done one at a time
 and after it has handed over, and not while another member is down, joining or behind.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ No key is deleted before the user has asked for it, and before its present value
 in an export. A backup with all v2 keys is taken first.
 """
 
-from __future__ import annotations
-
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.v2_api import V2Content

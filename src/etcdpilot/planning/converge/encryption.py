@@ -6,8 +6,6 @@ reverse. In etcd 3.4 and later, a listener with an http URL ignores certificates
 uses them to connect to others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from enum import Enum

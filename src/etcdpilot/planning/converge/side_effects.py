@@ -1,7 +1,5 @@
 """Finds what a plan does besides a repair: it may apply edits, upgrade, or change users."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Deletes the plain copies of data that killed drills and restores have left on this machine."""
 
-from __future__ import annotations
-
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Signs backups and recorded changes again, so that an exposed signer can lose its trust."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Restore a whole cluster, from a snapshot or from the data of the members that are left."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import AsyncExitStack, contextmanager, suppress

@@ -1,7 +1,5 @@
 """Keeps a restore from taking older data or other CAs than the store has, also with --yes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from math import inf

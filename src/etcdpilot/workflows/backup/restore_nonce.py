@@ -1,7 +1,5 @@
 """Draws the random part of the token from which a restored cluster gets its IDs."""
 
-from __future__ import annotations
-
 import secrets
 from contextvars import ContextVar
 

@@ -1,7 +1,5 @@
 """Restores, drills, and the recovery of a cluster that has lost its majority."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 from collections.abc import Collection

@@ -1,7 +1,5 @@
 """Verifies both stores of a cluster, notes the result for `doctor`, and repairs them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace

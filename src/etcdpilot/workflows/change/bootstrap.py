@@ -4,8 +4,6 @@ This happens before planning, because a plan contains the token and the peer URL
 does no harm.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from etcdpilot.model.errors import Problem

@@ -1,7 +1,5 @@
 """Locks the state directory and the hosts, so that only one command changes a cluster at a time."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress

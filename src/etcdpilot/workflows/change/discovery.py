@@ -1,7 +1,5 @@
 """Gets the token of a first start with discovery, and registers the members with the service."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Callable

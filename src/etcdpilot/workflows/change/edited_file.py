@@ -1,7 +1,5 @@
 """Edits the cluster file in memory, and writes it once the user has agreed."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

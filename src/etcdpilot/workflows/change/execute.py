@@ -9,8 +9,6 @@ A change may have further stages (`Change.then`). Each is planned from a new loo
 and all of them run under the same lock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AsyncExitStack
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Checks after the last step that the cluster is healthy, and that it matches its file."""
 
-from __future__ import annotations
-
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, LeftUnhealthy, StalePlanError
 from etcdpilot.model.next_step import USE_REPAIR

@@ -1,7 +1,5 @@
 """What was done to a cluster, according to its journal."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

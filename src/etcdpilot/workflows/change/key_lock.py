@@ -8,8 +8,6 @@ While etcd refuses writes, because its database is full, there can be no such ke
 this machine is the lock.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import AsyncIterator, Callable, Iterator

@@ -1,7 +1,5 @@
 """What kubeadm knows about an etcd outside its nodes, and which API servers etcdpilot knows."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Keeps an encrypted copy of the state next to backups, for a machine that takes over."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from contextlib import suppress

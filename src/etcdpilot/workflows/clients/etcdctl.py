@@ -1,7 +1,5 @@
 """Runs etcdctl for a cluster of a cluster file: directly, or through SSH tunnels."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Sequence

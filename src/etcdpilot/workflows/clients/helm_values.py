@@ -1,7 +1,5 @@
 """`env --for NAME --helm`: the values with which the chart of a program uses the cluster."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from etcdpilot.model.advice import Command, Remedy

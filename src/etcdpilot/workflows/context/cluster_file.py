@@ -1,7 +1,5 @@
 """Reads a cluster file, and finds the binaries for members on this machine."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

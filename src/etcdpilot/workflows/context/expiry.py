@@ -1,7 +1,5 @@
 """Names expired certificates for commands that do not check certificates otherwise."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Clusters that somebody else runs: they are reached by their endpoints alone."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace

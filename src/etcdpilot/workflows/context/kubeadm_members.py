@@ -5,8 +5,6 @@ the file. A node that has left is remembered like a host that a member has left 
 noticed if it returns with old data.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Records the machines of members, so that those of former members can be freed later."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container
 from dataclasses import replace

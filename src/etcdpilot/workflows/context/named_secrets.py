@@ -1,8 +1,6 @@
 """Reads the Secrets that a cluster file names: certificates from cert-manager, and the login for a
 backup store. They are always in the namespace of the cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import asdict

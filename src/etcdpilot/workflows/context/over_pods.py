@@ -1,8 +1,6 @@
 """--pods: finds etcd in the pods of a StatefulSet or a Service, and reaches it through forwarded
 ports. Nothing is changed in Kubernetes, and nothing that is read there is written here."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Awaitable, Iterator, Sequence

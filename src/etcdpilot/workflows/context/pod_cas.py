@@ -5,8 +5,6 @@ the old one. The copies of the Secrets make three changes of that: trust both CA
 certificates, and drop the CA that none needs. Each follows from what is installed now.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.drivers.pod_objects import MemberObjects

@@ -1,7 +1,5 @@
 """Opens the chains of a cluster, for whoever reads, writes or prunes them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from etcdpilot.backups.interface import SnapshotStore

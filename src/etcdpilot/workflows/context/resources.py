@@ -1,8 +1,6 @@
 """Clusters that an `EtcdCluster` describes: their cluster files, and what is left to their
 operator."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

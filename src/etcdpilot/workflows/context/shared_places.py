@@ -1,7 +1,5 @@
 """Opens the shared state that a cluster file names, with the private keys of the user."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

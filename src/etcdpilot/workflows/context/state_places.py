@@ -1,7 +1,5 @@
 """Finds where the state of a cluster is kept."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

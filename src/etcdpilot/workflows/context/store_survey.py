@@ -1,7 +1,5 @@
 """Looks for the backups of a cluster that does not exist, because it may have been lost."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import os

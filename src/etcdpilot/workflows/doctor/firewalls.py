@@ -1,7 +1,5 @@
 """Finds ports that only the member's own host reaches. With `--host`, all else is asked there."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

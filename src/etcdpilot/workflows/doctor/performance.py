@@ -4,8 +4,6 @@ All keys hang on a lease, so that they vanish even if this process is killed. Wh
 watches how long writes take, and stops if they become slow: other clients would suffer too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import time

@@ -1,7 +1,5 @@
 """Diagnoses a cluster whose state cannot be used, by what its members and their hosts say."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 from pathlib import Path

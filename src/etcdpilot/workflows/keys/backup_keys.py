@@ -1,7 +1,5 @@
 """Keys of a backup as the lines of an export, so that some of them can be brought back."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import replace
 

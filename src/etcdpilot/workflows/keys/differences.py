@@ -1,7 +1,5 @@
 """What differs between two sets of keys, each in the order of bytes."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from enum import Enum

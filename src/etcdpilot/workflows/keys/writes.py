@@ -1,7 +1,5 @@
 """Changes keys: one, many, or a whole export."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Collects what the planner must know of members whose own files are to be edited."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -1,8 +1,6 @@
 """Plans that change the members of a cluster that somebody else runs. A member is called by its
 name, or by its ID as etcdctl shows it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from etcdpilot.model.addresses import MemberUrl

@@ -1,7 +1,5 @@
 """Carries out the edits of findings on members that somebody else runs, also if none answers."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Stops, starts and restarts members, and moves the leadership. The cluster file stays as it is."""
 
-from __future__ import annotations
-
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, unknown_member
 from etcdpilot.model.plans.plans import Plan, PlanningInput

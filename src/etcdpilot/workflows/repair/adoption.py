@@ -1,7 +1,5 @@
 """Writes the cluster file that a repair needs, and finds it again from any directory."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Makes the last resorts of a repair name the stored copy that they would use."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from etcdpilot.model.advice import Command, Remedy

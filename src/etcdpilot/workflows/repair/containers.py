@@ -1,7 +1,5 @@
 """Is the platform of a repair for containers, which their engine stops and starts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Shows the plans of a repair, saves the data before its first step, and notes each step."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Keeps `repair` from giving up members that the hosts which answer can reach."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 

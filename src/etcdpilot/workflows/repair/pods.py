@@ -1,7 +1,5 @@
 """Repairs the members of somebody else's StatefulSet on their volumes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress

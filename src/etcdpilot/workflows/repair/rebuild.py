@@ -5,8 +5,6 @@ interrupted rebuild begins again: the others may have accepted writes since. Fro
 finished, and needs nothing but these files.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Makes a rebuild in place a change: chooses the data, gets the consent, and has it carried out."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Finds out what the data of members that somebody else runs can still give."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import replace

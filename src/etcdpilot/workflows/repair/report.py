@@ -1,7 +1,5 @@
 """Collects what a repair has found and changed."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from etcdpilot.diagnosing.cluster_state import statuses_of

@@ -1,7 +1,5 @@
 """Prepares a restore after the loss of the hosts and the state."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, field

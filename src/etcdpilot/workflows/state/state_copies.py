@@ -1,7 +1,5 @@
 """Exports and imports the state directory, and makes the key for its copies in backups."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The kept versions of a shared state, and the way back to one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Takes over the management of a cluster on another machine."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What a timer on this machine runs, and as which user."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

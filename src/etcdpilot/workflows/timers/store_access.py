@@ -1,7 +1,5 @@
 """What a timer needs from this environment to reach the stores of backups and of the state."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from pathlib import Path

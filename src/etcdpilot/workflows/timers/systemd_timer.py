@@ -1,8 +1,6 @@
 """Installs a systemd timer on this machine, after checking everything that could keep it from
 running."""
 
-from __future__ import annotations
-
 import os
 import pwd
 import shutil

@@ -1,7 +1,5 @@
 """Installs and removes the timers of this machine, under the lock of the state directory."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """What the task `certificates` reports, after it has renewed what it can."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import datetime
 

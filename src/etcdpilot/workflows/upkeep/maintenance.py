@@ -4,8 +4,6 @@ Every task uses the workflow of a command, with the same lock and the same safet
 that fails does not keep the others from running.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """What the maintenance has recorded, and what it has proposed."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The task `repair` of the automatic maintenance."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from etcdpilot.model.advice import Command, Remedy

@@ -1,8 +1,6 @@
 """Functions of confd's living fork that confd itself does not have; where the two differ, confd's
 way stays."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Mapping

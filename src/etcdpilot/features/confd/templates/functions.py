@@ -1,8 +1,6 @@
 """confd's own functions, each with the Go signature that it has there, so that wrong calls fail as
 they do there."""
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Callable, Mapping

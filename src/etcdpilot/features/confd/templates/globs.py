@@ -1,8 +1,6 @@
 """Go's `path.Match`: `*` and `?` stop at a slash, `[a-z]` and `[^a]` are classes, a backslash takes
 the next as it is."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from functools import lru_cache

@@ -1,8 +1,6 @@
 """Go's `time.Time` for `datetime`: printed, asked for its parts, and formatted by Go's reference
 date."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from datetime import UTC, datetime

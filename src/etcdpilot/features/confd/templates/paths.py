@@ -1,7 +1,5 @@
 """Go's `path`: base, dir and clean, where Python's own differ."""
 
-from __future__ import annotations
-
 import posixpath
 
 

@@ -1,8 +1,6 @@
 """The keys that a template sees: an immutable tree, asked the way confd's store is asked, quirks
 included."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator, Mapping
 

@@ -1,8 +1,6 @@
 """What a template may ask of the machine that it is rendered on: passed in, so that this package
 touches nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime

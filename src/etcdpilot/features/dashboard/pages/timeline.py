@@ -1,7 +1,5 @@
 """What changed, and when: all charts, and the events of the same time."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from etcdpilot.features.dashboard.actions import DashboardAction
