@@ -12,7 +12,7 @@ import dataclasses
 import inspect
 from dataclasses import MISSING, Field, FrozenInstanceError
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, ClassVar, get_origin
 
 if TYPE_CHECKING:
     # Type checkers treat both alike.
@@ -34,7 +34,7 @@ def define(kind: Any) -> Any:
     own = [
         name
         for name, annotation in inspect.get_annotations(kind).items()
-        if not str(annotation).startswith("ClassVar")
+        if not is_class_variable(annotation)
     ]
     earlier = getattr(kind, "__match_args__", ())
     names = (*earlier, *(name for name in own if name not in earlier))
@@ -60,6 +60,12 @@ def define(kind: Any) -> Any:
     if "__init__" not in content:
         made.__init__ = initializer(made, names, defaults)
     return made
+
+
+def is_class_variable(annotation: object) -> bool:
+    if isinstance(annotation, str):
+        return annotation.startswith("ClassVar")
+    return annotation is ClassVar or get_origin(annotation) is ClassVar
 
 
 def field_names(kind: Any) -> tuple[str, ...]:
