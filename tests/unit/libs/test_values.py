@@ -6,6 +6,7 @@ import dataclasses
 import inspect
 import pickle
 from dataclasses import field
+from typing import ClassVar
 
 import pytest
 
@@ -83,3 +84,10 @@ def test_a_standard_dataclass_can_add_keyword_fields() -> None:
 
     assert Rack("a", row=1).row == 1
     assert str(inspect.signature(Rack)).endswith("*, row: 'int')")
+
+
+@pytest.mark.parametrize("annotation", ["ClassVar[int]", ClassVar[int], ClassVar])
+def test_a_class_variable_is_no_field(annotation):
+    plain = type("Kind", (), {"__annotations__": {"size": annotation}, "size": 3})
+    kind = dataclass(frozen=True, slots=True)(plain)
+    assert (kind.size, dataclasses.fields(kind)) == (3, ())

@@ -276,3 +276,11 @@ FOUNDED = DataReport(has_wal=True, logged=3, voters=3)
 )
 def test_data_has_no_write_only_if_no_client_can_have_written(data, has_no_write):
     assert data.has_no_write is has_no_write
+
+
+def test_a_member_that_stays_stopped_is_not_copied():
+    older = [member(name, "pXYZW", first=5, term=3) for name in "ab"]
+    copies = judged([*older, member("c", "pqr", runs=False)])
+    plan = plan_with(StartMembers(("a", "b")), down="abc")
+    assert copies[2].fate is UNKNOWN
+    assert checks.with_copies_kept(plan, checks.stakes_of(plan, ()), copies, NO_CONSENT) == plan

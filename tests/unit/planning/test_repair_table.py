@@ -5,7 +5,16 @@ from dataclasses import replace
 
 import pytest
 
-from etcdpilot.model.repair_picture import Cure, Move
+from etcdpilot.model.repair_picture import (
+    Cure,
+    Data,
+    HostState,
+    MemberPicture,
+    Move,
+    Picture,
+    Seat,
+    ServiceState,
+)
 from etcdpilot.planning.repair import table
 from tests.repair_model.check import Check
 from tests.repair_model.cluster import Cluster, Member, picture_of
@@ -81,3 +90,11 @@ def test_a_real_move_with_another_effect_than_in_the_model_is_noticed():
     assert (
         deviation(move | {"after": picture(seat="learner")}) == "c is learner, works after rejoin"
     )
+
+
+@pytest.mark.parametrize("seat", Seat)
+def test_only_a_voter_whose_data_was_given_up_prevents_a_start(seat):
+    down = MemberPicture("a", HostState.UP, ServiceState.DOWN, Data.SOUND, Seat.VOTER)
+    rival = down._replace(name="c", data=Data.GIVEN_UP, seat=seat)
+    picture = Picture((down, down._replace(name="b"), rival), has_quorum=False)
+    assert picture.can_have_quorum == (seat is not Seat.VOTER)

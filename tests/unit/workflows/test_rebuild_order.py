@@ -85,8 +85,9 @@ class Site:
 
     async def choose(self):
         self.calls.append("read b")
-        (self.root / "snapshot").write_text(self.database("b").read_text())
-        return NewCluster(self.root / "snapshot", self.root / "db", 7, URLS)
+        snapshot = self.root / f"snapshot-{len(self.calls)}"
+        snapshot.write_text(self.database("b").read_text())
+        return NewCluster(snapshot, self.root / "db", 7, URLS)
 
     def rebuild(self, **options):
         places = (StartQuestion(x, options, str(self.root / x), LogSource()) for x in "abc")

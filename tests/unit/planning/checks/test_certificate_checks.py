@@ -395,6 +395,14 @@ def test_a_peer_certificate_must_cover_the_source_address(names, addresses, refu
     )
     assert codes(sources.source_refusals(state)) == refused
     assert [len(list(sources.source_warnings(state, formed=x))) for x in (False, True)] == warnings
+    for warning in sources.source_warnings(state, formed=True):
+        assert ("reverse DNS" in warning) == bool(names)
+        assert "Have a new certificate issued" in warning
+
+
+def test_one_refusal_names_all_certificates_that_need_a_request():
+    pairs = [pair(FATAL), replace(pair(FATAL, owner=B), path="/other")]
+    assert "/other" in given.needs_requests(pairs, ()).why
 
 
 @pytest.mark.parametrize("content", [Text("PEM"), AuthorityBundle((CA.name,)), LeafKey("/leaf")])

@@ -12,7 +12,7 @@ from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.raft_logs import RaftLog
 from etcdpilot.model.reports.starts import StartQuestion
@@ -29,7 +29,7 @@ from etcdpilot.model.steps.steps import (
     StartMembers,
     StopMembers,
 )
-from etcdpilot.planning.checks import copies, proof
+from etcdpilot.planning.checks import copies, general_checks, proof
 from etcdpilot.planning.checks.copies import Stakes
 from etcdpilot.workflows.change import gate
 from tests.unit.clusters import cluster
@@ -285,3 +285,24 @@ def test_only_in_a_managed_cluster_a_name_shows_who_has_answered(monkeypatch, ma
     evidence = SimpleNamespace(managed=managed, members=[SimpleNamespace(name=A, read=Known(1))])
     places = [StartQuestion(name, {}, "/data", LogSource()) for name in (A, B)]
     assert [each.name for each in gate.silent(places, evidence)] == read
+
+
+async def test_the_gate_reads_nothing_for_a_plan_that_is_refused_or_touches_no_data(through_gate):
+    refused = replace(plan_with(StartMembers(NAMES)), refusals=(Refusal("No.", "", "", "I2"),))
+    for plan in (PLAN, refused):
+        assert await through_gate(plan, []) is plan
+        gate.evidence_for_plan.assert_not_called()
+
+
+@pytest.mark.parametrize("leaving", [(), (A,)])
+def test_only_a_plan_that_gives_data_up_is_told_how_to_do_that_by_hand(leaving):
+    histories = [(copy(A),), (copy(B, "c6"),)]
+    stakes = Stakes(set_aside=frozenset(leaving))
+    refusal = gate.choice_refusal(histories, stakes, cluster_evidence())
+    assert ("this command gives up" in str(refusal.remedy)) == bool(leaving)
+
+
+def test_a_refusal_without_steps_gains_none(monkeypatch):
+    monkeypatch.setattr(general_checks, "with_failover_paused", lambda *_: (RESTART,))
+    assert not general_checks.plan_of(inputs(), refusals=[Refusal("No.", "", "", "I2")]).steps
+    assert general_checks.plan_of(inputs()).steps

@@ -425,7 +425,9 @@ def test_only_other_settings_change_a_service(present, changes):
 def test_a_static_pod_beside_services_is_not_changed(step, refused):
     pod = member(0, service=replace(SERVICE, unit="/etc/kubernetes/manifests/etcd.yaml"))
     state = replace(inputs(), wanted=cluster(pod, member(1)))
-    assert codes(adopted.static_pod_refusals(state, (step,))) == refused
+    refusals = list(adopted.static_pod_refusals(state, (step,)))
+    assert codes(refusals) == refused
+    assert all("migrate --to" in str(each.remedy) for each in refusals)
 
 
 @pytest.mark.parametrize(
