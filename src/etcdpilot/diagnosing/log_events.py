@@ -14,7 +14,7 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.log_events import LogEvent
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.units import plural
+from etcdpilot.model.units import plural, time_text
 
 IN_LOG, SLOW_DISK, REFUSED_CLIENT = "CLU-072", "DISK-002", "CONS-012"
 # Entries and groups of the catalogue. One line of these is enough.
@@ -184,8 +184,8 @@ def course_of(events: Sequence[LogEvent]) -> str:
     """Say how often and when it has happened, and whether it is over."""
     first, last = min(x.first for x in events), max(x.last for x in events)
     count, episodes = sum(x.count for x in events), max(x.episodes for x in events)
-    times = " to ".join(dict.fromkeys(f"{each.astimezone():%H:%M:%S}" for each in (first, last)))
-    sentences = [f"{plural(count, 'line')}, {times} {last.astimezone():%Z}."]
+    times = " to ".join(dict.fromkeys(time_text(each, local=True) for each in (first, last)))
+    sentences = [f"{plural(count, 'line')}, {times}."]
     if episodes >= RETURNING:
         sentences.append(f"It keeps returning: {episodes} episodes.")
     else:

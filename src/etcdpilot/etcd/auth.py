@@ -1,5 +1,7 @@
 """etcd's own users, roles and permissions."""
 
+from __future__ import annotations
+
 from typing import Literal
 
 from etcdpilot.etcd import etcd_pb2 as pb

@@ -1,6 +1,8 @@
 """Finds the CA certificates that this machine trusts. gRPC brings its own list, which lacks those
 that an administrator added."""
 
+from __future__ import annotations
+
 import ssl
 from contextlib import suppress
 from pathlib import Path

@@ -1,5 +1,7 @@
 """The members: list, add, promote, update, remove."""
 
+from __future__ import annotations
+
 from collections.abc import Iterable
 
 from etcdpilot.etcd import etcd_pb2 as pb

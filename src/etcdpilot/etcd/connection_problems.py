@@ -1,6 +1,8 @@
 """Finds out why there is no connection to an endpoint, by connecting to it without gRPC. gRPC
 reports the reason only as text, which changes between its releases."""
 
+from __future__ import annotations
+
 import asyncio
 import os
 import socket

@@ -4,6 +4,8 @@
 sent and may have been carried out; check before you repeat it. `Rejected`: etcd refused it.
 """
 
+from __future__ import annotations
+
 import re
 from enum import Enum
 

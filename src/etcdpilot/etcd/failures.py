@@ -5,6 +5,8 @@ The messages are those of etcd's `api/v3rpc/rpctypes`, the same from 3.4 to 3.7.
 ambiguous.
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterable
 from enum import Enum
 

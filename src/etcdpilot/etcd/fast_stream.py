@@ -5,6 +5,8 @@ gRPC's asyncio layer wakes the event loop for every answer. For a snapshot with 
 answers, this takes more time than everything else.
 """
 
+from __future__ import annotations
+
 import asyncio
 import threading
 import time

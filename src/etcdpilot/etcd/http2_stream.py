@@ -6,6 +6,8 @@ that such a call needs, and uses Python's `ssl`. It does not read the server's h
 gets no answer, it is repeated through gRPC, which reports the reason (connections.py).
 """
 
+from __future__ import annotations
+
 import io
 import socket
 import ssl

@@ -1,6 +1,8 @@
 """Lets a client use members that joined after it was created. So it continues to work even if all
 members that it was given are replaced."""
 
+from __future__ import annotations
+
 import asyncio
 from contextlib import suppress
 

@@ -1,5 +1,7 @@
 """Which keys a call is about: one, those with a prefix, or `[key, range_end)`."""
 
+from __future__ import annotations
+
 from typing import Protocol
 
 END_OF_KEYS = b"\0"

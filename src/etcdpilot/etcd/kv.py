@@ -1,5 +1,7 @@
 """Keys and values: read, write, delete, transactions, compaction."""
 
+from __future__ import annotations
+
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from typing import Never
 

@@ -1,5 +1,7 @@
 """Makes sure that a member that was added as a learner is one."""
 
+from __future__ import annotations
+
 import asyncio
 from typing import NoReturn
 

@@ -1,5 +1,7 @@
 """Leases: keys that are deleted when their owner is gone."""
 
+from __future__ import annotations
+
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.calls import Part
 from etcdpilot.etcd.keep_alive import KeptLease

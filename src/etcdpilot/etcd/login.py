@@ -8,6 +8,8 @@ index does not refuse the token: it waits, and the call hangs. That is the case 
 which begins a new log. A client notices a restore only as a lost connection.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Hashable

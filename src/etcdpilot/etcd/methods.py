@@ -1,5 +1,7 @@
 """The gRPC methods of etcd 3.4 to 3.7: their messages, and whether a call may be repeated."""
 
+from __future__ import annotations
+
 from enum import Enum
 from typing import Generic, TypeVar
 

@@ -1,5 +1,7 @@
 """Names that etcdctl and other clients use, and what to write instead. Errors show them."""
 
+from __future__ import annotations
+
 CLIENT = {
     "aclose": "await client.close()",
     "add_member": "client.cluster.add(PEER_URLS)",

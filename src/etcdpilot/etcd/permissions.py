@@ -1,5 +1,7 @@
 """Explains which permission a user lacks when etcd refuses a call."""
 
+from __future__ import annotations
+
 # Calls that a role can allow for some keys. All others that are refused need the role root.
 KEY_PERMISSIONS = {
     "KV/Range": "read",

@@ -1,5 +1,7 @@
 """One factor for the short deadlines of probes, for slow links and busy machines."""
 
+from __future__ import annotations
+
 import os
 from contextlib import suppress
 

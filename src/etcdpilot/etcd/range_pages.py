@@ -5,6 +5,8 @@ writes wait meanwhile. Asking for "the rest" on every page would visit a million
 times. So a page ends where the common prefix of the previous page ends.
 """
 
+from __future__ import annotations
+
 from itertools import takewhile
 
 from etcdpilot.etcd.keys import END_OF_KEYS, prefix_end

@@ -1,6 +1,8 @@
 """Converts etcd's protobuf messages into the values of model/etcd/answers.py. Only this package
 uses the messages."""
 
+from __future__ import annotations
+
 from collections.abc import Iterable
 from urllib.parse import quote
 

@@ -4,6 +4,8 @@ etcd sends the database file and then 32 bytes, the SHA-256 of the file. `etcdct
 writes both to its file. Do the same: a restore checks this trailer.
 """
 
+from __future__ import annotations
+
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator

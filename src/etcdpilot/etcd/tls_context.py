@@ -1,5 +1,7 @@
 """TLS settings for connections to etcd with Python's `ssl`."""
 
+from __future__ import annotations
+
 import os
 import ssl
 from collections.abc import Iterator

@@ -1,5 +1,7 @@
 """Reads the CA, the certificate and the key of a client, and checks them before it connects."""
 
+from __future__ import annotations
+
 import ssl
 from functools import lru_cache
 

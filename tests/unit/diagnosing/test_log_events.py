@@ -34,7 +34,7 @@ def refusals(caller, *, port="", ago=5, count=20, error=EXPIRED):
 def test_one_stall_is_a_warning_with_its_time_and_its_members():
     (found,) = found_in(log(1, line(600, STALL)), log(3, line(598, STALL)))
     assert (found.rule, found.severity, found.where) == ("DISK-002", Severity.WARNING, "m1 and m3")
-    assert f"2 lines, {(NOW - timedelta(minutes=10)).astimezone():%T}" in found.why
+    assert f"2 lines, {(NOW - timedelta(minutes=10)).astimezone():%F %T}" in found.why
     assert "It is over. It hit 2 members at once." in found.why
 
 

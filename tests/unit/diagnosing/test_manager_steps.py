@@ -34,7 +34,8 @@ def all_steps(manager):
     """Find them by their type, so that a new one is checked too."""
     for name, attribute in inspect.getmembers(type(manager)):
         annotations = getattr(getattr(attribute, "fget", attribute), "__annotations__", {})
-        if annotations.get("return") == "Remedy" and name not in NO_STEPS and name[0] != "_":
+        is_advice = annotations.get("return") in ("Remedy", Remedy)
+        if is_advice and name not in NO_STEPS and name[0] != "_":
             steps = getattr(manager, name)
             yield (
                 name,

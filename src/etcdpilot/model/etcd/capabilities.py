@@ -3,6 +3,8 @@
 Source: etcd's changelogs. tests/local/releases/test_old_releases.py asks the real releases.
 """
 
+from __future__ import annotations
+
 from enum import Enum
 
 from etcdpilot.model.etcd.versions import PATTERN, Version

@@ -10,6 +10,8 @@ Left out: `--version` and `--help` (they start nothing), and the names of `FORME
 `etcd_options.py`.
 """
 
+from __future__ import annotations
+
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass

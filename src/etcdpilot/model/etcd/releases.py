@@ -6,6 +6,8 @@ Upgrades to a bad release are refused. Releases that are newer than this table m
 `doctor` reports them as unknown.
 """
 
+from __future__ import annotations
+
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.etcd.versions import PATTERN, Version
 
