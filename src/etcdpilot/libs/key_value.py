@@ -1,5 +1,7 @@
 """A key as etcd returns it and as its database stores it."""
 
+from __future__ import annotations
+
 from etcdpilot.libs.values import dataclass
 
 
