@@ -38,6 +38,7 @@ NOT_OF_USERS = (
     "observing/installed/consumers.py",
     "observing/recorded_state.py",
     "observing/probes/sockets.py",
+    "rendering/container_runs.py",
     "state/generations.py",
     "state/lease.py",
     "state/runs.py",
