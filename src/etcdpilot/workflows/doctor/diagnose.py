@@ -41,7 +41,6 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.returned import ReturnedMember
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.certificates.certificates_here import THIS_MACHINE
-from etcdpilot.observing.certificates.external_certificates import look_at_external_certificates
 from etcdpilot.observing.installed.consumers import (
     consumers_in,
     files_here,
@@ -49,7 +48,6 @@ from etcdpilot.observing.installed.consumers import (
     is_here,
     probes_in,
 )
-from etcdpilot.observing.installed.host_views import with_host_view, with_key_pairs, with_right_cas
 from etcdpilot.observing.members.client_paths import admission_of, try_names
 from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.members.external import require_permission
@@ -93,6 +91,13 @@ async def diagnose_external_cluster(
     probes_ports: bool = False,
 ) -> Diagnosis:
     """Of a cluster that is known by its endpoints."""
+    from etcdpilot.observing.certificates.external_certificates import look_at_external_certificates
+    from etcdpilot.observing.installed.host_views import (
+        with_host_view,
+        with_key_pairs,
+        with_right_cas,
+    )
+
     known = known_before = with_recent_certificates(earlier)
     viewing = asyncio.gather(*map(with_host_view, config.installed))
     has_failure: asyncio.Future[bool] = asyncio.Future()

@@ -15,7 +15,6 @@ from etcdpilot.model.knowledge import known_values
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.log_events import LogEvent, RecentLog
 from etcdpilot.observing.starts.recent_logs import events_in, last_hour
-from etcdpilot.workflows.doctor.logs import log_of_installed, reader_of
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -28,10 +27,15 @@ async def read_recent_logs(
     evidence: ClusterEvidence, context: ClusterContext | None, *, deep: bool
 ) -> tuple[RecentLog, ...]:
     if context is None:
+        from etcdpilot.workflows.doctor.logs import log_of_installed
+
         readers = [(each.name, log_of_installed(each)) for each in evidence.installed]
     else:
+        from etcdpilot.drivers.registry import driver_of
+
         hosts = known_values((each.name, each.observed) for each in evidence.hosts)
-        readers = [(x, reader_of(context, x)) for x in hosts if hosts[x].service.fragment]
+        names = (name for name, host in hosts.items() if host.service.fragment)
+        readers = [(x, driver_of(context.wanted, x, context.hosts).log()) for x in names]
     clocks = known_values((each.name, each.clock) for each in evidence.members)
     reads = (read_recent(name, log, clocks.get(name, 0), deep=deep) for name, log in readers)
     return tuple(await asyncio.gather(*reads))

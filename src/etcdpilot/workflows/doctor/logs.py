@@ -13,7 +13,6 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.logs import LogLine, MemberLog
 from etcdpilot.model.sentences import listed
-from etcdpilot.observing.pods.pod_settings import PodSettings
 from etcdpilot.observing.starts.log_lines import lines_in
 from etcdpilot.workflows.change.failed_starts import question_about
 
@@ -82,6 +81,8 @@ def installed_reader(installed: Sequence[InstalledMember], member: str) -> LogRe
 
 
 def log_of_installed(member: InstalledMember) -> LogReader:
+    from etcdpilot.observing.pods.pod_settings import PodSettings
+
     machine, asked = member.machine, question_about(member)
     if isinstance(machine, PodSettings):
         values = machine.values
