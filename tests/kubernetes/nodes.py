@@ -33,6 +33,8 @@ def problems_in(report: dict[str, Any]) -> list[Finding]:
         each
         for each in report["findings"]
         if each["severity"] != "info" and each["rule"] not in BUSY_MACHINE
+        # The log has the faults that this test and earlier ones have caused, for an hour.
+        if not (each["severity"] == "warning" and "The log says" in each["why"])
     ]
 
 
