@@ -20,7 +20,7 @@ from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.workflows.doctor.diagnose import diagnose_external_cluster
+from etcdpilot.workflows.doctor.external import diagnose_external_cluster
 from tests.local import fault_causes as by
 from tests.local.fault_causes import MIB, PASSWORD, Break
 from tests.local.raw_etcd import Binaries, Pki, RawCluster

@@ -90,7 +90,7 @@ def find_diagnosis(
         config, name = chosen.config(), chosen.name
 
         async def from_outside(earlier: Diagnosis | None) -> Diagnosis:
-            from etcdpilot.workflows.doctor.diagnose import diagnose_external_cluster
+            from etcdpilot.workflows.doctor.external import diagnose_external_cluster
             from etcdpilot.workflows.repair.advice import with_external_step
 
             found = await diagnose_external_cluster(config, name, earlier, effort=effort, deep=deep)

@@ -14,7 +14,7 @@ from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.etcd.txn import Put
 from etcdpilot.model.selection import Selection
 from etcdpilot.observing.keys.contents import all_pages
-from etcdpilot.workflows.doctor.diagnose import diagnose_external_cluster
+from etcdpilot.workflows.doctor.external import diagnose_external_cluster
 from lab.probes import until
 from tests.local.advice import in_shell
 from tests.local.raw_etcd import RawCluster, usual_binaries

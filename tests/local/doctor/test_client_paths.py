@@ -29,7 +29,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.client_paths import GatewayState
 from etcdpilot.observing.installed import consumers
 from etcdpilot.observing.members.client_paths import http_apis
-from etcdpilot.workflows.doctor.diagnose import diagnose_external_cluster
+from etcdpilot.workflows.doctor.external import diagnose_external_cluster
 from lab.base import cache_folder
 from tests.etcd_versions import every_line
 from tests.local.changing import Cluster

@@ -17,6 +17,7 @@ from etcdpilot.model.etcd.metrics import METRICS
 from etcdpilot.observing.installed.consumers import API_SERVER
 from etcdpilot.observing.probes.metrics import WANTED
 from etcdpilot.workflows.doctor import diagnose
+from etcdpilot.workflows.doctor.external import diagnose_external_cluster
 from lab.probes import until
 from tests.extent import only_long
 from tests.local.changing import Cluster
@@ -31,7 +32,7 @@ def single(path, *flags, binary=None):
 
 
 async def findings(url, rule):
-    diagnosis = await diagnose.diagnose_external_cluster(ClientConfig((url,)))
+    diagnosis = await diagnose_external_cluster(ClientConfig((url,)))
     return [each for each in diagnosis.findings if each.rule == rule]
 
 

@@ -309,7 +309,8 @@ class WatchedCluster:
             self.undiagnosed = self.undiagnosed or unforeseen(error)
 
     async def _diagnosis_of(self, context: ClusterContext) -> Diagnosis:
-        from etcdpilot.workflows.doctor.diagnose import diagnose_cluster, diagnose_external_cluster
+        from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
+        from etcdpilot.workflows.doctor.external import diagnose_external_cluster
         from etcdpilot.workflows.repair.advice import with_next_step
 
         if isinstance(self.chosen, ExternalCluster):

@@ -36,9 +36,9 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import (
     diagnose_cluster,
-    diagnose_external_cluster,
     diagnose_members,
 )
+from etcdpilot.workflows.doctor.external import diagnose_external_cluster
 from etcdpilot.workflows.pki import certificates
 
 Value = TypeVar("Value")

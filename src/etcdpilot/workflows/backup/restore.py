@@ -22,8 +22,10 @@ from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.reports.copies import CopyKind, consent_covers
 from etcdpilot.model.reports.histories import History, contested
 from etcdpilot.model.reports.survivors import RECOVERIES, Survivor
+from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.old_logs import UNTIL_STOP, OldLogs
 from etcdpilot.model.state.restore_record import Restore, RestoreSource
+from etcdpilot.model.steps.steps import MoveDataAside
 from etcdpilot.observing.members.users import ask_whether_enabled
 from etcdpilot.observing.restore_source import Terms, judged_source
 from etcdpilot.planning.checks.copies import Stakes
@@ -229,7 +231,10 @@ class QuorumRecovery:
         elif not await self.continues(context):
             source = await self.collect(context, None)
         self.restore = await restore_plans.settle_above_all_revisions(context, source, self.options)
-        return await restore_plans.plan(context, self.restore)
+        plan = await restore_plans.plan(context, self.restore)
+        if self.restore.source.old_logs is None and not self.options.accept_data_loss:
+            await require_nothing_later(plan, self.restore, context)
+        return plan
 
     def overtaken(self, state: StateFolder) -> RestoreSource | None:
         """The data of this recovery, if a step has found newer writes. What an earlier command has
@@ -329,6 +334,31 @@ class QuorumRecovery:
         """Deletes the copies of the members' data if the recovery was declined or called off."""
         if self.gathering is not None and not self.needs_copies:
             self.gathering.discard()
+
+
+async def require_nothing_later(plan: Plan, restore: Restore, context: ClusterContext) -> None:
+    """Refuse to give up old members that have returned after a recovery tried its first start.
+
+    Both clusters may have acknowledged writes by then, so it cannot just take their data.
+    """
+    steps = (each.step for each in plan.steps)
+    names = {each.member for each in steps if isinstance(each, MoveDataAside)} - {*restore.members}
+    if not names:
+        return
+    copies = (await evidence_for_plan(context, Stakes(set_aside=frozenset(names)))).copies
+    if later := sorted(names - {each.name for each in copies if each.is_settled}):
+        again = Command.recorded(restore.verb).option("--lost", *restore.lost)
+        raise Refused(
+            f"The old data on {listed(tuple(later))} may have writes that {restore.source.name} lacks.",
+            why="It has returned while the recovery was interrupted.",
+            remedy=Remedy(
+                "To see how to keep them:",
+                Command("doctor"),
+                "To give them up:",
+                again.plus("--accept-data-loss"),
+            ),
+            code="REF-043",
+        )
 
 
 async def sides_among(

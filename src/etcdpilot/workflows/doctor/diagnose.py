@@ -7,7 +7,6 @@ import re
 from collections.abc import Awaitable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import quorum_of, standing
@@ -15,9 +14,7 @@ from etcdpilot.diagnosing.data import different_data, different_revisions
 from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.diagnosing.speed import election_witness
-from etcdpilot.diagnosing.start_faults import failed_members
-from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
-from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.etcd.comparison import Effort
@@ -31,40 +28,29 @@ from etcdpilot.model.reports.evidence import (
     MemberEvidence,
 )
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec, Roster
-from etcdpilot.model.spec.embedded_etcd import manager_shown_by
-from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.spec.users import AuthObservation
 from etcdpilot.model.state.auth_differences import AuthDifferences, auth_differences
 from etcdpilot.model.state.observation import EtcdObservation, HostObservation, Observation
 from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.returned import ReturnedMember
-from etcdpilot.model.unreachable import NoAnswer
-from etcdpilot.observing.certificates.certificates_here import THIS_MACHINE
 from etcdpilot.observing.installed.consumers import (
     consumers_in,
-    files_here,
-    files_on,
-    is_here,
     probes_in,
 )
-from etcdpilot.observing.members.client_paths import admission_of, try_names
+from etcdpilot.observing.members.client_paths import try_names
 from etcdpilot.observing.members.evidence import look_at_members
-from etcdpilot.observing.members.external import require_permission
 from etcdpilot.observing.members.membership import first_inquiry, known_members, membership
 from etcdpilot.observing.members.signs import with_own_signs, with_reported_signs
-from etcdpilot.observing.probes.served_certificates import ports_of
-from etcdpilot.rendering.process_options import command_line_options
 from etcdpilot.state.records import IMPORTING
 from etcdpilot.state.stopped_members import recorded_stops
-from etcdpilot.workflows.change.failed_starts import with_installed_starts, with_managed_starts
+from etcdpilot.workflows.change.failed_starts import with_managed_starts
 from etcdpilot.workflows.change.inventory import is_in_doubt, with_copies
 from etcdpilot.workflows.change.returned_members import (
     HOST_SECONDS,
     answering_on_left_hosts,
     look_at_old_hosts,
 )
-from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.context.machines import left_machines
 
 if TYPE_CHECKING:
@@ -78,91 +64,6 @@ CERTIFICATES_EVERY = timedelta(minutes=5)
 ABOUT_OTHERS = re.compile("rejected connection|request cluster ID mismatch")
 PLACE_SETTING = re.compile(r"""^(ETCD_\w+_(?:DIR|FILE|URLS))=["']?([^"'\r\n]+)""", re.M)
 RETURNED = "CLU-025"  # looked for each time, unlike the findings about certificates
-BLOCKED = "CLU-011"  # likewise
-
-
-async def diagnose_external_cluster(
-    config: ClientConfig,
-    name: str = "",
-    earlier: Diagnosis | None = None,
-    *,
-    effort: Effort | None = None,
-    deep: bool = False,
-    probes_ports: bool = False,
-) -> Diagnosis:
-    """Of a cluster that is known by its endpoints."""
-    from etcdpilot.observing.certificates.external_certificates import look_at_external_certificates
-    from etcdpilot.observing.installed.host_views import (
-        with_host_view,
-        with_key_pairs,
-        with_right_cas,
-    )
-
-    known = known_before = with_recent_certificates(earlier)
-    viewing = asyncio.gather(*map(with_host_view, config.installed))
-    has_failure: asyncio.Future[bool] = asyncio.Future()
-    pods = asyncio.ensure_future(config.pods(has_failure)) if config.pods else None
-    async with open_endpoints(config) as connection:
-        effort = effort or effort_after(earlier)
-        evidence = await ask_members(connection, effort=effort)
-        has_failure.set_result(not all(standing(x, evidence).works for x in evidence.members))
-        if any(each.no_answer is NoAnswer.PERMISSION_DENIED for each in evidence.members):
-            await require_permission(connection)
-        if deep:
-            evidence = await look_deeper(evidence, connection)
-        admission = known.admission if known else await admission_of(evidence, connection)
-    if known is None:
-        ports, own = tuple(ports_of(evidence.members)), config.credentials
-        report = await look_at_external_certificates(
-            name, ports, own, evidence.now, config.installed
-        )
-        known = replace(
-            evidence,
-            findings=report.findings,
-            unseen_certificates=report.gaps,
-            certificates_at=evidence.now,
-        )
-    hosts = {x.machine.name: x.machine for x in config.installed if x.machine.is_remote}
-    installed = tuple(await viewing)
-    room = ((x.name, x.seen.free_bytes) for x in installed if x.seen.free_bytes is not None)
-    here = [] if hosts else members_here(evidence)
-    files = {x: files_on(each) for x, each in hosts.items()} or {THIS_MACHINE: dict(files_here())}
-    evidence = replace(
-        evidence,
-        name=name or evidence.name,
-        findings=tuple(each for each in known.findings if each.rule != BLOCKED),
-        unseen_certificates=known.unseen_certificates,
-        certificates_at=known.certificates_at,
-        admission=admission,
-        installed=installed,
-        pods=await pods if pods else None,
-        shown_manager=manager_shown_by_members(evidence.members),
-        room=tuple(room if hosts else room_of(here)),
-        consumers=tuple(x for place, each in files.items() for x in consumers_in(place, each)),
-        probes=tuple(x for at, each in files.items() if here or hosts for x in probes_in(at, each)),
-    )
-    evidence = await with_names_and_elections(evidence, known_before, connection)
-    evidence = await with_logs(evidence, with_installed_starts(evidence, earlier), None, deep=deep)
-    if crashed := {x.asked.host for x in failed_members(evidence) if x.log.crash and not x.works}:
-        paired = (with_key_pairs(x) if x.files and x.host in crashed else x for x in installed)
-        evidence = replace(evidence, installed=tuple(paired))
-    if failing := {x.asked.host for x in failed_members(evidence) if not x.works}:
-        compared = (
-            with_right_cas(x, installed) if x.host in failing else x for x in evidence.installed
-        )
-        evidence = replace(evidence, installed=tuple(compared))
-    if hosts and (failing or deep or probes_ports):
-        from etcdpilot.workflows.doctor.firewalls import firewall_findings
-
-        evidence = replace(
-            evidence, findings=(*await firewall_findings(installed), *evidence.findings)
-        )
-    if is_in_doubt(evidence):
-        async with open_endpoints(config) as connection:
-            evidence = await with_copies(evidence, connection)
-    found = diagnosis_of(evidence)
-    unread = (f"the host {host}: {why}" for host, why in config.unread_hosts)
-    return replace(found, unchecked=(*unread, *found.unchecked))
 
 
 async def with_names_and_elections(
@@ -197,16 +98,6 @@ async def with_logs(
     return replace(examined, logs=logs)
 
 
-def members_here(evidence: ClusterEvidence) -> list[MemberEvidence]:
-    entrances = {each.url for each in evidence.entrances}  # they may lead to another machine
-    return [
-        each
-        for each in evidence.members
-        if each.url.startswith("http") and is_here(Endpoint.parse(each.url).host)
-        if each.url not in entrances
-    ]
-
-
 async def ask_members(
     connection: ClusterConnection,
     roster: Roster | None = None,
@@ -219,23 +110,6 @@ async def ask_members(
     if any(different_revisions(found)):
         return await look_at_members(connection, roster, effort=effort)
     return found
-
-
-def manager_shown_by_members(members: Iterable[MemberEvidence]) -> Manager | None:
-    lines = (each.arguments.value for each in members if isinstance(each.arguments, Known))
-    return next(filter(None, (manager_shown_by(command_line_options(x)) for x in lines)), None)
-
-
-def room_of(here: list[MemberEvidence]) -> Iterator[tuple[str, int]]:
-    """Free bytes on the disks of members that run on this machine, as far as they tell where their
-    data is."""
-    from shutil import disk_usage
-
-    for member in here:
-        if isinstance(member.arguments, Known):
-            data = Path(command_line_options(member.arguments.value).get("data-dir", "/nowhere"))
-            if data.is_dir():
-                yield member.name, disk_usage(data).free
 
 
 async def diagnose_members(context: ClusterContext, *, effort: Effort = Effort.NONE) -> Diagnosis:

@@ -36,7 +36,7 @@ def password_recovery(*, may_interrupt: bool) -> Change:
 async def steps_by_hand(config: ClientConfig) -> EtcdpilotError:
     """For an external cluster. A member whose host was read gives the most exact commands."""
     from etcdpilot.diagnosing.by_hand import OneStart, new_root_password
-    from etcdpilot.workflows.doctor.diagnose import diagnose_external_cluster
+    from etcdpilot.workflows.doctor.external import diagnose_external_cluster
 
     diagnosis = await diagnose_external_cluster(config)
     evidence = diagnosis.evidence

@@ -66,7 +66,7 @@ async def judged_external_cluster(config: ClientConfig, name: str, meanwhile: Me
         has_logs or is_alone or gives_cause(status) or status_certificates.are_due(status, config)
     ):
         return status
-    from etcdpilot.workflows.doctor.diagnose import diagnose_external_cluster
+    from etcdpilot.workflows.doctor.external import diagnose_external_cluster
 
     look = partial(status_of_external_cluster, config, name)
     diagnose = partial(diagnose_external_cluster, config, name, effort=Effort.NONE)

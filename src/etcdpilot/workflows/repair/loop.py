@@ -37,7 +37,8 @@ from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
-from etcdpilot.workflows.doctor.diagnose import diagnose_cluster, diagnose_external_cluster
+from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
+from etcdpilot.workflows.doctor.external import diagnose_external_cluster
 from etcdpilot.workflows.doctor.unopened import diagnose_unopened
 from etcdpilot.workflows.repair.adoption import discard_if_unused, earlier_adoption
 from etcdpilot.workflows.repair.external import foreign_step

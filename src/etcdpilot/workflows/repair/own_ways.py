@@ -25,6 +25,7 @@ from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.repair_picture import Cure, Data, HostState, MemberPicture, Move, Picture, Seat
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.steps.steps import StopMembers
@@ -218,7 +219,11 @@ class OwnWays:
         later = [each for each in old if each.name in up or (each in ran and not logs)]
         if not (logs or self.inputs.wanted.abilities.has_shell):  # no volume was read
             later = [DataCopy(each.name, each.cluster_id) for each in evidence.returned]
-        if restore.started or not later:
+        if restore.verb in RECOVERIES and not logs:
+            later = [each for each in (old or later) if not each.is_settled]
+        elif restore.started:
+            later = []
+        if not later:
             return Repair.by(cause, command, "Finish what was interrupted")
         newest = max(later, key=lambda each: each.revision or 0)
         keeping = Remedy(
@@ -226,8 +231,11 @@ class OwnWays:
             Command("recover data {} --out later.db", newest.place.data if newest.place else "DIR"),
             Command("restore later.db"),
         )
-        option = ACCEPT_LOSS if restore.verb == "restore" else REBUILD
+        option = REBUILD if logs else ACCEPT_LOSS
         finish = Repair.by(cause, command, "To give them up")
+        if restore.verb in RECOVERIES and not logs:
+            finish = Repair.by(cause, command.plus("--accept-data-loss"), "To give them up")
+            finish = replace(finish, shown_loss=())
         finish = replace(finish, loses=LOSSES["restore"], options=(option,))
         text = (
             "The old cluster may have accepted writes after the restore began. Do you give them up?"

@@ -5,7 +5,7 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.next_step import REPAIR, USE_REPAIR, Repair
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.planning.repair.table import moves
-from etcdpilot.workflows.doctor.diagnose import diagnose_external_cluster
+from etcdpilot.workflows.doctor.external import diagnose_external_cluster
 from etcdpilot.workflows.repair.chart_pods import ChartMembers
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.symptoms import cause_of
