@@ -13,7 +13,6 @@ to keep, and `$` the end. In advice, `etcdpilot …` in backticks is a `Command`
 
 from __future__ import annotations
 
-import re
 import tomllib
 from collections.abc import Mapping
 from dataclasses import replace
@@ -23,12 +22,11 @@ from pkgutil import get_data
 from typing import Any
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Advice, Command, with_commands
 
 FILES = "load clients discovery tls host membership options data peers systemd internal harmless"
 NEIGHBOURS = "kubernetes distributions bitnami applications"
 RANKS = ("always", "phrases", "fallback")
-COMMAND = re.compile(r"`etcdpilot ([^`]+)`")
 
 
 class MessageKind(Enum):
@@ -130,6 +128,4 @@ def parse_entry(name: str, cure: str, keys: dict[str, Any]) -> CatalogEntry:
 
 
 def parse_advice(text: str) -> Advice:
-    parts = COMMAND.split(text)
-    parts[1::2] = [Command(each, selects="FILE" not in each) for each in parts[1::2]]
-    return Remedy(tuple(parts)) if len(parts) > 1 else text
+    return with_commands(text, lambda words: Command(words, selects="FILE" not in words))

@@ -26,6 +26,7 @@ INDENT = "    "
 PLACEHOLDER = re.compile(r"[A-Z][A-Z0-9:-]+(\.crt)?…?|…")
 INTRODUCTION = re.compile(r" *(\d\. )?|.*: +")  # what a command without backticks follows
 MOMENTS = {"--at", "--revision"}  # `restore` takes one of them, or the name of a backup
+IN_BACKTICKS = re.compile(r"`etcdpilot ([^`]+)`")
 UNSELECTED = Selection()
 
 
@@ -348,6 +349,13 @@ def cleaned(advice: Advice) -> Remedy:
     remedy = Remedy(advice)
     parts = tuple(clean(each) if isinstance(each, str) else each for each in remedy.parts)
     return Remedy(parts, edits=remedy.edits)
+
+
+def with_commands(text: str, command_of: Callable[[str], Command] = Command) -> Advice:
+    """Turn each `etcdpilot …` of a fixed text into a command."""
+    parts = IN_BACKTICKS.split(text)
+    parts[1::2] = map(command_of, parts[1::2])
+    return Remedy(tuple(parts)) if len(parts) > 1 else text
 
 
 def mention(verb: str) -> str:

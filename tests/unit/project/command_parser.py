@@ -16,6 +16,7 @@ from etcdpilot.catalog.entry import all_entries
 from etcdpilot.catalog.programs import programs
 from etcdpilot.cli.main import main
 from etcdpilot.model.advice import Command, Remedy, ShellSyntax
+from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.selection import Selection
 
 SOURCE = Path(etcdpilot.__file__).parent
@@ -91,6 +92,8 @@ def suggested() -> dict[Command, str]:
             for call in calls:
                 if is_whole(call, calls):
                     found |= dict.fromkeys(commands_of(call, scope), f"{path}:{call.lineno}")
+    for code, explanation in EXPLANATIONS.items():
+        found |= {each: code for each in Remedy(explanation.todo).commands if each.ours}
     known = programs().values()
     for entry in all_entries().values():
         fitted = (each.advice_for(entry) for each in known)

@@ -11,7 +11,7 @@ import click
 import pytest
 
 from etcdpilot.cli.main import VERBS, main
-from etcdpilot.model.advice import Command
+from etcdpilot.model.advice import IN_BACKTICKS, Command
 from etcdpilot.model.selection import GROUPS, Selection
 from tests.unit.project.command_parser import (
     VALUE,
@@ -168,6 +168,10 @@ def prose_in(module: ast.Module) -> Iterator[tuple[int, str]]:
         is_help = isinstance(node, ast.keyword) and node.arg in HELP
         if is_help or (isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)):
             skipped.update(ast.walk(node))
+        elif isinstance(node, ast.Call) and ast.unparse(node.func) == "Explanation":
+            for todo in (each for each in node.args[3:4] if isinstance(each, ast.Constant)):
+                skipped.add(todo)  # those in backticks become commands
+                yield from prose_of(todo, IN_BACKTICKS.sub("", todo.value))
         elif isinstance(node, ast.JoinedStr) and node not in skipped:
             skipped.update(node.values)
             parts = (

@@ -8,9 +8,7 @@ CONSUMER_CODES: dict[str, Explanation] = {
         "A consumer has outdated endpoints",
         "The API server of Kubernetes, or Patroni, was given endpoints that are not those of the present members.",
         "If all members in its list fail, the client stops, although the cluster works.",
-        "Correct its endpoints. "
-        + Command("env --for kube-apiserver")
-        + " and `--for patroni` print them.",
+        "Correct its endpoints. `etcdpilot env --for kube-apiserver` and `--for patroni` print them.",
     ),
     "CONS-002": Explanation(
         "A liveness probe restarts etcd when the database is full",
@@ -51,9 +49,8 @@ CONSUMER_CODES: dict[str, Explanation] = {
         "A member has at least 10,000 watchers, and its average client has more of them than there are keys. Or it has at "
         "least 100,000, and over twice as many as keys and as clients.",
         "Each watcher takes memory, and makes writes to its keys slower. The member can run out of memory.",
-        "Restart the client: its watchers end with its connection. Then let it cancel the watches that it no longer needs. "
-        + Command("top")
-        + " shows their number.",
+        "Restart the client: its watchers end with its connection. Then let it cancel the watches that it no longer "
+        "needs. `etcdpilot top` shows their number.",
     ),
     "CONS-008": Explanation(
         "Watchers do not keep up",
@@ -77,20 +74,20 @@ CONSUMER_CODES: dict[str, Explanation] = {
         "kubeadm's configuration does not name the members",
         "The ConfigMap kubeadm-config has `etcd.local`, or other endpoints, although the API servers use this cluster.",
         "`kubeadm upgrade` points every kube-apiserver at an etcd that is gone, and no control plane node can join.",
-        "Let etcdpilot write `etcd.external`: " + Command("apply") + ".",
+        "Let etcdpilot write `etcd.external`: `etcdpilot apply`.",
     ),
     "CONS-011": Explanation(
         "A kube-apiserver is missing from the consumers",
         "Kubernetes has an API server on a node that the cluster file does not list. It may have joined later.",
         "Nothing renews its client certificate, or tells it about new members.",
-        "Add its host to `consumers`, and run " + Command("apply") + ".",
+        "Add its host to `consumers`, and run `etcdpilot apply`.",
     ),
     "CONS-012": Explanation(
         "Requests of clients fail",
         "Since the members started, at least 10 requests of one method, and one a day, have failed with one gRPC code. "
         "Or a member has logged 10 failed TLS handshakes of one client in two minutes.",
         "A client fails, although the cluster answers. The counters do not tell whether it still does.",
-        "Look up the error from the client's log: " + Command("explain MESSAGE") + ".",
+        "Look up the error from the client's log: `etcdpilot explain MESSAGE`.",
     ),
     "CONS-013": Explanation(
         "A member's load is out of proportion",
@@ -110,7 +107,6 @@ CONSUMER_CODES: dict[str, Explanation] = {
         "user nor the key, nor when it happened.",
         "The client fails, although the cluster is healthy.",
         "Compare the keys that the client uses with the permissions of its roles: "
-        + Command("ctl -- user get USER --detail")
-        + ". If the number no longer grows, nothing is left to do.",
+        "`etcdpilot ctl -- user get USER --detail`. If the number no longer grows, nothing is left to do.",
     ),
 }

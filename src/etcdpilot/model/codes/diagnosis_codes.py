@@ -28,62 +28,50 @@ DIAGNOSES: dict[str, Explanation] = {
         "was started with `--force-new-cluster`, they were restored separately, or some began again without data or "
         "from older disks.",
         "Each may have writes that the others lack. A start could overwrite the only copy, or a replacement set it aside.",
-        "Choose the data to keep. This shows the keys of each, and the steps: "
-        + Command("doctor")
-        + ".",
+        "Choose the data to keep. This shows the keys of each, and the steps: `etcdpilot doctor`.",
     ),
     "CLU-003": Explanation(
         "The cluster has no quorum",
         "Only a minority of the voting members works. etcd needs a quorum: 2 of 3, or 3 of 5.",
         "etcd accepts no writes, and no reads that have to be up to date.",
-        "Start the members that are down. Do not restart the others. Without quorum, a restarted member "
-        "cannot be backed up. If most machines are gone for good, use "
-        + Command("recover quorum")
-        + ".",
+        "Start the members that are down. Do not restart the others. Without quorum, a restarted member cannot be "
+        "backed up. If most machines are gone for good, use `etcdpilot recover quorum`.",
     ),
     "CLU-004": Explanation(
         "A member is down or unreachable",
         "A member does not answer, and takes no part in the cluster. It is called down only if its host or its "
         "ports show that it does not run.",
         "The cluster survives fewer failures. With three members, one more failure stops all writes.",
-        "Start it with "
-        + Command("apply")
-        + ", which also names the cause if it does not start. If its machine is gone for good: "
-        + Command("member replace NAME HOST")
-        + ".",
+        "Start it with `etcdpilot apply`, which also names the cause if it does not start. If its machine is gone "
+        "for good: `etcdpilot member replace NAME HOST`.",
     ),
     "CLU-060": Explanation(
         "A member is stopped for maintenance",
         "Somebody has stopped it on purpose, so it is neither started nor replaced automatically.",
         "The cluster tolerates one failure less, and rolling changes are refused.",
-        "Start it: " + Command("member start NAME"),
+        "Start it: `etcdpilot member start NAME`",
     ),
     "CLU-005": Explanation(
         "The number of voting members is not a good one",
         "The cluster has a single voting member, or an even number of them.",
         "A single member survives no failure. Four members survive one failure, like three, but have one more machine "
         "that can fail.",
-        "Use three or five members: " + Command("member add NAME HOST") + ".",
+        "Use three or five members: `etcdpilot member add NAME HOST`.",
     ),
     "CLU-006": Explanation(
         "A member was added but has never started",
         "The member list has an entry without a name. Such an entry remains when the new etcd could not start, or when "
         "its peer URL was mistyped.",
         "No other member can join. If the entry counts as a voter, the cluster survives fewer failures.",
-        "Start it if its address is right. Otherwise remove it with "
-        + Command("member remove ID")
-        + ".",
+        "Start it if its address is right. Otherwise remove it with `etcdpilot member remove ID`.",
     ),
     "CLU-007": Explanation(
         "A member remains a learner",
         "A new member copies the data as a learner, and gets a vote afterwards. This one was not promoted, does not "
         "answer, or does not catch up.",
         "etcd accepts one learner at a time, so no other member can join. A learner has no vote.",
-        "If it has caught up, promote it with "
-        + Command("member promote")
-        + ". Otherwise look at its log, or remove it with "
-        + Command("member remove NAME")
-        + ".",
+        "If it has caught up, promote it with `etcdpilot member promote`. Otherwise look at its log, or remove it "
+        "with `etcdpilot member remove NAME`.",
     ),
     "CLU-009": Explanation(
         "A removed member still runs",
@@ -101,9 +89,8 @@ DIAGNOSES: dict[str, Explanation] = {
         "Two members cannot reach each other",
         "Both members run and pass their health checks, but cannot connect to each other.",
         "In a cluster of three members, the cluster stops if the third one fails.",
-        "Check the firewall between the two hosts (port 2380), their peer certificates with "
-        + Command("pki status")
-        + ", and the peer URLs in the member list.",
+        "Check the firewall between the two hosts (port 2380), their peer certificates with `etcdpilot pki status`, "
+        "and the peer URLs in the member list.",
     ),
     "CLU-012": Explanation(
         "The leader changes often",
@@ -115,9 +102,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "The leader has the slowest disk",
         "Another member writes its log several times faster than the leader.",
         "Every write waits for the leader's disk. etcd does not move the leadership to a faster member by itself.",
-        "Move it by hand: "
-        + Command("member move-leader NAME")
-        + ". Then find out why the disk is slow.",
+        "Move it by hand: `etcdpilot member move-leader NAME`. Then find out why the disk is slow.",
     ),
     "CLU-014": Explanation(
         "A member runs with --force-new-cluster",
@@ -181,9 +166,8 @@ DIAGNOSES: dict[str, Explanation] = {
         "One of the endpoints that were given does not answer, and no member of the cluster advertises it.",
         "Clients that try it first have to wait. Once all other endpoints in a client's list are gone, the client does "
         "not find the cluster any more.",
-        "Correct the list of endpoints, in your command or cluster file and in your clients. "
-        + Command("env")
-        + " prints the endpoints of the present members.",
+        "Correct the list of endpoints, in your command or cluster file and in your clients. `etcdpilot env` prints "
+        "the endpoints of the present members.",
     ),
     "CLU-024": Explanation(
         "A member advertises localhost",
@@ -195,9 +179,8 @@ DIAGNOSES: dict[str, Explanation] = {
         "The host of a former member is back",
         "A member was removed or replaced while its host was off, so etcd is still installed there.",
         "It may start at every boot, although it does not belong to the cluster any more.",
-        "Free the host: "
-        + Command("destroy --only-host HOST")
-        + ". If the host hangs at boot because it waits for etcd, this command also lets the boot continue.",
+        "Free the host: `etcdpilot destroy --only-host HOST`. If the host hangs at boot because it waits for etcd, "
+        "this command also lets the boot continue.",
     ),
     "CLU-026": Explanation(
         "A member has no leader, or does not answer reads",
@@ -211,18 +194,16 @@ DIAGNOSES: dict[str, Explanation] = {
         "Their hosts could not be reached during `restore` or `recover quorum`, so they still have the old data and "
         "the old cluster ID.",
         "If they are a quorum of the old cluster, they accept writes that this cluster never gets.",
-        Command("apply")
-        + " stops them and renames their data. Those that the cluster file names join as new members. If they have "
-        "writes that this cluster lacks, you choose which history stays.",
+        "`etcdpilot apply` stops them and renames their data. Those that the cluster file names join as new members. "
+        "If they have writes that this cluster lacks, you choose which history stays.",
     ),
     "CLU-028": Explanation(
         "The member list has an outdated peer URL",
         "The member listens at another peer URL than the member list says. etcd reads `initial-advertise-peer-urls` "
         "only at the first start.",
         "Other members cannot connect to it, and no new member can join.",
-        "Correct the list: "
-        + Command("member update NAME HOST")
-        + ". If the list is right, correct the member's `listen-peer-urls`.",
+        "Correct the list: `etcdpilot member update NAME HOST`. If the list is right, correct the member's "
+        "`listen-peer-urls`.",
     ),
     "CLU-029": Explanation(
         "An advertised client URL does not work",
@@ -242,8 +223,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "other options, without `member update`.",
         "Members connect to the URLs in the list, so they do not reach each other.",
         "Without a quorum, restart the members with their former peer URLs. Then change one at a time: "
-        + Command("member update NAME URL")
-        + ", and a restart with the new options.",
+        "`etcdpilot member update NAME URL`, and a restart with the new options.",
     ),
     "DATA-001": Explanation(
         "A member has lost its data",
@@ -251,9 +231,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "before.",
         "A member that starts like this can help elect a leader that lacks acknowledged writes. These writes would be lost, "
         "without any alarm.",
-        "Do not start it. "
-        + Command("member replace NAME")
-        + " puts an empty member in its place.",
+        "Do not start it. `etcdpilot member replace NAME` puts an empty member in its place.",
     ),
     "DATA-002": Explanation(
         "Members hold different data",
@@ -262,16 +240,14 @@ DIAGNOSES: dict[str, Explanation] = {
         "What a client reads depends on the member that it asks. etcd notices this only if its corruption checks are "
         "enabled. By default they are not.",
         "Save a backup of every member. Then replace the member that differs from the others: "
-        + Command("member replace NAME")
-        + ".",
+        "`etcdpilot member replace NAME`.",
     ),
     "DATA-003": Explanation(
         "Members have different revisions",
         "Two members have applied the same log entries, but count different revisions.",
         "That is possible only if their data differ.",
-        "Save a backup of every member, compare them with "
-        + Command("backup diff BEFORE AFTER")
-        + ", and replace the member that is wrong.",
+        "Save a backup of every member, compare them with `etcdpilot backup diff BEFORE AFTER`, and replace the "
+        "member that is wrong.",
     ),
     "DATA-004": Explanation(
         "etcd has raised the alarm CORRUPT",
@@ -290,22 +266,21 @@ DIAGNOSES: dict[str, Explanation] = {
         "The database is full",
         "A member has reached `quota-backend-bytes`, and etcd has raised the alarm NOSPACE.",
         "The cluster refuses writes; reads and deletions work. The alarm remains even if there is room again.",
-        Command("recover nospace") + " frees space and disarms the alarm.",
+        "`etcdpilot recover nospace` frees space and disarms the alarm.",
     ),
     "DATA-006": Explanation(
         "The database is nearly full",
         "A member's database fills more than 75 % of `quota-backend-bytes`.",
         "At the quota the whole cluster refuses writes.",
-        "If much of the database is free space: "
-        + Command("defrag")
-        + ". Otherwise delete keys, let etcd compact its history more often, or raise the quota.",
+        "If much of the database is free space: `etcdpilot defrag`. Otherwise delete keys, let etcd compact its "
+        "history more often, or raise the quota.",
     ),
     "DATA-007": Explanation(
         "Much of the database is free space",
         "45 % of the file are free, and at least 100 MiB or 5 % of the quota. In a file that is nearly full, 10 % of the quota "
         "are enough. etcd reuses this space, but does not return it.",
         "It counts towards the quota, and makes backups and restarts slower.",
-        Command("defrag") + " returns it, one member at a time.",
+        "`etcdpilot defrag` returns it, one member at a time.",
     ),
     "DATA-008": Explanation(
         "The history is not compacted",
@@ -337,11 +312,8 @@ DIAGNOSES: dict[str, Explanation] = {
         "Keys and their history take more than half of the quota. The finding names the largest prefixes. Its sizes are "
         "estimates, and it cannot tell the prefixes of deleted keys.",
         "At the quota the whole cluster refuses writes.",
-        "If old revisions fill it: "
-        + Command("recover nospace --keep-history 0")
-        + ". Otherwise delete keys first, or raise the quota. For exact sizes, also of deleted keys: "
-        + Command("backup show latest --sizes")
-        + ".",
+        "If old revisions fill it: `etcdpilot recover nospace --keep-history 0`. Otherwise delete keys first, or "
+        "raise the quota. For exact sizes, also of deleted keys: `etcdpilot backup show latest --sizes`.",
     ),
     "DATA-014": Explanation(
         "A Kubernetes object cannot be decoded",
@@ -355,9 +327,8 @@ DIAGNOSES: dict[str, Explanation] = {
         "A test write failed",
         "Members answer reads and no alarm is raised, but a key could not be written and deleted in time.",
         "The writes of clients probably fail too.",
-        "Look for slow disks and for a client that writes too much, and read the log of the leader. To repeat the test: "
-        + Command("doctor --deep")
-        + ".",
+        "Look for slow disks and for a client that writes too much, and read the log of the leader. To repeat the "
+        "test: `etcdpilot doctor --deep`.",
     ),
     "DISK-002": Explanation(
         "A disk is slow",
@@ -372,8 +343,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "Data in memory is gone after a restart of the machine. Over a network every write is slow, and etcd may fail "
         "to lock its files.",
         "Move the data to a local disk with ext4 or xfs: set `hosts.paths.data` in the cluster file, then run "
-        + Command("apply")
-        + ".",
+        "`etcdpilot apply`.",
     ),
     "HOST-001": Explanation(
         "A clock is wrong",
@@ -399,15 +369,13 @@ DIAGNOSES: dict[str, Explanation] = {
         "The service does not start with the machine",
         "The service of etcd runs, but is not enabled.",
         "After a restart of the machine, the member stays down.",
-        Command("apply") + " enables it.",
+        "`etcdpilot apply` enables it.",
     ),
     "HOST-005": Explanation(
         "An option does not exist",
         "A variable begins with `ETCD_`, but etcd has no such option. etcd ignores it, apart from a line in its log.",
         "The intended setting is not active. `ETCD_AUTO_DEFRAG_MODE`, for example, never existed.",
-        "Correct the name, or remove the variable. "
-        + Command("lint FILE")
-        + " finds such errors in files.",
+        "Correct the name, or remove the variable. `etcdpilot lint FILE` finds such errors in files.",
     ),
     "HOST-006": Explanation(
         "Membership changes are not checked",
@@ -419,13 +387,13 @@ DIAGNOSES: dict[str, Explanation] = {
         "The machine is weaker than etcd recommends",
         "etcd recommends two to four processor cores, 8 GB of memory, and an SSD that nothing else uses.",
         "Slow machines cause elections, during which writes are not possible.",
-        "Move the member to a better machine: " + Command("member replace NAME HOST") + ".",
+        "Move the member to a better machine: `etcdpilot member replace NAME HOST`.",
     ),
     "HOST-011": Explanation(
         "The etcd binary was changed",
         "The etcd on the host is not the one that was installed, or users other than root can change it.",
         "After the next restart, it may fail to start, or do something else.",
-        Command("apply") + " installs it again.",
+        "`etcdpilot apply` installs it again.",
     ),
     "HOST-012": Explanation(
         "A host does not find another one by its name",
@@ -437,17 +405,14 @@ DIAGNOSES: dict[str, Explanation] = {
         "There is no recent backup",
         "The last verified backup is more than twice as old as `backup.schedule` in the cluster file allows.",
         "What was written after the last one cannot be restored.",
-        "Take one with "
-        + Command("backup save")
-        + ", and check why the schedule does not run. Snapshots that members take of themselves count only after "
-        + Command("backup collect")
-        + " has verified them.",
+        "Take one with `etcdpilot backup save`, and check why the schedule does not run. Snapshots that members take "
+        "of themselves count only after `etcdpilot backup collect` has verified them.",
     ),
     "BAK-003": Explanation(
         "A backup schedule is not installed",
         "The cluster file asks for regular backups, but nothing takes them.",
         "There will be no backup when one is needed.",
-        Command("backup schedule") + " installs the schedule.",
+        "`etcdpilot backup schedule` installs the schedule.",
     ),
     "BAK-004": Explanation(
         "A backup on a member's host failed",
@@ -466,13 +431,13 @@ DIAGNOSES: dict[str, Explanation] = {
         "A change was interrupted",
         "The last change of the cluster stopped in the middle of a step, and there are steps left.",
         "Only a part of the change is done. In the middle of a restore or recovery, the cluster is down.",
-        Command("apply") + " finishes it. A restore or recovery is finished by its own command.",
+        "`etcdpilot apply` finishes it. A restore or recovery is finished by its own command.",
     ),
     "TOOL-002": Explanation(
         "The cluster differs from its cluster file",
         f"{mention('apply')} would change something.",
         "Somebody changed the file without applying it, or changed a host by hand.",
-        Command("plan") + " shows the differences.",
+        "`etcdpilot plan` shows the differences.",
     ),
     "TOOL-003": Explanation(
         "Something keeps apply from working",
@@ -484,10 +449,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "The cluster does not exist",
         "There is a cluster file, but its cluster was not created completely, or it was destroyed.",
         "There is nothing to diagnose.",
-        Command("apply")
-        + " creates the cluster. "
-        + Command("check hosts")
-        + " checks its hosts before that.",
+        "`etcdpilot apply` creates the cluster. `etcdpilot check hosts` checks its hosts before that.",
     ),
     "TOOL-005": Explanation(
         "The state or the cluster file of this machine is outdated",
@@ -499,9 +461,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "The shared state cannot be used",
         "The store in `state.store` does not answer, or its state is missing, damaged, not signed or rolled back.",
         "No command can change the cluster, and certificates are not renewed.",
-        "Do what the finding says. "
-        + Command("state revert")
-        + " repairs a state that is damaged or was rolled back.",
+        "Do what the finding says. `etcdpilot state revert` repairs a state that is damaged or was rolled back.",
     ),
     "TOOL-007": Explanation(
         "etcdpilot cannot open the cluster",
@@ -517,16 +477,14 @@ DIAGNOSES: dict[str, Explanation] = {
         "etcd's changelogs and security advisories name bugs in this release.",
         "The message names the most serious one. In JSON, `details` has all bugs of this release. The list below has "
         "those of all releases.",
-        "Upgrade to the newest patch of the same minor release: "
-        + Command("upgrade VERSION")
-        + ".",
+        "Upgrade to the newest patch of the same minor release: `etcdpilot upgrade VERSION`.",
         tuple(map(str, sorted((*KNOWN_BAD, *FLAWS), key=lambda flaw: flaw.line))),
     ),
     "VER-002": Explanation(
         "An upgrade was not finished",
         "The members run different minor releases.",
         "New features stay off. Members should run different minor releases only during an upgrade.",
-        "Upgrade the remaining members: " + Command("upgrade VERSION") + ".",
+        "Upgrade the remaining members: `etcdpilot upgrade VERSION`.",
     ),
     "VER-004": Explanation(
         "The v2 API is on",
@@ -538,18 +496,15 @@ DIAGNOSES: dict[str, Explanation] = {
         "The release is no longer maintained",
         "etcd's maintainers do not fix errors in this minor release any more.",
         "Security holes remain open.",
-        "Upgrade through every minor release up to a maintained one: "
-        + Command("upgrade VERSION")
-        + ".",
+        "Upgrade through every minor release up to a maintained one: `etcdpilot upgrade VERSION`.",
     ),
     "VER-006": Explanation(
         "etcdpilot does not know the release",
         "The release is newer than etcdpilot's table of releases.",
         "Its bugs are not reported. In a new minor release, options, defaults and metrics may have changed too, so "
         "other findings may be missing.",
-        "Read etcd's changelog, and look for a newer etcdpilot. "
-        + Command("doctor --deep")
-        + " checks reads, writes and the data with any release.",
+        "Read etcd's changelog, and look for a newer etcdpilot. `etcdpilot doctor --deep` checks reads, writes and "
+        "the data with any release.",
     ),
     "AUTH-001": Explanation(
         "The client port is open to everyone",
@@ -575,13 +530,13 @@ DIAGNOSES: dict[str, Explanation] = {
         "The user is not allowed to see the state of the cluster",
         "etcd's access control is on, and it does not let this user see the state of the members.",
         "Nothing else can be checked.",
-        "Log in as a user with the role root: " + Command("doctor --user root") + ".",
+        "Log in as a user with the role root: `etcdpilot doctor --user root`.",
     ),
     "AUTH-005": Explanation(
         "Authentication differs from the cluster file",
         "It is enabled or disabled against the cluster file, or users, roles or passwords differ. A restore brings back "
         "those of the backup.",
         "Clients are refused, or have access that they should not have.",
-        "Describe the users under `auth` in the cluster file, and run " + Command("apply") + ".",
+        "Describe the users under `auth` in the cluster file, and run `etcdpilot apply`.",
     ),
 }

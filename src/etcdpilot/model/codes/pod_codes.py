@@ -1,6 +1,5 @@
 """The codes of `doctor` for etcd in pods."""
 
-from etcdpilot.model.advice import Command
 from etcdpilot.model.codes.explanation import Explanation
 from etcdpilot.model.codes.start_codes import IS_DOWN
 
@@ -57,7 +56,7 @@ POD_CODES: dict[str, Explanation] = {
         "The data ends with the pod",
         "The data directory is in an `emptyDir`, or on no volume at all.",
         "A drain or a change of the template takes a member's data. If most pods are replaced at once, all data is gone.",
-        "Run " + Command("backup save FILE") + ", and move to a cluster with persistent volumes.",
+        "Run `etcdpilot backup save FILE`, and move to a cluster with persistent volumes.",
     ),
     "POD-010": Explanation(
         "A stopping pod removes its member",

@@ -1,6 +1,5 @@
 """The codes of refusals that neither a promise nor a finding describes."""
 
-from etcdpilot.model.advice import Command
 from etcdpilot.model.codes.explanation import Explanation
 
 REFUSALS: dict[str, Explanation] = {
@@ -21,7 +20,7 @@ REFUSALS: dict[str, Explanation] = {
         "A member would leave without being named",
         "The cluster file no longer lists a voter.",
         "Its line may be missing by mistake.",
-        "Add the line again, or run " + Command("member remove NAME") + ".",
+        "Add the line again, or run `etcdpilot member remove NAME`.",
     ),
     "REF-004": Explanation(
         "A change waits for a person",
@@ -52,7 +51,7 @@ REFUSALS: dict[str, Explanation] = {
         "Other changes are due first",
         "The cluster differs from its cluster file.",
         "This command would make changes that you did not ask it for.",
-        "Run " + Command("apply") + " first.",
+        "Run `etcdpilot apply` first.",
     ),
     "REF-009": Explanation(
         "Another program manages this",
@@ -107,9 +106,7 @@ REFUSALS: dict[str, Explanation] = {
         "A member has no usable address",
         "Its address is missing, ambiguous, or valid only on its own host.",
         "The other members could not reach it.",
-        "Correct its `interface` in the cluster file, or run "
-        + Command("member update NAME HOST")
-        + ".",
+        "Correct its `interface` in the cluster file, or run `etcdpilot member update NAME HOST`.",
     ),
     "REF-018": Explanation(
         "A certificate would be invalid by the clock of a host",
@@ -170,7 +167,7 @@ REFUSALS: dict[str, Explanation] = {
         "Clients still need the old CA",
         "They do not use a certificate of the new CA yet.",
         "The last phase of the rotation would lock them out.",
-        "Give them their new certificates, then run " + Command("pki rotate-ca") + " again.",
+        "Give them their new certificates, then run `etcdpilot pki rotate-ca` again.",
     ),
     # Authentication
     "REF-028": Explanation(
@@ -226,7 +223,7 @@ REFUSALS: dict[str, Explanation] = {
         "An adopted member still runs with its original files",
         "etcdpilot installs its own files when it first restarts the member.",
         "This change needs those files.",
-        "Run " + Command("restart") + ".",
+        "Run `etcdpilot restart`.",
     ),
     "REF-037": Explanation(
         "The new members do not fit the chart",
@@ -239,7 +236,7 @@ REFUSALS: dict[str, Explanation] = {
         "A snapshot cannot be used",
         "It is damaged, incomplete or not trusted, or it cannot be decrypted.",
         "A restore could give wrong data.",
-        "Do what the message says, or choose another one from " + Command("backup list") + ".",
+        "Do what the message says, or choose another one from `etcdpilot backup list`.",
     ),
     "REF-039": Explanation(
         "The snapshot is of another cluster",
@@ -257,13 +254,13 @@ REFUSALS: dict[str, Explanation] = {
         "The recorded changes cannot be used",
         "A segment or its snapshot is missing, damaged or not authentic.",
         "The data of that moment cannot be rebuilt.",
-        "Choose another moment or store. " + Command("backup list") + " shows them.",
+        "Choose another moment or store. `etcdpilot backup list` shows them.",
     ),
     "REF-042": Explanation(
         "No member has data left",
         "No host or volume that can be reached has data of this cluster.",
         "A recovery needs the data of at least one member.",
-        "Run " + Command("restore latest") + ".",
+        "Run `etcdpilot restore latest`.",
     ),
     "REF-043": Explanation(
         "A recovery or a start would lose writes",
@@ -282,7 +279,7 @@ REFUSALS: dict[str, Explanation] = {
         "Another machine manages the cluster",
         "That machine has taken over the state.",
         "Two machines with different states would undo each other's changes.",
-        "Work on that machine, or run " + Command("state take-over") + " here.",
+        "Work on that machine, or run `etcdpilot state take-over` here.",
     ),
     "REF-046": Explanation(
         "Existing files would be changed",
@@ -312,7 +309,7 @@ REFUSALS: dict[str, Explanation] = {
         "A member is stopped for maintenance",
         "The change restarts or adds members, or needs that member for a quorum.",
         "It could not be completed.",
-        "Start the member first: " + Command("member start NAME"),
+        "Start the member first: `etcdpilot member start NAME`",
     ),
     # Keys and measurements
     "REF-050": Explanation(

@@ -41,15 +41,13 @@ START_CODES: dict[str, Explanation] = {
         "A new member does not match the member list",
         "It was not added to the cluster, or its `initial-cluster` lists other members than the cluster has.",
         "etcd ends before it joins.",
-        "Add it first: "
-        + Command("member add NAME HOST")
-        + ". Start it with the options that this prints.",
+        "Add it first: `etcdpilot member add NAME HOST`. Start it with the options that this prints.",
     ),
     "CLU-033": Explanation(
         "A member and its peers have different cluster IDs",
         "Its log has `cluster ID mismatch`. One of them has data from another cluster, or from an earlier start.",
         "They do not work together. The log of one member does not tell which data is the right one.",
-        "Compare all members: " + Command("doctor --host HOST…") + ".",
+        "Compare all members: `etcdpilot doctor --host HOST…`.",
     ),
     "CLU-034": Explanation(
         "Another process has the port or the data of a member",

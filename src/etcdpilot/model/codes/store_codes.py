@@ -1,6 +1,5 @@
 """The codes of `doctor` for the stores of backups."""
 
-from etcdpilot.model.advice import Command
 from etcdpilot.model.codes.explanation import Explanation
 
 STORE_CODES: dict[str, Explanation] = {
@@ -9,34 +8,28 @@ STORE_CODES: dict[str, Explanation] = {
         "The cluster file has `backup.stream`, but the recorder has stored nothing for two minutes, or it cannot copy "
         "to the second store. This sees only a recorder that uses the same state directory.",
         "Later moments cannot be restored. If etcd compacts them before the recorder is back, there is a gap.",
-        Command("upkeep install")
-        + " starts the recorder as a service. "
-        + Command("backup stream")
-        + " runs it in the terminal, and shows why it fails.",
+        "`etcdpilot upkeep install` starts the recorder as a service. `etcdpilot backup stream` runs it in the "
+        "terminal, and shows why it fails.",
     ),
     "BAK-006": Explanation(
         "The recorded changes have a gap",
         "The recorder could not continue its chain: a compaction overtook it, or files of the chain were lost. It has "
         "taken a snapshot, and records again. This is reported for a day.",
         "The moments in the gap cannot be restored.",
-        Command("backup list")
-        + " shows the periods and the cause. Keep the recorder running, or let etcd keep more history.",
+        "`etcdpilot backup list` shows the periods and the cause. Keep the recorder running, or let etcd keep more "
+        "history.",
     ),
     "BAK-007": Explanation(
         "The second store lags behind",
         "The newest backup was not copied to `backup.copy`. This is what this machine has noted; the store is not asked.",
         "If the first store is lost, only older backups are left.",
-        "Correct the cause that the finding names. "
-        + Command("backup save")
-        + " then copies all backups that were missed.",
+        "Correct the cause that the finding names. `etcdpilot backup save` then copies all backups that were missed.",
     ),
     "BAK-008": Explanation(
         "Backups in an object store are not encrypted",
         "The cluster file names an object store, but no `backup.encrypt-to`.",
         "Whoever can read the bucket has all keys and values. Whoever can write to it can replace a backup.",
-        "Make a key with "
-        + Command("state new-key FILE")
-        + ", and write its public key into `backup.encrypt-to`.",
+        "Make a key with `etcdpilot state new-key FILE`, and write its public key into `backup.encrypt-to`.",
     ),
     "BAK-009": Explanation(
         "The key that signs backups is not in the cluster file",
@@ -72,13 +65,13 @@ STORE_CODES: dict[str, Explanation] = {
         "A backup store is missing",
         "Its place has neither the store's identity nor the last backup, as when a disk is not mounted.",
         "No backup is saved there, and the earlier ones cannot be restored.",
-        "Mount it. If it is lost for good, run " + Command("backup save --new-store") + ".",
+        "Mount it. If it is lost for good, run `etcdpilot backup save --new-store`.",
     ),
     "BAK-020": Explanation(
         "The old cluster may still run",
         "This cluster was restored without the old hosts, so it may be a clone.",
         "It neither deletes nor signs the backups from before that restore.",
-        "If the old one is gone for good, run " + Command("backup prune --old-cluster-ended") + ".",
+        "If the old one is gone for good, run `etcdpilot backup prune --old-cluster-ended`.",
     ),
     "BAK-021": Explanation(
         "A rehearsal would touch the real cluster",
@@ -90,12 +83,12 @@ STORE_CODES: dict[str, Explanation] = {
         "The store has backups of another cluster with this name",
         "The store has nothing of this cluster, or two histories of it, or no state tells which backups are its own.",
         "The newest backup or recording may have the keys of another cluster.",
-        Command("backup list") + " shows the lineages. Name a backup, or add --lineage ID.",
+        "`etcdpilot backup list` shows the lineages. Name a backup, or add --lineage ID.",
     ),
     "BAK-011": Explanation(
         "A backup store has damaged or missing files",
         "A check on this machine has found them, or the first store could not take a backup. The store is not asked.",
         "Unless the other store has these files, they cannot be restored.",
-        "Take a new backup, and run " + Command("backup verify --repair") + ".",
+        "Take a new backup, and run `etcdpilot backup verify --repair`.",
     ),
 }
