@@ -21,12 +21,14 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
+from bench.budgets import WITH_CHECKS, Budget
 from bench.harness import RELEASE, Report, command_line, in_turns, release, scratch, timed
 from lab import Lab
 from lab.host import Host
 from tests.hosts.site import Site
 
-FIRST, AGAIN, DISTANT = 1.3, 0.6, 1.5
+FIRST = Budget(1.3, "the script, plus a login for checks")
+AGAIN = Budget(0.3, "only that login: no copy, no start")
 Runs = tuple[float, ...]  # the seconds of the first run, and of a second one without changes
 
 
@@ -69,7 +71,7 @@ def over_a_distance(
     }
     times = compare(rounds, ways)
     (first, again), (script,) = times["ours"], times["script"]
-    report.ratio(f"first apply over {round_trip:g} ms", first, script, "a script", DISTANT)
+    report.ratio(f"first apply over {round_trip:g} ms", first, script, "a script", WITH_CHECKS)
     report.ratio(f"apply without changes over {round_trip:g} ms", again, script, "a script")
 
 

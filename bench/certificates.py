@@ -14,10 +14,12 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
+from bench.budgets import Budget
 from bench.harness import ETCDPILOT, Report, command_line, in_turns, run, scratch, seconds
 from tests.local.pki.real_cfssl import Cfssl, find_cfssl
 
-FOR_A_CLUSTER, RSA = 0.07, 1 / 3
+FOR_A_CLUSTER = Budget(1 / 28, "only signing, without cfssl's two processes each")
+RSA = Budget(1 / 3, "OpenSSL finds primes faster than Go")
 HOSTS = ["localhost", "10.78.0.11", "10.78.0.12", "10.78.0.13"]
 KEYS = {"ECDSA": {"algo": "ecdsa", "size": 256}, "RSA": {"algo": "rsa", "size": 2048}}
 SIGNING = ("gencert", "-ca=ca.pem", "-ca-key=ca-key.pem")

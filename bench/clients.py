@@ -20,12 +20,13 @@ from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 
+from bench.budgets import Budget
 from bench.harness import Report, command_line, in_turns, scratch
 from etcdpilot import Client, SyncClient
 from tests.local.etcd.helping import leader_of
 from tests.local.raw_etcd import RawCluster, found_binaries
 
-BUDGET = 1.05
+BUDGET = Budget(1.05, "the same requests, plus noise")
 VALUE = b"x" * 100
 # For each kind of work: how many calls in a round, and how many at the same time.
 WORK = {"put": (10, 1), "get": (20, 1), "put ×64": (128, 64), "get ×64": (256, 64)}
@@ -70,7 +71,14 @@ def compare(report: Report, names: tuple[str, ...], rounds: int, url: str) -> No
         times = in_turns(rounds, ways, warm_up=True)
         for other in others:
             title = f"{ours}, {count} calls of {work}"
-            report.ratio(title, times[ours], times[other], other, BUDGET, paired=True)
+            report.ratio(
+                title,
+                times[ours],
+                times[other],
+                other,
+                BUDGET.for_all(f"{ours}, put and get"),
+                paired=True,
+            )
     for worker in workers.values():
         worker.communicate()
 

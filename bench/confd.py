@@ -18,6 +18,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from bench.budgets import Budget
 from bench.harness import (
     ETCDPILOT,
     Report,
@@ -33,7 +34,8 @@ from bench.harness import (
 from etcdpilot import Put, SyncClient
 from tests.local.raw_etcd import RawCluster, found_binaries
 
-RENDERING, CHANGE = 6, 10
+RENDERING = Budget(6, "a template interpreter in place of awk")
+CHANGE = Budget(10, "also reads, renders, compares and syncs")
 RESOURCES, KEYS, BURST = 200, 10_000, 1_000
 CHANGES = 15  # in each round
 SERVERS = '{{range gets "/*"}}server {{base .Key}} {{.Value}}:80;\n{{end}}'
@@ -122,7 +124,7 @@ def compare_watching(
         for number in range(BURST):
             client.put("/confd/0/k", f"b{number}")
         late = timed(lambda: wait_for(lambda: has("confd-0", f"b{BURST - 1}"), "confd", 0.001))
-        report.figure(f"newest of {BURST:,} changes in its file", f"after {late * 1000:.0f} ms")
+        report.detail(f"newest of {BURST:,} changes in its file", f"after {late * 1000:.0f} ms")
 
 
 @contextmanager

@@ -14,6 +14,7 @@ import sys
 from functools import partial
 from pathlib import Path
 
+from bench.budgets import MB_PER_MIB, MEMORY, SAME_WORK, Budget
 from bench.harness import (
     SOURCE,
     Report,
@@ -25,13 +26,13 @@ from bench.harness import (
     scratch,
     seconds,
 )
-from bench.large import MEMORY, OPTIONS, fill
+from bench.large import OPTIONS, fill
 from bench.local_cluster import etcdpilot_command
 from etcdpilot.testing.local_cluster import LocalCluster
 from tests.released.program import unpack
 
 WITHOUT_GATE = "26f8b04f"
-BUDGET = 1.1
+UNDECIDED = Budget(0, "each wastes disk space")
 
 
 def compare_releases(report: Report, folder: Path, rounds: int) -> None:
@@ -48,7 +49,14 @@ def compare_releases(report: Report, folder: Path, rounds: int) -> None:
                 for name, path in sources.items()
             }
             took = in_turns(times, ways, warm_up=True)
-            report.ratio(work, took["ours"], took["released"], WITHOUT_GATE, BUDGET, paired=True)
+            report.ratio(
+                work,
+                took["ours"],
+                took["released"],
+                f"commit {WITHOUT_GATE}",
+                SAME_WORK,
+                paired=True,
+            )
 
 
 def compare_large_copies(report: Report, folder: Path, mebibytes: int, value_size: int) -> None:
@@ -59,9 +67,9 @@ def compare_large_copies(report: Report, folder: Path, mebibytes: int, value_siz
         for words in (("doctor",), ("member", "start", name, "--yes")):
             spent = cost(etcdpilot_command(cluster, *words), code=None if len(words) == 1 else 0)
             what = f"{' '.join(words[:2])} at {mebibytes} MiB, {spent.seconds:.3g} s, memory"
-            report.limit(what, spent.mebibytes * 1.048576, MEMORY, "MB")
+            report.limit(what, spent.mebibytes * MB_PER_MIB, MEMORY, "MB")
         copies = list(cluster.directory.glob("members/*/data/member.kept-*"))
-        report.limit("copies that were kept because the comparison had no result", len(copies), 0)
+        report.limit("copies kept without need", len(copies), UNDECIDED)
 
 
 def main() -> int:

@@ -21,6 +21,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
+from bench.budgets import Budget
 from bench.harness import Report, command_line, in_turns, scratch, timed, wait_for
 from bench.local_cluster import Etcdctl, add_etcd_option, etcd_words
 from etcdpilot import Client, Put
@@ -30,8 +31,9 @@ from tests.dashboard_history import fill_history
 from tests.local.changing import Cluster
 from tests.local.dashboard_server import ONLY_LOOPBACK, Server
 
-PAGE, CHANGE = 6.5, 20
-LONGEST_PAGE = 300  # milliseconds
+PAGE = Budget(6.5, "a page replaces about six commands", "pages")
+CHANGE = Budget(20, "about one refresh of `watch etcdctl`")
+LONGEST_PAGE = Budget(300, "a click feels immediate")  # milliseconds
 PAGES = {
     "overview": "",
     "overview, 30 days": "?hours=720",

@@ -15,16 +15,17 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
+from bench.budgets import SAME_WORK, Budget
 from bench.harness import FLOOR, Report, command_line, in_turns, release, scratch, seconds
 from bench.local_cluster import Etcdctl, add_etcd_option, etcdpilot_seconds, running_cluster
 from lab import Lab, why_not
 from lab.probes import until
 from tests.hosts.foreign_layouts import DEBIAN, KUBEADM, build
 
-BUDGETS = {"doctor --endpoints": 3.2, "doctor": 3.2}  # times the floor
-SLOWDOWN_BUDGET = 1.1
-WITH_LOGS_BUDGET = 1.2  # over SSH, it also reads the last hour of each log
-OVER_SSH_BUDGET = 6.5  # times the floor
+OVER_FLOOR = Budget(3.2, "about twice the budget of `status`")
+BUDGETS = {"doctor --endpoints": OVER_FLOOR, "doctor": OVER_FLOOR}
+WITH_LOGS_BUDGET = Budget(1.2, "also reads the last hour of each log")
+OVER_SSH_BUDGET = Budget(15, "replaces five commands on each host")
 ETCDPILOT = str(Path(sys.executable).with_name("etcdpilot"))
 FILL_JOURNAL = r"""
 mkdir -p /var/log/journal /etc/systemd/journald.conf.d
@@ -48,7 +49,7 @@ def compare(
     rounds: int,
     before: str | None,
     run: Callable[[str], float],
-    budget: float = SLOWDOWN_BUDGET,
+    budget: Budget = SAME_WORK,
 ) -> None:
     if before:
         ways = {program: partial(run, program) for program in (ETCDPILOT, before)}
@@ -89,8 +90,8 @@ def over_ssh(report: Report, rounds: int, before: str | None) -> None:
             compare(report, "doctor --host", rounds, before, on_hosts, WITH_LOGS_BUDGET)
     theirs, floor = times.pop("etcdctl"), times.pop("floor")
     for work, ours in times.items():
-        report.ratio(work, ours, theirs, "etcdctl endpoint status")
-        report.ratio(work, ours, floor, "the floor", OVER_SSH_BUDGET)
+        report.ratio(work, ours, theirs, "etcdctl endpoint status", OVER_SSH_BUDGET)
+        report.ratio(work, ours, floor, "the floor")
 
 
 def with_journals(report: Report, rounds: int, before: str) -> None:

@@ -14,6 +14,7 @@ import shutil
 import sys
 from pathlib import Path
 
+from bench.budgets import Budget
 from bench.harness import ETCDPILOT, Cost, Report, command_line, cost, in_turns, scratch
 from bench.snapshots import MEMORY, TLS_FILES
 from etcdpilot.etcd.channels import Tls
@@ -22,7 +23,7 @@ from etcdpilot.libs.envelope.keys import new_identity, public_key_of
 from tests.local.raw_etcd import Binaries, RawCluster, found_binaries
 from tests.local.snapshot_lab import fill_in_bulk
 
-SAVE = 2.1
+SAVE = Budget(1 / 0.6, "a third more each for compression and encryption")
 VALUE, KEYS_PER_MEBIBYTE = 5_000, 170  # in etcd's file, with its partly filled pages
 
 

@@ -12,9 +12,10 @@ import sys
 from functools import partial
 from pathlib import Path
 
+from bench.budgets import Budget
 from bench.harness import SOURCE, Report, command_line, in_turns, run, scratch, seconds
 
-BUDGET = 1.3
+BUDGET = Budget(1.3, "the same modules, plus unpacking them", "start as a directory")
 
 
 def install(dist: Path, folder: Path) -> dict[str, Path]:

@@ -12,10 +12,12 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
+from bench.budgets import LINEAR, Budget
 from bench.harness import ETCDPILOT, Report, command_line, cost, in_turns, scratch
 
 SIZES = {"small": 20 * 10**6, "large": 200 * 10**6}
-MEBIBYTES, GROWTH = 47, 12
+MEBIBYTES = Budget(47, "a quarter of the log", "memory")
+GROWTH = LINEAR.for_all("logs of 200 MB")
 LETTERS = str.maketrans("0123456789", "ghijklmnop")
 
 
@@ -73,7 +75,7 @@ def main() -> int:
             costs = in_turns(rounds, ways)
         small, large = ([each.seconds for each in costs[name]] for name in SIZES)
         report.ratio(f"200 MB of {title}", large, small, "20 MB", GROWTH)
-        report.limit("its memory", max(x.mebibytes for x in costs["large"]), MEBIBYTES, "MiB")
+        report.limit(f"{title}, memory", max(x.mebibytes for x in costs["large"]), MEBIBYTES, "MiB")
     return report.exit_code
 
 

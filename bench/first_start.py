@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from bench.budgets import Budget
 from bench.harness import (
     RELEASE,
     SOURCE,
@@ -28,7 +29,7 @@ from bench.harness import (
 )
 
 WITH_ALL_TOOLS = "26f8b04f"
-BUDGET = 0.6
+BUDGET = Budget(0.6, "installs no development tools")
 DIRECTORIES = ("XDG_CACHE_HOME", "XDG_STATE_HOME", "PIP_CACHE_DIR", "UV_CACHE_DIR")
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import compileall
+import json
 import os
 import subprocess
 import sys
@@ -15,11 +16,12 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from statistics import median
 from typing import Any, TypeVar
 
+from bench.budgets import Budget
 from tests.etcd_versions import Etcd, all_versions
 
 ETCDPILOT = str(Path(sys.executable).with_name("etcdpilot"))
@@ -31,6 +33,8 @@ FLOOR = [
 ]
 RELEASE = "3.6.16"
 PATIENCE = 1800.0  # seconds for one command
+MISSED = 3  # the exit code for a missed budget; Python exits with 1 after a crash
+ROWS_VARIABLE = "BENCH_ROWS"  # names a file that gets each result as a line of JSON
 
 Result = TypeVar("Result")
 Words = Sequence[str | Path]
@@ -180,6 +184,27 @@ def in_turns(
 # Reporting
 
 
+@dataclass(frozen=True)
+class Row:
+    """One result. For a ratio, `text` is etcdpilot's time and `unit` names the alternative."""
+
+    work: str
+    text: str = ""
+    value: float | None = None
+    unit: str = ""
+    budget: Budget | None = None
+
+    @property
+    def is_missed(self) -> bool:
+        return self.budget is not None and not self.value <= self.budget.most
+
+    @classmethod
+    def parse(cls, line: str) -> Row:
+        fields = json.loads(line)
+        budget = fields.pop("budget")
+        return cls(**fields, budget=Budget(**budget) if budget else None)
+
+
 class Report:
     """Prints one line for each result. A benchmark ends with `exit_code`."""
 
@@ -188,7 +213,7 @@ class Report:
 
     @property
     def exit_code(self) -> int:
-        return 1 if self.missed else 0
+        return MISSED if self.missed else 0
 
     def ratio(
         self,
@@ -196,7 +221,7 @@ class Report:
         ours: Sequence[float],
         theirs: Sequence[float],
         alternative: str,
-        budget: float | None = None,
+        budget: Budget | None = None,
         *,
         paired: bool = False,
     ) -> None:
@@ -208,23 +233,31 @@ class Report:
         else:
             ratio = median(ours) / median(theirs)
         text = f"{spread(ours)} = {ratio:.3g} × {alternative}, {spread(theirs)}"
-        if budget is None:
-            self.figure(work, text)
-        else:
-            self._judge(work, f"{text}; budget {budget:.3g} ×", ratio <= budget)
+        self._add(Row(work, spread([median(ours)]), ratio, f"× {alternative}", budget), text)
 
-    def limit(self, what: str, value: float, most: float, unit: str = "") -> None:
+    def limit(self, what: str, value: float, budget: Budget, unit: str = "") -> None:
         """An absolute limit: for a pause of writes, for memory, or for a count."""
-        self._judge(what, f"{value:.4g} {unit}".strip() + f"; limit {most:g}", value <= most)
+        self._add(Row(what, "", value, unit, budget), f"{value:.4g} {unit}".strip())
 
     def figure(self, what: str, text: str) -> None:
         """A result without a budget."""
+        self._add(Row(what, text), text)
+
+    def detail(self, what: str, text: str) -> None:
+        """Print something that the table of speeds leaves out."""
         print(f"     {what}: {text}", flush=True)
 
-    def _judge(self, what: str, text: str, kept: bool) -> None:
-        if not kept:
-            self.missed.append(what)
-        print(f"{'ok  ' if kept else 'OVER'} {what}: {text}", flush=True)
+    def _add(self, row: Row, text: str) -> None:
+        if row.budget is None:
+            self.detail(row.work, text)
+        else:
+            verdict = "OVER" if row.is_missed else "ok  "
+            print(f"{verdict} {row.work}: {text}; budget {row.budget.most:.3g}", flush=True)
+        if row.is_missed:
+            self.missed.append(row.work)
+        if path := os.environ.get(ROWS_VARIABLE):
+            with Path(path).open("a") as file:
+                print(json.dumps(asdict(row)), file=file)
 
 
 def spread(times: Sequence[float]) -> str:

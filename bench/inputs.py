@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from statistics import median
 
+from bench.budgets import LINEAR, Budget
 from bench.harness import (
     ETCDPILOT,
     Report,
@@ -27,7 +28,9 @@ from bench.harness import (
     timed,
 )
 
-ADDRESS_SPACE, REFUSAL_SECONDS, GROWTH = 2 * 10**9, 2, 12
+ADDRESS_SPACE = 2 * 10**9
+REFUSAL_SECONDS = Budget(2, "longer looks like a hang", "refusal of oversized input")
+GROWTH = LINEAR.for_all("lint of 20,000 lines")
 NESTED = "[" * 10_000 + "]" * 10_000
 # Nothing listens there: every input is refused before the first request.
 NOWHERE = "--endpoints 127.0.0.1:1"

@@ -26,6 +26,7 @@ from contextlib import contextmanager, suppress
 from itertools import pairwise
 from pathlib import Path
 
+from bench.budgets import MB_PER_MIB, MEMORY, Budget
 from bench.harness import ETCDPILOT, RELEASE, Report, command_line, cost, release, scratch, seconds
 from etcdpilot.etcd.sync_client import SyncClient
 from etcdpilot.model.errors import EtcdpilotError
@@ -33,9 +34,12 @@ from etcdpilot.testing.local_cluster import LocalCluster
 from tests.local.commands import Folder
 from tests.local.snapshot_lab import fill_in_bulk
 
-LONGEST_PAUSE = 2.0
-BUDGETS, BUDGETS_FROM = {"kv ls": 1.2, "health": 4}, 4096  # MiB
-MEMORY = 200  # MB
+LONGEST_PAUSE = Budget(2, "no worse than a leader's crash", "pause of writes")
+BUDGETS = {
+    "kv ls": Budget(1.2, "one snapshot, plus printing"),
+    "health": Budget(4, "three snapshots, plus comparing them"),
+}
+BUDGETS_FROM = 4096  # MiB
 BETWEEN_WRITES = 0.02
 AFTERMATH = 1.0  # seconds: etcd goes on with a request whose caller has ended
 # Without `snapshot-count`, the members keep all that was loaded in their memory as raft entries.
@@ -132,13 +136,15 @@ def measure(
                 costs.append(cost([ETCDPILOT, *words], cwd=folder.path, env=folder.environment))
             forget_results(cluster.directory)
         took, memory = max(each.seconds for each in costs), max(each.mebibytes for each in costs)
-        what = f"{title}: {took:.3g} s, {memory:.0f} MiB of memory, pause"
+        what = f"{title}, {mebibytes} MiB"
+        report.figure(what, f"{took:.3g} s")
+        report.figure(what, f"memory {memory:.0f} MiB")
         if limited:
-            report.limit(what, max(pauses), LONGEST_PAUSE, "s")
+            report.limit(f"{what}, pause", max(pauses), LONGEST_PAUSE, "s")
         else:
-            report.figure(what, f"{max(pauses):.3g} s")
+            report.figure(what, f"pause {max(pauses):.3g} s")
         if title in BUDGETS:
-            report.limit(f"{title}, memory", memory * 1.048576, MEMORY, "MB")
+            report.limit(f"{what}, memory", memory * MB_PER_MIB, MEMORY, "MB")
         return [each.seconds for each in costs]
 
     one("status", "status")
@@ -158,7 +164,9 @@ def measure(
         by_etcdctl = seconds([cluster.etcdctl, "snapshot", "save", snapshot], env=only_one)
     for work in filter(times.get, times):
         budget = BUDGETS.get(work) if mebibytes >= BUDGETS_FROM else None
-        report.ratio(work, times[work], [by_etcdctl], "etcdctl snapshot save", budget)
+        report.ratio(
+            f"{work}, {mebibytes} MiB", times[work], [by_etcdctl], "etcdctl snapshot save", budget
+        )
     one("restore", "restore", str(snapshot), "--yes", limited=False)
 
 
@@ -187,7 +195,7 @@ def main() -> int:
             ) as cluster,
         ):
             fill(cluster, mebibytes, options.value_size)
-            report.figure("database", f"{mebibytes} MiB, etcd {etcd}")
+            report.detail("database", f"{mebibytes} MiB, etcd {etcd}")
             measure(
                 cluster,
                 report,

@@ -22,6 +22,7 @@ from statistics import mean
 
 import yaml
 
+from bench.budgets import MEMORY, Budget
 from bench.harness import Report, command_line, in_turns, positive, scratch, timed
 from bench.simulated_members import MEMBERS, address_of
 from etcdpilot.model.spec.pods import PodsSpec
@@ -30,7 +31,8 @@ from lab.kubernetes.namespaces import Namespace
 from lab.kubernetes.playground import Playground
 from tests.kubernetes.pods.operated import OPERATOR, ROOT, Operated
 
-MEGABYTES, PERCENT, DELAY = 200, 10, 1.5
+PERCENT = Budget(10, "a thousandth of a core per cluster")
+DELAY = Budget(1.5, "shares the processor, but never waits")
 QUIET_SECONDS = 10
 AT_ONCE = 5  # one process stands in for all members, and cannot start more in time
 
@@ -60,8 +62,8 @@ def main() -> int:
                 },
             )
     report.limit("idle operator, processor", percent, PERCENT, "% of a core")
-    report.limit("idle operator, highest memory", max(megabytes), MEGABYTES, "MB")
-    report.figure("idle operator, mean memory", f"{mean(megabytes):.0f} MB")
+    report.limit("idle operator, highest memory", max(megabytes), MEMORY, "MB")
+    report.detail("idle operator, mean memory", f"{mean(megabytes):.0f} MB")
     work = "a changed spec while another cluster hangs"
     report.ratio(work, times["hanging"], times["usual"], "while none hangs", DELAY)
     return report.exit_code

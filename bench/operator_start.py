@@ -13,12 +13,13 @@ import secrets
 import sys
 from typing import Any
 
+from bench.budgets import Budget
 from bench.harness import Report, command_line, in_turns, scratch, timed
 from lab.kubernetes.namespaces import Namespace
 from lab.kubernetes.playground import Playground
 from tests.kubernetes.pods.operated import OPERATOR, Operated
 
-BUDGET = 2
+BUDGET = Budget(2, "as much again for certificates and checks")
 PATIENCE = "--timeout=200s"
 
 

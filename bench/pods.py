@@ -10,13 +10,15 @@ import sys
 from functools import partial
 from pathlib import Path
 
+from bench.budgets import Budget
 from bench.harness import Report, command_line, cost, in_turns, positive, run, scratch
 from lab import why_not
 from lab.kubernetes.playground import Playground
 from tests.etcd_versions import all_versions
 from tests.kubernetes.pods import charts
 
-BUDGET, MOST_MEBIBYTES = 3, 200
+BUDGET = Budget(3, "three jobs: forwarding, saving, verifying")
+MOST_MEBIBYTES = Budget(200, "a tenth of a 2 GiB host")
 ETCDPILOT = str(Path(sys.executable).with_name("etcdpilot"))
 # The arguments: the namespace, and the command to run while the port is forwarded.
 FORWARDED = """

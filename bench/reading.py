@@ -14,16 +14,19 @@ import signal
 import sys
 from functools import partial
 
+from bench.budgets import Budget
 from bench.harness import FLOOR, Report, command_line, in_turns, seconds
 from bench.local_cluster import Etcdctl, add_etcd_option, etcdpilot_seconds, running_cluster
 from tests.local.commands import Folder
 
-HELP, HANGING = 10, 0.3
+HELP = Budget(10, "needs only Python and click")
+HANGING = Budget(0.2, "one election timeout; etcdctl waits five")
+OVER_FLOOR = Budget(1.5, "the libraries, plus half for our code")
 STATUS = "endpoint status --cluster"
 # The arguments of etcdpilot, those of etcdctl, and the budget as a multiple of the floor.
 COMMANDS = (
-    ("status", STATUS, 1.5),
-    ("kv get /bench/key", "get /bench/key", 1.5),
+    ("status", STATUS, OVER_FLOOR),
+    ("kv get /bench/key", "get /bench/key", OVER_FLOOR),
     ("health", "endpoint health --cluster", None),
     ("plan", STATUS, None),
 )

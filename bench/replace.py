@@ -20,13 +20,13 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from bench.budgets import WITH_CHECKS
 from bench.harness import Report, command_line, in_turns, release, run, timed, wait_for
 from bench.local_cluster import etcdpilot_command
 from etcdpilot.clusterfile.local_cluster import is_free
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.testing.local_cluster import LocalCluster
 
-BUDGET = 1.5
 DEAD = "etcd-1"
 PIECE = 1_000_000
 
@@ -41,7 +41,13 @@ def main() -> int:
     }
     times = in_turns(options.rounds, ways)
     report = Report()
-    report.ratio("member replace", times["ours"], times["script"], "a script", BUDGET)
+    report.ratio(
+        f"member replace, {options.megabytes} MB",
+        times["ours"],
+        times["script"],
+        "a script",
+        WITH_CHECKS,
+    )
     return report.exit_code
 
 

@@ -21,6 +21,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from bench.budgets import SAME_WORK, WITH_CHECKS, Budget
 from bench.harness import (
     Report,
     command_line,
@@ -41,7 +42,7 @@ from lab import Lab
 from tests.hosts.site import ETCD, Site
 from tests.local.snapshot_lab import fill_in_bulk
 
-RESTORE, RECOVER, RECOVER_OVER_SSH = 1.5, 1.7, 6
+RECOVER_OVER_SSH = Budget(6, "also proves the loss, and compares and keeps all copies")
 OPTIONS = {"quota-backend-bytes": str(8 << 30)}
 
 
@@ -69,8 +70,8 @@ def locally(report: Report, megabytes: int, rounds: int) -> None:
             "recover": lambda: lose_quorum_and_recover(cluster),
         }
         times = in_turns(rounds, ways)
-    report.ratio("restore", times["restore"], times["script"], "a script", RESTORE)
-    report.ratio("recover quorum", times["recover"], times["script"], "a script", RECOVER)
+    report.ratio("restore", times["restore"], times["script"], "a script", WITH_CHECKS)
+    report.ratio("recover quorum", times["recover"], times["script"], "a script", SAME_WORK)
 
 
 def fill(cluster: LocalCluster, megabytes: int) -> None:

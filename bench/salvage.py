@@ -15,6 +15,7 @@ import os
 import sys
 from pathlib import Path
 
+from bench.budgets import Budget
 from bench.harness import ETCDPILOT, Cost, Report, command_line, cost, in_turns, run, scratch
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.libs.salvage.pages import DamagedFile, PlacedLeaf
@@ -22,8 +23,8 @@ from etcdpilot.libs.salvage.roots import root_at
 from tests.local.raw_etcd import Binaries, RawCluster, found_binaries
 from tests.local.snapshot_lab import fill_in_bulk
 
-BUDGET = 10
-MEMORY = 190  # MiB, which is 200 MB
+BUDGET = Budget(10, "also decodes and rewrites each key", "recover data")
+MEMORY = Budget(190, "a tenth of a 2 GB host", "memory")  # MiB, which is 200 MB
 FLAGS = ("--quota-backend-bytes=8589934592", "--snapshot-count=200")
 BATCH = 5000
 WAL_FILES = 5  # etcd keeps so many
@@ -83,7 +84,7 @@ def measure(report: Report, folder: Path, keys: int, rounds: int) -> None:
                 os.pwrite(file.fileno(), bytes(PAGE), page * PAGE)
         compare(report, folder, name, rounds)
         found = json.loads((folder / "result.json").read_text())
-        report.figure(f"{name}, keys", str(found["keys"]))
+        report.detail(f"{name}, keys", str(found["keys"]))
         is_repairable = 0 not in pages
         assert found["complete"] == is_repairable and keys - found["keys"]["certain"] <= (
             0 if is_repairable else 200

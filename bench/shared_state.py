@@ -11,13 +11,14 @@ import sys
 from collections.abc import Callable
 from functools import partial
 
+from bench.budgets import Budget
 from bench.harness import ETCDPILOT, Report, command_line, in_turns, run, scratch, seconds
 from bench.local_cluster import add_etcd_option, running_cluster
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
 from tests.local.commands import Folder
 from tests.local.s3_server import KEY, SECRET, s3_server
 
-BUDGET = 1.5
+BUDGET = Budget(1.5, "half more for fetching and decrypting", "plan with a shared state")
 
 
 def sharing(folder: Folder, name: str, store: str) -> Callable[..., float]:

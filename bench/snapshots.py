@@ -14,14 +14,18 @@ import asyncio
 import sys
 from pathlib import Path
 
+from bench.budgets import Budget
 from bench.harness import ETCDPILOT, Cost, Report, Words, command_line, cost, in_turns, scratch
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import CoreClient
 from tests.local.raw_etcd import Binaries, RawCluster, found_binaries
 from tests.local.snapshot_lab import fill_in_bulk
 
-SAVE, VERIFY = 1.3, 2.3
-MEMORY = 150  # MiB, for a snapshot of any size
+SAVE = Budget(1 / 0.9, "the same stream; checks run beside it")
+VERIFY = Budget(1.4, "the same pages, plus a SHA-256")
+MEMORY = Budget(
+    150, "Python and buffers, never the snapshot", "memory"
+)  # MiB, for a snapshot of any size
 STATUS = "etcdutl snapshot status"
 TLS_FILES = {"cacert": "ca.pem", "cert": "client.pem", "key": "client-key.pem"}
 

@@ -15,6 +15,7 @@ from datetime import timedelta
 from functools import partial
 from pathlib import Path
 
+from bench.budgets import LINEAR
 from bench.harness import ETCDPILOT, Report, command_line, in_turns, run, scratch, seconds
 from bench.local_cluster import etcdpilot_command
 from etcdpilot.backups.catalogue import manifest_bytes
@@ -25,7 +26,8 @@ from etcdpilot.libs.envelope.signatures import new_signing_key
 from etcdpilot.state.records import SigningKey
 from etcdpilot.testing.local_cluster import LocalCluster
 
-FEW, MANY, BUDGET = "100", "1000", 12
+FEW, MANY = "100", "1000"
+BUDGET = LINEAR.for_all(f"reading {MANY} backups")
 
 
 def fill(store: Path, snapshot: Path, count: int) -> None:
@@ -58,7 +60,7 @@ def main() -> int:
                 for count in (FEW, MANY)
             }
             took = in_turns(options.rounds, ways, warm_up=True)
-            report.ratio(f"{work}, {MANY} backups", took[MANY], took[FEW], FEW, BUDGET)
+            report.ratio(f"{work}, {MANY} backups", took[MANY], took[FEW], f"{FEW} backups", BUDGET)
     return report.exit_code
 
 

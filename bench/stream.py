@@ -18,6 +18,7 @@ import sys
 import time
 from pathlib import Path
 
+from bench.budgets import MB_PER_MIB, Budget
 from bench.encrypted import write_cluster_file
 from bench.harness import (
     ETCDPILOT,
@@ -36,6 +37,10 @@ from etcdpilot.etcd.txn import Put
 from tests.local.raw_etcd import RawCluster, found_binaries, kill_with_parent
 from tests.local.snapshot_lab import fill_in_bulk
 
+DELAY = Budget(5, "a disaster loses only seconds")
+PROCESSOR = Budget(0.5, "2,000 writes a second on one core", "processor time")
+MEMORY = Budget(100, "fits a sidecar of 128 MiB", "memory")
+REBUILD = Budget(1 / 50, "an hour's replay in about a minute")
 KEYS, WRITERS, PROBES, BASES = 5000, 16, 10, 4
 STEADY, STEADY_RATE = 3000, 300  # events that come one by one, which costs most
 RECORDER = (*kill_with_parent(), ETCDPILOT, "backup", "stream")
@@ -103,17 +108,17 @@ async def measure_recorder(report: Report, client: CoreClient, folder: Path, tot
             end, peak = processor_seconds(recorder.pid), peak_mebibytes(recorder.pid)
         finally:
             recorder.send_signal(signal.SIGTERM)
-    report.limit("a write is in the store after", max(delays), 5, "s")
+    report.limit("a write is in the store after", max(delays), DELAY, "s")
     report.limit(
-        "recorder, one write at a time", 1000 * (middle - start) / steady, 0.5, "ms per event"
+        "recorder, one write at a time", 1000 * (middle - start) / steady, PROCESSOR, "ms per event"
     )
     report.limit(
         f"recorder, {WRITERS} writers",
         1000 * (end - middle) / (total - steady),
-        0.5,
+        PROCESSOR,
         "ms per event",
     )
-    report.limit("memory of the recorder", peak * 1.048576, 100, "MB")
+    report.limit("memory of the recorder", peak * MB_PER_MIB, MEMORY, "MB")
 
 
 async def measure_rebuild(
@@ -123,7 +128,7 @@ async def measure_rebuild(
     words = [ETCDPILOT, "kv", "get", "--at", "latest"]
     costs = [cost([*words, "/probe"], cwd=folder) for _ in range(rounds)]
     rebuilt = run([*words, "/", "--prefix", "-o", "json"], cwd=folder)
-    report.figure("the rebuild", " ".join(rebuilt.stderr.decode().split()))
+    report.detail("the rebuild", " ".join(rebuilt.stderr.decode().split()))
     last = (await client.kv.range("/")).header.revision
     changes = []
     async with client.watch("/", prefix=True, start_revision=2) as events:
@@ -145,8 +150,10 @@ async def measure_rebuild(
     fields = ("key_text", "value_text", "mod_revision", "version")
     assert [tuple(map(each.get, fields)) for each in json.loads(rebuilt.stdout)["kvs"]] == replayed
     ours = [each.seconds for each in costs]
-    report.ratio(f"rebuild of {total:,} revisions", ours, [replay], "a replay", 1 / 50)
-    report.limit("memory of the rebuild", max(x.mebibytes for x in costs) * 1.048576, 100, "MB")
+    report.ratio(f"rebuild of {total:,} revisions", ours, [replay], "a replay", REBUILD)
+    report.limit(
+        "memory of the rebuild", max(x.mebibytes for x in costs) * MB_PER_MIB, MEMORY, "MB"
+    )
 
 
 async def measure_new_bases(report: Report, client: CoreClient, folder: Path) -> None:
@@ -163,7 +170,7 @@ async def measure_new_bases(report: Report, client: CoreClient, folder: Path) ->
             peak = peak_mebibytes(recorder.pid)
         finally:
             recorder.kill()
-    report.limit(f"recorder, {BASES} bases and 40 MB to catch up", peak * 1.048576, 100, "MB")
+    report.limit(f"recorder, {BASES} bases and 40 MB to catch up", peak * MB_PER_MIB, MEMORY, "MB")
 
 
 def newest_revision(store: Path) -> int:

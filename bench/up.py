@@ -14,6 +14,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from bench.budgets import Budget
 from bench.harness import Report, command_line, in_turns, scratch, timed, until_it_succeeds
 from bench.local_cluster import (
     Etcdctl,
@@ -25,7 +26,8 @@ from bench.local_cluster import (
 )
 from tests.local.commands import Folder
 
-FIRST, AGAIN = 2, 20
+FIRST = Budget(2, "as much again for certificates and checks")
+AGAIN = Budget(20, "also starts Python and compares all files")
 
 
 def main() -> int:

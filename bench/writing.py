@@ -13,12 +13,18 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from bench.budgets import Budget
 from bench.harness import Report, scratch, timed
 from lab.load import LoadProcess
 from lab.site import Site
 
 RATE = 200.0  # writes a second
-LONGEST_PAUSE = 100  # milliseconds
+LONGEST_PAUSE = Budget(100, "one heartbeat interval")  # milliseconds
+ROLLING = Budget(1.2, "the script, plus checks and a leader transfer")
+REPEATS_OF_ONE = Budget(1, "the next member must answer", "repeats of one write")
+REPEATS = Budget(6, "two in flight per restart", "repeated writes")
+ELECTIONS = Budget(1, "one leader transfer", "elections")
+LOST = Budget(0, "promised", "lost writes and wrong events")
 WRONG = ("lost", "not_watched", "watched_twice", "out_of_order")
 
 
@@ -70,8 +76,12 @@ def on_hosts(site: Site, change: Callable[[Site], object]) -> Noticed:
 def report_clients(report: Report, work: str, runs: Sequence[Noticed]) -> None:
     """The worst round counts."""
     report.limit(f"{work}, longest pause", max(run.pause for run in runs), LONGEST_PAUSE, "ms")
-    report.limit(f"{work}, repeats of one write", max(run.most_repeats_of_one for run in runs), 1)
-    report.limit(f"{work}, lost writes and wrong events", sum(run.wrong for run in runs), 0)
+    report.limit(
+        f"{work}, repeats of one write",
+        max(run.most_repeats_of_one for run in runs),
+        REPEATS_OF_ONE,
+    )
+    report.limit(f"{work}, lost writes and wrong events", sum(run.wrong for run in runs), LOST)
 
 
 def report_rolling(
@@ -79,9 +89,11 @@ def report_rolling(
 ) -> None:
     """For a change that restarts each of three members once."""
     times = ([run.seconds for run in runs] for runs in (ours, by_hand))
-    report.ratio(work, *times, "a script", 1.2)
+    report.ratio(work, *times, "a script", ROLLING)
     report_clients(report, work, ours)
-    report.limit(f"{work}, elections", max(run.elections for run in ours), 1)
+    report.limit(f"{work}, elections", max(run.elections for run in ours), ELECTIONS)
     # Two writes may be repeated for each member that restarts, and one for an election.
-    report.limit(f"{work}, repeated writes", max(run.repeats - run.elections for run in ours), 6)
-    report.figure(f"{work}, longest pause by script", f"{max(run.pause for run in by_hand):.0f} ms")
+    report.limit(
+        f"{work}, repeated writes", max(run.repeats - run.elections for run in ours), REPEATS
+    )
+    report.figure(f"{work}, longest pause", f"script: {max(run.pause for run in by_hand):.0f} ms")

@@ -7,7 +7,8 @@ import sys
 
 import pytest
 
-from bench.harness import Report, cost, in_turns, run
+from bench.budgets import Budget
+from bench.harness import MISSED, Report, cost, in_turns, run
 from tests.paths import ROOT
 
 MODULES = sorted((ROOT / "bench").glob("*.py"))
@@ -64,19 +65,19 @@ def test_ways_take_turns_and_the_warm_up_does_not_count():
     assert in_turns(2, {"a": way("a"), "b": way("b")}, warm_up=True) == {"a": [3, 6], "b": [4, 5]}
 
 
-@pytest.mark.parametrize(("budget", "code"), [(1.5, 0), (1.4, 1), (None, 0)])
+@pytest.mark.parametrize(("budget", "code"), [(1.5, 0), (1.4, MISSED), (None, 0)])
 def test_a_ratio_is_our_median_over_that_of_the_alternative(budget, code, capsys):
     report = Report()
-    report.ratio("work", [3, 90, 1], [2, 2, 0.1], "a script", budget)
+    report.ratio("work", [3, 90, 1], [2, 2, 0.1], "a script", budget and Budget(budget, "a reason"))
     assert report.exit_code == code
     assert "= 1.5 × a script" in capsys.readouterr().out
 
 
 def test_one_missed_limit_fails_the_benchmark():
     report = Report()
-    report.limit("pause", 101, 100, "ms")
-    report.limit("memory", 10, 100, "MiB")
-    assert (report.exit_code, report.missed) == (1, ["pause"])
+    report.limit("pause", 101, Budget(100, "a reason"), "ms")
+    report.limit("memory", 10, Budget(100, "a reason"), "MiB")
+    assert (report.exit_code, report.missed) == (MISSED, ["pause"])
 
 
 def test_a_command_that_fails_is_not_measured():
