@@ -8,7 +8,7 @@ STAMP   := $(VENV)/.installed
 CHECKS  := $(VENV)/.check
 
 .DEFAULT_GOAL := help
-.PHONY: help up down test test-unit test-all test-latest lab docs dist release image check format lock proto bench faults clean
+.PHONY: help up down test test-unit test-all test-latest lab docs dist release image check format lock proto bench bench-setup faults clean
 
 help:                   ## list these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | while IFS="$$(printf '\t')" read -r name text; do \
@@ -166,12 +166,17 @@ faults-sequences-hosts: $(STAMP) lab
 	@$(BIN)/python lab/sequences --seed $(SEED) --runs 20 --hosts
 	@$(BIN)/python lab/sequences --seed $(SEED) --runs 20 --hosts --copies
 
-bench: $(VENV)/.bench   ## measure speeds; fails if one is over its budget. ROUNDS=1 is quicker and less exact
-	@missed=""; \
-	for each in $$(grep -l '^if __name__' bench/*.py | sed 's|bench/\(.*\)\.py|\1|'); do \
-	  echo "== $$each"; $(BIN)/python -m bench.$$each $(if $(ROUNDS),--rounds $(ROUNDS)) || missed="$$missed $$each"; \
-	done; \
-	test -z "$$missed" || { echo "over a budget, or not measured:$$missed"; exit 1; }
+# ONLY="apply up" selects benchmarks, AGAIN=yes ignores their stored results, and OPTIONS are passed to each.
+bench: bench-setup      ## measure speeds into docs/guide/speeds.md; continues an interrupted run. ROUNDS=1 is quicker
+	@$(BIN)/python -m bench $(ONLY) $(if $(AGAIN),--again) --options="$(if $(ROUNDS),--rounds $(ROUNDS)) $(OPTIONS)"
+
+bench-setup: $(VENV)/.bench $(VENV)/peers/.installed
+	@$(BIN)/python -m compileall -qq -x /mypy $(VENV)/lib || true
+
+$(VENV)/peers/.installed: requirements/peers.txt | $(PROGRAM)
+	@$(BIN)/python -m venv $(@D)
+	@$(@D)/bin/python requirements/install.py --compile --require-hashes -r $<
+	@touch $@
 
 # The picture in the README is made by running the commands that it shows.
 docs: $(VENV)/.docs     ## build the documentation site in build/site
@@ -271,6 +276,7 @@ lock:                   ## write the lock files; UPGRADE=yes takes the newest re
 	@$(COMPILE) --group browser-test --constraint requirements/dev.txt -o requirements/browser-test.txt
 	@$(COMPILE) --group docs --constraint requirements/dev.txt -o requirements/docs.txt
 	@$(COMPILE) --group bench --constraint requirements/dev.txt -o requirements/bench.txt
+	@$(COMPILE) --group peers -o requirements/peers.txt
 	@$(COMPILE) --group mutants --constraint requirements/dev.txt --constraint requirements/check.txt -o requirements/mutants.txt
 	@$(COMPILE) --group executable -o requirements/executable.txt
 	@$(COMPILE) --group proto -o requirements/proto.txt

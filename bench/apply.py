@@ -6,29 +6,34 @@ All hosts get them at the same time with one `tar | ssh` each, and start etcd. T
 etcd reports that it is ready. etcdpilot also makes the certificates, checks the hosts, takes a lock
 and writes a journal. An `apply` without changes is compared with the same script.
 
-Then both are measured again with a slow network: every machine's packets are delayed by 25 ms, so a
+Ansible and pyinfra get the same prepared files, and also run a second time. The budget refers to
+the fastest of them.
+
+Then all are measured again with a slow network: every machine's packets are delayed by 25 ms, so a
 round trip between two machines takes 50 ms.
 
-    python -m bench.apply [--rounds 5] [--round-trip 50] [--ansible ANSIBLE_PLAYBOOK]
+    python -m bench.apply [--rounds 5] [--round-trip 50]
 """
 
 from __future__ import annotations
 
-import shlex
+import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Callable
+from functools import partial
 from pathlib import Path
+from statistics import median
 
-from bench.budgets import WITH_CHECKS, Budget
+from bench.budgets import NO_SLOWER, WITH_CHECKS, Budget
 from bench.harness import RELEASE, Report, command_line, in_turns, release, scratch, timed
+from bench.peers import by_ansible, by_mitogen, by_pyinfra, give_python, versions
 from lab import Lab
-from lab.host import Host
-from tests.hosts.site import Site
+from tests.hosts.site import Site, fingerprint
 
 FIRST = Budget(1.3, "the script, plus a login for checks")
 AGAIN = Budget(0.3, "only that login: no copy, no start")
+PEERS = {"Ansible": by_ansible, "Ansible with Mitogen": by_mitogen, "pyinfra": by_pyinfra}
 Runs = tuple[float, ...]  # the seconds of the first run, and of a second one without changes
 
 
@@ -37,48 +42,47 @@ def main() -> int:
     parser.add_argument(
         "--round-trip", type=float, default=50, help="milliseconds. 0: no slow network"
     )
-    parser.add_argument(
-        "--ansible", default="", help="also measure Ansible, with this ansible-playbook command"
-    )
-    options = parser.parse_args()
-    report = Report()
+    options, report = parser.parse_args(), Report()
+    report.figure("alternatives", versions())
     with Lab.up(3, purpose="bench") as lab, scratch() as folder:
         payloads = ready_payloads(lab, folder / "ready")
-        ways: dict[str, Callable[[], Runs]] = {
-            "ours": lambda: apply_twice(lab, 0),
-            "script": lambda: by_script(lab, payloads, 0),
-        }
-        if options.ansible:
-            ways["Ansible"] = lambda: by_ansible(lab, folder, payloads, options.ansible)
-        times = compare(options.rounds, ways)
-        first, again = times["ours"]
-        report.ratio("first apply", first, times["script"][0], "a script", FIRST)
-        report.ratio("apply without changes", again, times["script"][0], "a script", AGAIN)
-        if options.ansible:
-            report.ratio("first apply", first, times["Ansible"][0], "Ansible")
-            report.ratio("apply without changes", again, times["Ansible"][1], "Ansible")
+        compare(report, lab, payloads, options.rounds, 0)
         if options.round_trip:
-            over_a_distance(report, lab, payloads, (options.rounds + 1) // 2, options.round_trip)
+            compare(report, lab, payloads, (options.rounds + 1) // 2, options.round_trip)
     return report.exit_code
 
 
-def over_a_distance(
-    report: Report, lab: Lab, payloads: list[Path], rounds: int, round_trip: float
-) -> None:
+def compare(report: Report, lab: Lab, payloads: list[Path], rounds: int, round_trip: float) -> None:
     ways = {
-        "ours": lambda: apply_twice(lab, round_trip),
-        "script": lambda: by_script(lab, payloads, round_trip),
+        "ours": partial(apply_twice, lab, round_trip),
+        "script": partial(by_script, lab, payloads, round_trip),
+        **{name: partial(peer_twice, name, lab, payloads, round_trip) for name in PEERS},
     }
-    times = compare(rounds, ways)
-    (first, again), (script,) = times["ours"], times["script"]
-    report.ratio(f"first apply over {round_trip:g} ms", first, script, "a script", WITH_CHECKS)
-    report.ratio(f"apply without changes over {round_trip:g} ms", again, script, "a script")
-
-
-def compare(rounds: int, ways: dict[str, Callable[[], Runs]]) -> dict[str, list[Runs]]:
-    """For each way, the times of all first runs, and those of all second runs."""
     runs = in_turns(rounds, ways)
-    return {name: list(zip(*each, strict=True)) for name, each in runs.items()}
+    script = [took for (took,) in runs.pop("script")]
+    distance = f" over {round_trip:g} ms" if round_trip else ""
+    budgets = (WITH_CHECKS, None) if round_trip else (FIRST, AGAIN)
+    for place, work in enumerate((f"first apply{distance}", f"apply without changes{distance}")):
+        times = {name: [each[place] for each in runs[name]] for name in runs}
+        fastest, *slower = sorted(PEERS, key=lambda name: median(times[name]))
+        report.ratio(work, times["ours"], times[fastest], fastest, NO_SLOWER)
+        for name in slower:
+            report.ratio(work, times["ours"], times[name], name)
+        report.ratio(work, times["ours"], script, "a bare script", budgets[place])
+
+
+def peer_twice(name: str, lab: Lab, payloads: list[Path], round_trip: float) -> Runs:
+    lab.clean(3)
+    for host in lab.hosts:
+        give_python(host)
+    os.sync()  # or etcd's first fsync would wait for that copy
+    lab.latency(round_trip / 2)
+    first = PEERS[name](lab, payloads)
+    require_answers(lab, payloads)
+    installed = [fingerprint(host) for host in lab.hosts]
+    again = PEERS[name](lab, payloads)
+    assert installed == [fingerprint(host) for host in lab.hosts], f"{name} repeats work"
+    return first, again
 
 
 def apply_twice(lab: Lab, round_trip: float) -> Runs:
@@ -150,69 +154,6 @@ def require_answers(lab: Lab, payloads: list[Path]) -> None:
     lab.controller(
         [release().directory / "etcdctl", f"--endpoints={endpoints}", *tls, "endpoint", "health"]
     )
-
-
-def by_ansible(lab: Lab, folder: Path, payloads: list[Path], command: str) -> Runs:
-    """Run the playbook `ansible/etcd.yaml` twice. Its certificates already exist, as for the work
-    by hand."""
-    here = Path(__file__).parent / "ansible"
-    inventory = folder / "inventory.ini"
-    names = zip(lab.hosts, payloads, strict=True)
-    lines = "".join(
-        f"{host.name} ansible_host={host.address} payload={root}\n" for host, root in names
-    )
-    inventory.write_text(f"[etcd]\n{lines}")
-    lab.clean(3)
-    for host in lab.hosts:
-        give_python(host)
-    config = f"-F {lab.home}/.ssh/config -o ControlMaster=auto -o ControlPersist=60s"
-    argv: list[str | Path] = [
-        *shlex.split(command),
-        "-i",
-        inventory,
-        "-f",
-        "10",
-        "-u",
-        "root",
-        f"--ssh-common-args={config}",
-    ]
-    argv += ["-e", f"version={RELEASE}", here / "etcd.yaml"]
-    environment = {"ANSIBLE_PIPELINING": "1", "ANSIBLE_PYTHON_INTERPRETER": "auto_silent"}
-    return tuple(
-        timed(lambda: lab.controller(argv, env=environment, timeout=300)) for _ in range(2)
-    )
-
-
-def give_python(host: Host) -> None:
-    """Install Python, which Ansible needs on the hosts. It is copied from this machine, which has
-    the same Debian or Ubuntu release. This is not measured."""
-    version = f"python{sys.version_info[0]}.{sys.version_info[1]}"
-    libraries = [
-        path
-        for name in ("expat", "ffi", "ssl", "crypto", "z", "lzma", "bz2", "uuid")
-        for path in Path("/usr/lib").glob(f"*-linux-gnu/lib{name}.so*")
-    ]
-    paths = [
-        Path("/usr/bin/python3"),
-        Path("/usr/bin") / version,
-        Path("/usr/lib") / version,
-        *libraries,
-    ]
-    argv = [
-        "tar",
-        "-C",
-        "/",
-        "-c",
-        "--exclude=dist-packages",
-        "--exclude=test",
-        *(str(path)[1:] for path in paths),
-    ]
-    with subprocess.Popen(argv, stdout=subprocess.PIPE) as tar:
-        subprocess.run(
-            host.shell_argv(["tar", "-x", "--skip-old-files", "-C", "/"]),
-            stdin=tar.stdout,
-            check=True,
-        )
 
 
 if __name__ == "__main__":

@@ -9,14 +9,12 @@ compares its raft log with the leader's. 4096 MiB need about 14 GB of disk.
 
 from __future__ import annotations
 
-import compileall
 import sys
 from functools import partial
 from pathlib import Path
 
 from bench.budgets import MB_PER_MIB, MEMORY, SAME_WORK, Budget
 from bench.harness import (
-    SOURCE,
     Report,
     command_line,
     cost,
@@ -25,28 +23,24 @@ from bench.harness import (
     run,
     scratch,
     seconds,
+    sources,
 )
 from bench.large import OPTIONS, fill
 from bench.local_cluster import etcdpilot_command
 from etcdpilot.testing.local_cluster import LocalCluster
-from tests.released.program import unpack
 
 WITHOUT_GATE = "26f8b04f"
 UNDECIDED = Budget(0, "each wastes disk space")
 
 
 def compare_releases(report: Report, folder: Path, rounds: int) -> None:
-    tree = unpack(WITHOUT_GATE, folder / "released")
-    if tree is None:
-        raise SystemExit(f"The git history lacks the commit {WITHOUT_GATE}.")
-    compileall.compile_dir(tree / "src", quiet=1)
-    sources = {"ours": SOURCE, "released": tree / "src"}
+    programs = sources(WITHOUT_GATE, folder / "released")
     with LocalCluster(timers="default") as cluster:
         for work, times in (("apply", 3 * rounds), ("restart", rounds)):
             command = etcdpilot_command(cluster, work, "--yes")
             ways = {
-                name: partial(seconds, command, env=plain_environment() | {"PYTHONPATH": str(path)})
-                for name, path in sources.items()
+                name: partial(seconds, command, env=plain_environment() | variables)
+                for name, variables in programs.items()
             }
             took = in_turns(times, ways, warm_up=True)
             report.ratio(

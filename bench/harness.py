@@ -23,6 +23,7 @@ from typing import Any, TypeVar
 
 from bench.budgets import Budget
 from tests.etcd_versions import Etcd, all_versions
+from tests.released.program import unpack
 
 ETCDPILOT = str(Path(sys.executable).with_name("etcdpilot"))
 SOURCE = Path(__file__).parent.parent / "src"
@@ -59,6 +60,14 @@ def release(version: str = RELEASE) -> Etcd:
         if each.version == version:
             return each
     raise SystemExit(f"etcd {version} is not on this machine. Run: make lab")
+
+
+def sources(commit: str, folder: Path) -> dict[str, dict[str, str]]:
+    """Unpack and compile a commit. Returns the variables that select our source, and its source."""
+    if unpack(commit, folder) is None:
+        raise SystemExit(f"The git history lacks the commit {commit}.")
+    compileall.compile_dir(folder / "src", quiet=1)
+    return {"ours": {"PYTHONPATH": str(SOURCE)}, "released": {"PYTHONPATH": str(folder / "src")}}
 
 
 def positive(text: str) -> int:
@@ -199,10 +208,9 @@ class Row:
         return self.budget is not None and not self.value <= self.budget.most
 
     @classmethod
-    def parse(cls, line: str) -> Row:
-        fields = json.loads(line)
-        budget = fields.pop("budget")
-        return cls(**fields, budget=Budget(**budget) if budget else None)
+    def from_json(cls, fields: dict[str, Any]) -> Row:
+        budget = Budget(**fields["budget"]) if fields["budget"] else None
+        return cls(**fields | {"budget": budget})
 
 
 class Report:

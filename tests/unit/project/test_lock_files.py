@@ -28,6 +28,7 @@ DECLARED = {
     "s3-test.txt": GROUPS["s3-test"],
     "browser-test.txt": GROUPS["browser-test"],
     "executable.txt": GROUPS["executable"],
+    "peers.txt": GROUPS["peers"],
     "proto.txt": GROUPS["proto"],
     "mutants.txt": GROUPS["mutants"],
 }
