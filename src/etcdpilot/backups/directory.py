@@ -13,7 +13,7 @@ import os
 import secrets
 import shutil
 import time
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import IO
@@ -39,6 +39,7 @@ DRAFTS = ".drafts"
 STALE_SECONDS = 24 * 3600
 NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW
 NO_HARD_LINKS = {errno.EPERM, errno.ENOTSUP, errno.EOPNOTSUPP, errno.EMLINK, errno.ENOSYS}
+Move = Callable[[Path, Path], None]  # puts a draft in its place
 
 
 class DirectoryStore(SnapshotStore):
@@ -60,7 +61,7 @@ class DirectoryStore(SnapshotStore):
 
     async def put(self, name: str, content: bytes) -> None:
         await self.guard.require_present(self, writes=True)
-        await asyncio.to_thread(self._put, require_name(name), io.BytesIO(content))
+        await asyncio.to_thread(self._put, require_name(name), io.BytesIO(content), give_name)
 
     async def put_file(self, name: str, path: Path) -> None:
         await self.guard.require_present(self, writes=True)
@@ -68,7 +69,7 @@ class DirectoryStore(SnapshotStore):
 
     async def replace(self, name: str, content: bytes) -> None:
         await self.guard.require_present(self, writes=True)
-        await asyncio.to_thread(self._replace, require_name(name), content)
+        await asyncio.to_thread(self._put, require_name(name), io.BytesIO(content), rename_durably)
 
     async def get(self, name: str) -> AsyncIterator[bytes]:
         with self._failures(f"read {name}"):
@@ -110,26 +111,19 @@ class DirectoryStore(SnapshotStore):
     def _place(self, name: str) -> Path:
         return self.root / require_name(name)
 
-    def _put(self, name: str, content: IO[bytes]) -> None:
+    def _put(self, name: str, content: IO[bytes], move: Move) -> None:
         draft = self._draft(content)
         try:
-            self._take_name(name, draft)
+            self._take_name(name, draft, move)
         finally:
             draft.unlink(missing_ok=True)
 
     def _put_file(self, name: str, path: Path) -> None:
         if path.parent == self.root / DRAFTS:
-            self._take_name(name, path)
+            self._take_name(name, path, give_name)
             return
         with self._failures(f"write {name}"), path.open("rb") as content:
-            self._put(name, content)
-
-    def _replace(self, name: str, content: bytes) -> None:
-        draft = self._draft(io.BytesIO(content))
-        with self._failures(f"write {name}"):
-            make_directory(self._place(name).parent)
-            self._require_no_link(self._place(name).parent)
-            rename_durably(draft, self._place(name))
+            self._put(name, content, give_name)
 
     def _draft(self, content: IO[bytes]) -> Path:
         with self._failures(f"write to {self.root}"):
@@ -144,20 +138,17 @@ class DirectoryStore(SnapshotStore):
                 raise
             return path
 
-    def _take_name(self, name: str, draft: Path) -> None:
+    def _take_name(self, name: str, draft: Path, move: Move) -> None:
         path = self._place(name)
         with self._failures(f"write {name}"):
             make_directory(path.parent)
-            self._require_no_link(path.parent)
-            give_name(draft, path)
-
-    def _require_no_link(self, folder: Path) -> None:
-        if folder.is_symlink():
-            raise StoreFailed(
-                self.url,
-                f"{folder} is a symbolic link.",
-                why="Backups are not written through links, because other users could have created them.",
-            )
+            if path.parent.is_symlink():
+                raise StoreFailed(
+                    self.url,
+                    f"{path.parent} is a symbolic link.",
+                    why="Backups are not written through links, because other users could have created them.",
+                )
+            move(draft, path)
 
     def _list(self, prefix: str) -> tuple[StoredFile, ...]:
         with self._failures(f"list {self.root}"):

@@ -3,21 +3,20 @@
 import asyncio
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 
 from etcdpilot.backups.catalogue import keep_backup
 from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.backups.member_comparison import compared_with
-from etcdpilot.backups.save import Saved, count_offline
+from etcdpilot.backups.save import Saved, count_offline, new_manifest
 from etcdpilot.backups.source import ANSWER_SECONDS
 from etcdpilot.backups.staged_backup import drafts_in
 from etcdpilot.backups.state_labels import with_origin
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.interface import Host
 from etcdpilot.hosts.snapshots import Listed, Receiver
-from etcdpilot.libs.snapshot.values import Expected, Manifest, Verdict
+from etcdpilot.libs.snapshot.values import Expected, Manifest
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.spec.cluster import MemberSpec
@@ -146,40 +145,20 @@ async def collect_one(
             return NotKept(
                 found.member, found.name, "\n".join(str(fault) for fault in verdict.faults)
             )
-        manifest = await manifest_of(found, verdict, draft.path, connection, cluster, cluster_id)
+        keys = await asyncio.to_thread(count_offline, draft.path)
+        manifest = replace(
+            new_manifest(verdict, cluster, found.member, keys, found.taken_at),
+            cluster_id=cluster_id,
+            etcd_version=await version_of(connection, found.member),
+            endpoint=f"{found.directory}/{found.name}",
+            scheduled=True,
+        )
         await asyncio.to_thread(drafts.encrypt)
         manifest = with_origin(manifest, store.keyring) if cluster_id else manifest
         manifest, _ = drafts.finished(manifest)
         fresh = await keep_backup(store, manifest, drafts.stored.path)
     where = f"{store.url}/{manifest.snapshot_name}"
     return Saved(manifest, where, verdict.notes, fresh, keys_compared=verdict.keys_compared)
-
-
-async def manifest_of(
-    found: HostSnapshot,
-    verdict: Verdict,
-    draft: Path,
-    connection: ClusterConnection,
-    cluster: str,
-    cluster_id: int | None,
-) -> Manifest:
-    assert verdict.snapshot is not None
-    return Manifest(
-        cluster=cluster,
-        member=found.member,
-        revision=verdict.snapshot.current_revision,
-        hash=verdict.snapshot.hash,
-        keys=await asyncio.to_thread(count_offline, draft),
-        size=verdict.size,
-        sha256=verdict.sha256,
-        taken_at=found.taken_at,
-        cluster_id=cluster_id,
-        hash_of_keys=verdict.hash_of_keys,
-        etcd_version=await version_of(connection, found.member),
-        duration=timedelta(0),
-        endpoint=f"{found.directory}/{found.name}",
-        scheduled=True,
-    )
 
 
 async def version_of(connection: ClusterConnection, member: str) -> str:

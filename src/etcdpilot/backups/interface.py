@@ -91,47 +91,37 @@ class SnapshotStore(Protocol):
     @property
     def url(self) -> str:
         """As in the cluster file, without secrets."""
-        ...
 
     def drafts(self) -> Path | None:
         """A local directory from which `put_file` can move files instead of copying them, or
         None."""
-        ...
 
     async def put(self, name: str, content: bytes) -> None:
         """Write a small file. AlreadyThere if it exists, even if it was created at the same
         time."""
-        ...
 
     async def put_file(self, name: str, path: Path) -> None:
         """Write a large file; `path` may be moved. AlreadyThere if it exists."""
-        ...
 
     async def replace(self, name: str, content: bytes) -> None:
         """Overwrite a small file, such as a manifest after a test of its backup."""
-        ...
 
     def get(self, name: str) -> AsyncIterator[bytes]:
         """The content in pieces. NotThere if it does not exist."""
-        ...
 
     async def list(self, prefix: str = "") -> tuple[StoredFile, ...]:
         """All complete files whose names start with `prefix`, sorted by name."""
-        ...
 
     async def delete(self, name: str) -> None:
         """NotThere if it does not exist; InUse if another command reads it in place; FileLocked
         if the store refuses it."""
-        ...
 
     async def protection(self, name: str) -> Protection:
         """As far as the store tells it before a deletion."""
-        ...
 
     async def require_usable(self) -> None:
         """StoreFailed if nothing can be written: the bucket is missing, or the store denies access
         or does not answer."""
-        ...
 
 
 Result = TypeVar("Result")

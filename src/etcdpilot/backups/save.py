@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass, replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -149,22 +149,30 @@ async def _take(
             why="\n".join(str(fault) for fault in verdict.faults),
             remedy="Take it from another member, with --member NAME.",
         )
-    manifest = Manifest(
-        cluster=cluster,
-        member=member,
-        revision=snapshot.current_revision,
-        hash=snapshot.hash,
-        keys=await _count(source, drafts.plain.path, snapshot.current_revision),
-        size=verdict.size,
-        sha256=verdict.sha256,
-        taken_at=taken_at,
+    keys = await _count(source, drafts.plain.path, snapshot.current_revision)
+    manifest = replace(
+        new_manifest(verdict, cluster, member, keys, taken_at),
         cluster_id=status.cluster_id,
-        hash_of_keys=verdict.hash_of_keys,
         etcd_version=status.version,
         duration=timedelta(seconds=round(clock.monotonic() - begun, 3)),
         endpoint=str(endpoint),
     )
     return manifest, verdict
+
+
+def new_manifest(verdict: Verdict, cluster: str, member: str, keys: int, at: datetime) -> Manifest:
+    assert verdict.snapshot is not None
+    return Manifest(
+        cluster=cluster,
+        member=member,
+        revision=verdict.snapshot.current_revision,
+        hash=verdict.snapshot.hash,
+        keys=keys,
+        size=verdict.size,
+        sha256=verdict.sha256,
+        taken_at=at,
+        hash_of_keys=verdict.hash_of_keys,
+    )
 
 
 async def _fetch_and_prove(

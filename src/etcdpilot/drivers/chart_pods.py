@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from etcdpilot.drivers.helper_pods import AGAIN, START_SECONDS, helper_failure, started
-from etcdpilot.drivers.pod_facts import condition, is_ending
+from etcdpilot.drivers.pod_facts import is_ending, is_ready
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.interface import POD, STATEFUL_SET, KubeObject
 from etcdpilot.kube.objects import name_of, owner_of, selector_text
@@ -138,5 +138,4 @@ class ChartPods:
 
 
 def ready_names(pods: Sequence[KubeObject]) -> set[str]:
-    staying = (each for each in pods if not is_ending(each))
-    return {name_of(x) for x in staying if condition(x, "Ready").get("status") == "True"}
+    return {name_of(each) for each in pods if is_ready(each)}

@@ -83,10 +83,10 @@ class Driver(ABC):
         except FileNotFoundError:
             return None
 
-    @abstractmethod
     async def configured_run(self) -> LastRun | None:
         """The release that its next start uses, if `configure` decides that. None if a release is
         installed in a step of its own."""
+        return None
 
     @abstractmethod
     async def enable(self) -> None: ...
@@ -149,10 +149,10 @@ class Driver(ABC):
     def listening(self, options: Mapping[str, str]) -> AbstractAsyncContextManager[None]:
         """Listen for peers with these options of etcd, before the member exists."""
 
-    @abstractmethod
     async def why_not_reached(self, url: MemberUrl, seconds: float) -> str | None:
         """Empty if the member can connect to `url`; None if that cannot be checked."""
+        return None
 
-    @abstractmethod
     async def route_to(self, url: MemberUrl) -> str:
         """A URL for this machine, whose connections arrive at `url` like those of the member."""
+        return str(url)

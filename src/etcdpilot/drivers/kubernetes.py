@@ -14,18 +14,17 @@ from posixpath import basename
 from etcdpilot.drivers import pod_facts
 from etcdpilot.drivers.host_facts import is_read_again
 from etcdpilot.drivers.log_readers import ContainerLog, LogReader
-from etcdpilot.drivers.pod_admission import require_admission, require_next_claim
+from etcdpilot.drivers.pod_admission import require_admission, require_image, require_next_claim
 from etcdpilot.drivers.pod_claims import Claim, claims_in
 from etcdpilot.drivers.pod_data import PodData
 from etcdpilot.drivers.pod_delays import delay_of
-from etcdpilot.drivers.pod_images import require_image
 from etcdpilot.drivers.pod_objects import MemberObjects, data_of, has_labels
 from etcdpilot.drivers.pod_services import SharedObjects
+from etcdpilot.hosts.cluster_hosts import no_shell
 from etcdpilot.hosts.interface import STACK
 from etcdpilot.hosts.stand_in import StandIn
 from etcdpilot.kube.errors import KubeConflict, KubeFailed, KubeNotFound
 from etcdpilot.kube.interface import CONFIG_MAP, POD, SECRET, STATEFUL_SET, KubeKind, KubeObject
-from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known
@@ -156,13 +155,10 @@ class KubernetesDriver(PodData):
         return replace(asked, way_to_permit=way_to_permit)
 
     async def run_script(self, doing: str, script: str, *arguments: str) -> bytes:
-        raise self._no_shell()
+        raise no_shell(self.name)
 
     def log(self) -> LogReader:
         return ContainerLog(self.api, self.namespace, self.pod_name, CONTAINER)
-
-    def _no_shell(self) -> HostFailed:
-        return HostFailed(self.name, f"{self.name} runs in a pod, which has no shell.")
 
     # Configuring.
 
@@ -411,13 +407,7 @@ class KubernetesDriver(PodData):
     # Its place in the network. Without the ability `has_shell`, no plan probes it.
 
     def listening(self, options: Mapping[str, str]) -> AbstractAsyncContextManager[None]:
-        raise self._no_shell()
-
-    async def why_not_reached(self, url: MemberUrl, seconds: float) -> str | None:
-        return None
-
-    async def route_to(self, url: MemberUrl) -> str:
-        return str(url)
+        raise no_shell(self.name)
 
 
 def is_same(now: KubeObject | None, before: KubeObject) -> bool:

@@ -103,6 +103,3 @@ class LocalDriver(HostDriver):
     async def why_not_reached(self, url: MemberUrl, seconds: float) -> str | None:
         """No firewall is between members of one machine."""
         return ""
-
-    async def route_to(self, url: MemberUrl) -> str:
-        return str(url)

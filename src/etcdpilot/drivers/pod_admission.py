@@ -1,17 +1,27 @@
-"""Asks Kubernetes in a dry run whether it would create the next pod or claim of a member."""
+"""Tries the next pod, claim and image of a member, while that still runs with the old ones.
 
+Kubernetes admits pods and claims in a dry run, and an image is pulled to the member's node. No
+member then stops for an image that is missing, and none waits for a download while it is down.
+"""
+
+import asyncio
 import re
+from contextlib import suppress
 
 from etcdpilot.drivers import pod_facts
 from etcdpilot.drivers.pod_claims import Claims
 from etcdpilot.drivers.pod_objects import MemberObjects
 from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.errors import KubeConflict, KubeForbidden, KubeRejected
-from etcdpilot.kube.interface import KubeObject
-from etcdpilot.kube.objects import items, part
+from etcdpilot.kube.errors import KubeConflict, KubeFailed, KubeForbidden, KubeRejected
+from etcdpilot.kube.interface import POD, KubeObject
+from etcdpilot.kube.objects import annotations_of, items, part
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.spec.pods import ClaimState, amount
+from etcdpilot.model.spec.pods import CONTAINER, ClaimState, amount
+from etcdpilot.rendering.pods import RELEASE_ANNOTATION, head, pods_of
 
+PULL_SECONDS, PAUSE_SECONDS = 600, 0.25
+AMOUNTS = {"cpu": "100m", "memory": "64Mi"}  # a quota may demand them
 # Only the messages of the API server tell these apart from a refusal of the pod.
 CANNOT_TRY = re.compile(r'cannot create resource "pods"|does not support dry run')
 OVER_QUOTA = re.compile(r"exceeded quota: \S+ requested: (\S+), used: (\S+), limited: (\S+)")
@@ -77,3 +87,66 @@ def share_of(pod: KubeObject, resource: str) -> float:
     containers = items(pod, "spec", "containers") + items(pod, "spec", "initContainers")
     shares = [part(pod, "spec", "overhead"), *(part(x, "resources", side) for x in containers)]
     return sum(amount(each.get(resource.removeprefix(f"{side}."), "0")) for each in shares)
+
+
+async def require_image(api: KubeApi, found: MemberObjects, template: KubeObject) -> None:
+    """`template`: of its next pod. HostFailed if its image cannot be pulled, or has another
+    release. If the trial cannot run, the restart will show it."""
+    pod, image = found.pod, pod_facts.container_of(template)["image"]
+    if pod is None or not pod_facts.runs(pod) or pod_facts.container_of(pod)["image"] == image:
+        return
+    namespace, name = pods_of(found.wanted).namespace, f"{pod['metadata']['name']}-image"
+    await api.delete(POD, namespace, name, force=True)  # of an interrupted command
+    try:
+        await api.create(trial_pod(found, name, pod["spec"]["nodeName"], template))
+    except (KubeForbidden, KubeRejected):  # by a quota, or a policy of the namespace
+        return
+    try:
+        why = await why_unusable(api, namespace, name, annotations_of(template)[RELEASE_ANNOTATION])
+    finally:
+        with suppress(KubeFailed):
+            await api.delete(POD, namespace, name, force=True)
+    if why:
+        before, release = (annotations_of(each).get(RELEASE_ANNOTATION) for each in (pod, template))
+        back = Remedy("To stay with the release that it runs:", Command("upgrade {}", before))
+        raise HostFailed(
+            found.member.name,
+            f"{found.member.name} cannot use the image {image}. It keeps running as before.",
+            why=f"{why}.",
+            remedy=Remedy(
+                "Make the image available, or correct `image` and `pull-secrets` in the cluster file. "
+                "Then run the same command again.",
+                back if before != release else "",
+            ),
+        )
+
+
+def trial_pod(found: MemberObjects, name: str, node: str, template: KubeObject) -> KubeObject:
+    spec, etcd = template["spec"], pod_facts.container_of(template)
+    kept = ("name", "image", "imagePullPolicy", "command", "securityContext")
+    container = {key: etcd[key] for key in kept} | {
+        "args": ["--version"],
+        "resources": {"requests": AMOUNTS, "limits": AMOUNTS},
+    }
+    basics = {key: value for key, value in spec.items() if key not in ("affinity", "volumes")}
+    own = {"nodeName": node, "restartPolicy": "Never", "activeDeadlineSeconds": PULL_SECONDS}
+    return head(found.wanted, POD.name, name) | {"spec": basics | own | {"containers": [container]}}
+
+
+async def why_unusable(api: KubeApi, namespace: str, name: str, release: str) -> str:
+    for _ in range(int(PULL_SECONDS / PAUSE_SECONDS)):
+        pod = await api.get(POD, namespace, name)
+        reason, message = pod_facts.waiting_of(pod)
+        ending = pod_facts.last_ending(pod)
+        if reason in pod_facts.IMAGE_FAILURES:
+            return f"Its node cannot pull it: {message or reason}"
+        if ending.get("reason") == "StartError":
+            return f"Its etcd does not start: {ending.get('message', '').rstrip('.')}"
+        if ending.get("reason") == "Completed":
+            said = (await api.logs(namespace, name, container=CONTAINER)).splitlines()
+            found = next((x.split()[-1] for x in said if x.startswith("etcd Version:")), release)
+            return "" if found == release else f"It contains etcd {found}, not {release}"
+        if pod is None or ending or pod.get("status", {}).get("phase") == "Failed":
+            return ""
+        await asyncio.sleep(PAUSE_SECONDS)
+    return f"Its node has not pulled it within {PULL_SECONDS} s"

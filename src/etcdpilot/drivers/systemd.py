@@ -15,7 +15,6 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.model.state.installed import LogSource
-from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.rendering.unit import unit_path
 
 # $1 a directory.
@@ -61,9 +60,6 @@ class SystemdDriver(HostDriver):
         host = await self.hosts.ssh(self.name)
         yield partial(host.shell.run, patience=COPY_SECONDS, changes=changes)
 
-    async def configured_run(self) -> LastRun | None:
-        return None
-
     @asynccontextmanager
     async def standing_in(self, stand_in: StandIn) -> AsyncIterator[None]:
         host, unit = await self.hosts.ssh(self.name), f"{self.member.service.unit}.service"
@@ -72,14 +68,14 @@ class SystemdDriver(HostDriver):
             yield
 
     async def data_size(self) -> int:
-        host, directory = await self.hosts.ssh(self.name), f"{self.member.paths.data}/member/snap"
-        return int(await host.shell.run("measuring its data", SIZE, directory, changes=False) or 0)
+        directory = f"{self.member.paths.data}/member/snap"
+        return int(await self.run_script("measuring its data", SIZE, directory) or 0)
 
     async def check_v2_store(self, etcdutl: str, data: str) -> str:
         output = await (await self.hosts.ssh(self.name)).shell.run(
             "looking for data of the v2 API",
             v2_store.CHECK_AS_ROOT,
-            *v2_store.arguments(etcdutl, data, self.start_question().options.get("wal-dir", "")),
+            *v2_store.arguments(etcdutl, data, self.member.paths.wal),
             patience=v2_store.SECONDS,
             changes=False,
         )

@@ -169,16 +169,24 @@ def mentions_proxy(path: Path, depth: int = 4) -> bool:
 
 
 def hosts_of(wanted: ClusterSpec) -> ClusterHosts:
-    connect = {
-        HostKind.LOCAL: local,
-        HostKind.SSH: over_ssh,
-        HostKind.KUBEADM: over_ssh,
-        HostKind.KUBERNETES: in_pod,
-        HostKind.EXTERNAL: of_somebody_else,
-    }
+    async def connect(member: MemberSpec) -> Host:
+        match wanted.kind:
+            case HostKind.LOCAL:
+                from etcdpilot.hosts.local import LocalHost
+
+                return LocalHost(member.name, member.paths.config, member.paths.data)
+            case HostKind.SSH | HostKind.KUBEADM:
+                from etcdpilot.hosts import ssh
+
+                return await ssh.connect(member)
+            case HostKind.KUBERNETES:
+                raise no_shell(member.name)
+            case HostKind.EXTERNAL:
+                raise not_managed(member)
+
     if wanted.pods is not None:
         kube_of(wanted.pods)
-    return ClusterHosts(wanted, connect[wanted.kind])
+    return ClusterHosts(wanted, connect)
 
 
 def kube_of(pods: PodsSpec) -> KubeApi:
@@ -190,24 +198,8 @@ def kube_of(pods: PodsSpec) -> KubeApi:
     return api
 
 
-async def local(member: MemberSpec) -> Host:
-    from etcdpilot.hosts.local import LocalHost
-
-    return LocalHost(member.name, member.paths.config, member.paths.data)
-
-
-async def over_ssh(member: MemberSpec) -> Host:
-    from etcdpilot.hosts.ssh import connect
-
-    return await connect(member)
-
-
-async def in_pod(member: MemberSpec) -> Host:
-    raise HostFailed(member.name, f"{member.name} runs in a pod, which has no shell.")
-
-
-async def of_somebody_else(member: MemberSpec) -> Host:
-    raise not_managed(member)
+def no_shell(name: str) -> HostFailed:
+    return HostFailed(name, f"{name} runs in a pod, which has no shell.")
 
 
 def not_managed(member: MemberSpec) -> HostFailed:

@@ -1,8 +1,8 @@
-"""Runs several operations at once, and waits for all of them."""
+"""Waits until all of several operations have ended."""
 
 import asyncio
 from collections.abc import Awaitable
-from typing import TypeVar
+from typing import Any, TypeVar
 
 T = TypeVar("T")
 
@@ -20,3 +20,10 @@ async def gather_all(*doing: Awaitable[T]) -> list[T]:
             raise each
         found.append(each)
     return found
+
+
+async def cancel_all(*tasks: asyncio.Future[Any]) -> None:
+    """Cancel them and wait for their end. Their errors are dropped."""
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)

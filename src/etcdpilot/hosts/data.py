@@ -24,10 +24,14 @@ def look_at_data(path: Path) -> DataObservation:
     return data_seen([*wal, *snapshots], entries, head_of_log(path, wal), mark_beside(path))
 
 
+def beside(data: Path) -> Path:
+    return data.with_name(f"{data.name}.restoring")
+
+
 def mark_beside(path: Path) -> str:
     """The mark of restored data that is not in its place yet; empty without any."""
     try:
-        return (path.with_name(f"{path.name}.restoring") / "ready" / "mark").read_text()
+        return (beside(path) / "ready" / "mark").read_text()
     except OSError:
         return ""
 

@@ -13,7 +13,7 @@ from asyncio.subprocess import DEVNULL, PIPE, STDOUT
 from contextlib import suppress
 from pathlib import Path
 
-from etcdpilot.hosts.data import mark_beside
+from etcdpilot.hosts.data import beside, mark_beside
 from etcdpilot.hosts.interface import Restoration
 from etcdpilot.hosts.labels import LABEL
 from etcdpilot.hosts.write import GO_TO, MAKE_USER
@@ -118,10 +118,6 @@ rm -rf -- "$beside"
 
 
 # The same on this machine. Failures are raised as OSError and RuntimeError.
-
-
-def beside(data: Path) -> Path:
-    return data.with_name(f"{data.name}.restoring")
 
 
 async def prepare_here(restoration: Restoration) -> None:

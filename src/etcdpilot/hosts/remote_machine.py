@@ -18,6 +18,7 @@ from typing import Any, TypeVar
 
 import asyncssh
 
+from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.hosts.login import SSH_PORT, SshLogin
 from etcdpilot.hosts.ssh import LOOK_SECONDS, SshHost, pump
 from etcdpilot.hosts.this_machine import LARGEST, UNITS
@@ -202,9 +203,7 @@ class RemoteMachine(SentFiles):
 
     async def close(self) -> None:
         await self.host.close()
-        for task in self._carrying:
-            task.cancel()
-        await asyncio.gather(*self._carrying, return_exceptions=True)
+        await cancel_all(*self._carrying)
 
 
 def as_of_socket(reason: str) -> OSError:

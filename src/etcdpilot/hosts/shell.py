@@ -23,7 +23,7 @@ from etcdpilot.hosts.preopened_shell import (
 from etcdpilot.libs.request_log import traced
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import HostFailed, LockLost
-from etcdpilot.model.state.locks import printable
+from etcdpilot.model.state.locks import STOPPED, printable
 
 CHANNELS = 7  # and one waiting shell; sshd's MaxSessions is 10 by default
 CHANNEL_SECONDS = 5.0
@@ -314,11 +314,7 @@ def lock_lost_on(name: str, owner: str) -> LockLost:
         why = f"The host of {name} does not hold it any more: the host has restarted, or another etcdpilot has taken over."
     else:
         why = f"The host of {name} is now locked by another etcdpilot: {printable(owner)}."
-    return LockLost(
-        "This command has lost its lock on the cluster and has stopped. Nothing was changed after that.",
-        why=why,
-        remedy=Remedy("See what is left to do:", Command("plan")),
-    )
+    return LockLost(STOPPED, why=why, remedy=Remedy("See what is left to do:", Command("plan")))
 
 
 def quoted(output: str) -> str:

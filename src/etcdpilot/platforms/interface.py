@@ -72,13 +72,16 @@ class Platform(ABC):
     @abstractmethod
     def marker_place(self, member: MemberSpec) -> str: ...
 
-    @abstractmethod
     def as_last_run(self, member: MemberSpec, run: LastRun) -> MemberSpec:
-        """The member with the binaries of that run."""
+        """The member with the binaries of that run. An image follows from the release, and on a
+        host their path never changes. The recorded one may come from etcd's user there, and systemd
+        runs a binary with a leading plus sign as root."""
+        return member
 
-    @abstractmethod
     def binaries_in(self, text: str) -> str:
-        """The binaries that one of its files selects; empty if it selects none."""
+        """The binaries that one of its files selects. Empty if it selects none, like a unit: that
+        names a symlink, which the installation switches."""
+        return ""
 
     # What differs from the cluster file.
 
@@ -100,11 +103,12 @@ class Platform(ABC):
         """Why a running member must restart although it reports the wanted release, or empty."""
         return ""
 
-    @abstractmethod
     def outdated_service(
         self, member: MemberSpec, host: HostObservation, changed: Sequence[FileSpec]
     ) -> str:
-        """Why it must restart for these files although its options stay, or empty."""
+        """Why it must restart for these files although its options stay, or empty. A local script
+        has nothing but the binary and the options."""
+        return ""
 
     def may_restart_changed(self, host: HostObservation) -> bool:
         """Tell whether a plain restart may bring in settings that were written before."""
@@ -134,9 +138,10 @@ class Platform(ABC):
         """Whether something runs or can start its data, whoever has installed that."""
         return host.runs or bool(host.service.fragment)
 
-    @abstractmethod
     def has_our_service(self, member: MemberSpec, host: HostObservation) -> bool:
-        """Whether the service itself says that it was written for this cluster."""
+        """Whether the service itself says that it was written for this cluster. Scripts and
+        manifests name none."""
+        return False
 
     @abstractmethod
     def has_foreign_service(
@@ -152,9 +157,10 @@ class Platform(ABC):
     def is_same_place(self, one: MemberSpec, other: MemberSpec) -> bool:
         """Whether both would have the same data, or the same service."""
 
-    @abstractmethod
     def needs_freeing(self, former: MemberSpec) -> bool:
-        """Whether the files of a former member are removed. Never if a member still needs them."""
+        """Whether the files of a former member are removed. Never if a member still needs them.
+        A local one keeps its folder, with its log and its renamed data."""
+        return False
 
     # What stands in the way.
 

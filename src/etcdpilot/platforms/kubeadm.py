@@ -1,7 +1,7 @@
 """Members as static pods of kubeadm. etcdpilot writes no file that starts them, and no marker: the
 data alone says to which cluster a node belongs, so kubeadm can reset it and join it again."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
@@ -9,7 +9,6 @@ from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.files import FileSpec
 from etcdpilot.model.state.installed import POD_LOG
 from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.systemd import SystemdHosts
 from etcdpilot.rendering.options import Options
 
@@ -23,28 +22,12 @@ class StaticPods(SystemdHosts):
     ) -> dict[str, str]:
         return dict(wanted)
 
-    def outdated_service(
-        self, member: MemberSpec, host: HostObservation, changed: Sequence[FileSpec]
-    ) -> str:
-        return ""
-
     def may_restart_changed(self, host: HostObservation) -> bool:
         """Assume so, because only kubeadm knows it."""
         return True
 
     def has_service(self, host: HostObservation) -> bool:
         return True
-
-    def has_our_service(self, member: MemberSpec, host: HostObservation) -> bool:
-        return False
-
-    def has_foreign_service(
-        self, member: MemberSpec, host: HostObservation, recorded: RecordedState
-    ) -> bool:
-        return False
-
-    def needs_freeing(self, former: MemberSpec) -> bool:
-        return False
 
     def start_refusals(
         self, inputs: PlanningInput, member: MemberSpec, host: HostObservation

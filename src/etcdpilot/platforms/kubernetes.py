@@ -17,7 +17,6 @@ from etcdpilot.model.spec.pods import (
     object_name,
     pod_name,
 )
-from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.interface import Platform
@@ -64,13 +63,6 @@ class MemberPods(Platform):
 
     def name_of(self, member: MemberSpec) -> str:
         return object_name(self.wanted.name, plain_name(member.name))
-
-    def as_last_run(self, member: MemberSpec, run: LastRun) -> MemberSpec:
-        """The image follows from the release."""
-        return member
-
-    def binaries_in(self, text: str) -> str:
-        return ""
 
     def outdated_service(
         self, member: MemberSpec, host: HostObservation, changed: Sequence[FileSpec]
@@ -130,14 +122,12 @@ class MemberPods(Platform):
         wanted, pod = pods.pods_of(self.wanted), host.pod
         if pod is None or not (pod.capacity or pod.is_claim_going) or member.retire:
             return
-        replace = Remedy(
-            "Only a new volume gets it:",
-            Command("member replace {} --allow-reduced-redundancy", member.name),
-        )
+        replacement = Command("member replace {} --allow-reduced-redundancy", member.name)
+        replace = Remedy("Only a new volume gets it:", replacement)
         if pod.is_claim_going and host.runs:
             yield Remedy(
                 f"{pod.claim} was deleted, so {member.name} loses its data when its pod ends. Replace it:",
-                Command("member replace {} --allow-reduced-redundancy", member.name),
+                replacement,
             )
         elif wanted.storage_class not in ("", pod.storage_class):
             yield f"{pod.claim} cannot change to the class {wanted.storage_class}. " + replace

@@ -1,6 +1,6 @@
 """Members as processes of this machine. Each has a folder with its name, and a script in it."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.model.advice import Command
@@ -9,7 +9,6 @@ from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.files import FileSpec, Text
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.on_hosts import HostPlatform
 from etcdpilot.rendering.local_script import local_script, programs_in, script_path
 from etcdpilot.rendering.options import Options
@@ -26,25 +25,6 @@ class LocalProcesses(HostPlatform):
 
     def binaries_in(self, text: str) -> str:
         return programs_in(text)
-
-    def outdated_service(
-        self, member: MemberSpec, host: HostObservation, changed: Sequence[FileSpec]
-    ) -> str:
-        """The script has nothing but the binary and the options."""
-        return ""
-
-    def has_our_service(self, member: MemberSpec, host: HostObservation) -> bool:
-        """The script does not name its cluster."""
-        return False
-
-    def has_foreign_service(
-        self, member: MemberSpec, host: HostObservation, recorded: RecordedState
-    ) -> bool:
-        return False
-
-    def needs_freeing(self, former: MemberSpec) -> bool:
-        """Its folder stays, with its log and its renamed data."""
-        return False
 
     def start_refusals(
         self, inputs: PlanningInput, member: MemberSpec, host: HostObservation

@@ -8,6 +8,7 @@ from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.files import FileSpec, InstalledFile, Text
 from etcdpilot.model.spec.plan_phrases import FOR_HOSTS
 from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.interface import Platform
 from etcdpilot.rendering.certificate_files import files_owner
 from etcdpilot.rendering.guard import guard_path, guard_text
@@ -47,6 +48,11 @@ class HostPlatform(Platform):
 
     def was_ended_from_outside(self, host: HostObservation, boot: str) -> bool:
         return host.machine.boot != boot
+
+    def has_foreign_service(
+        self, member: MemberSpec, host: HostObservation, recorded: RecordedState
+    ) -> bool:
+        return False
 
     def is_same_place(self, one: MemberSpec, other: MemberSpec) -> bool:
         return (one.host, one.paths.data) == (other.host, other.paths.data)

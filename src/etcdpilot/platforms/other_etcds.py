@@ -156,21 +156,14 @@ def renamed_service(
     wanted: ClusterSpec, member: MemberSpec, host: HostObservation, recorded: RecordedState
 ) -> Iterator[Refusal]:
     """The member runs with another service name than in the cluster file."""
-    if own := next(
-        (etcd for etcd in host.etcds if is_this_member(wanted, member, etcd, recorded)), None
-    ):
-        yield Refusal(
-            f"{member.name} runs as {own.unit}, but the cluster file names the service {member.service.unit}.service.",
-            "The service of an existing member cannot be renamed.",
-            f"Set service.unit of {member.name} to {own.unit.removesuffix('.service')} again in the cluster file.",
-            "REF-012",
-            members=(member.name,),
-        )
-
-
-def is_this_member(
-    wanted: ClusterSpec, member: MemberSpec, etcd: InstalledEtcd, recorded: RecordedState
-) -> bool:
-    """Whether this is the member itself, with another service name."""
-    is_it = isinstance(etcd.marker, Known) and etcd.marker.value.member == member.name
-    return etcd.running and bool(etcd.unit) and is_it and belongs_to(wanted, etcd, recorded)
+    for etcd in host.etcds:
+        is_member = isinstance(etcd.marker, Known) and etcd.marker.value.member == member.name
+        if is_member and etcd.running and etcd.unit and belongs_to(wanted, etcd, recorded):
+            yield Refusal(
+                f"{member.name} runs as {etcd.unit}, but the cluster file names the service {member.service.unit}.service.",
+                "The service of an existing member cannot be renamed.",
+                f"Set service.unit of {member.name} to {etcd.unit.removesuffix('.service')} again in the cluster file.",
+                "REF-012",
+                members=(member.name,),
+            )
+            return

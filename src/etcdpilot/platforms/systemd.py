@@ -10,7 +10,6 @@ from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import LIBRARIES, MemberSpec
 from etcdpilot.model.spec.files import FileSpec, Text
-from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.interface import BackupTimer
@@ -53,15 +52,6 @@ class SystemdHosts(HostPlatform):
 
     def installed_paths(self, member: MemberSpec, files: Sequence[FileSpec]) -> tuple[str, ...]:
         return (*super().installed_paths(member, files), controller_path(self.wanted.name))
-
-    def as_last_run(self, member: MemberSpec, run: LastRun) -> MemberSpec:
-        """The path of the binaries never changes. The recorded one may come from etcd's user, and
-        systemd runs a binary with a leading plus sign as root."""
-        return member
-
-    def binaries_in(self, text: str) -> str:
-        """The unit names a symlink, which the installation switches."""
-        return ""
 
     def has_reached_etcd(self, host: HostObservation) -> bool:
         """Before that, the process is systemd or the guard."""
@@ -139,7 +129,7 @@ class SystemdServices(SystemdHosts):
 
     def has_service(self, host: HostObservation) -> bool:
         own = (etcd for etcd in host.etcds if etcd.member_id == host.data.member_id)
-        return host.runs or bool(host.service.fragment) or any(e.running or e.unit for e in own)
+        return super().has_service(host) or any(e.running or e.unit for e in own)
 
     def has_our_service(self, member: MemberSpec, host: HostObservation) -> bool:
         there = host.file(unit_path(member))

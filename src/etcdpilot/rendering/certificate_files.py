@@ -117,30 +117,16 @@ def pair(
 
 
 def server_certificate(spec: ClusterSpec, member: MemberSpec) -> CertificateSpec:
-    hosts = [
-        host
-        for one in members_in_certificate(spec, member)
-        for host in (*names_of(one), *hosts_in(one.listen_client_urls))
-    ]
+    hosts = certified_hosts(spec, member, Purpose.SERVER)
     loopback = LOOPBACK if spec.tls.loopback_names else ()
-    names = (*hosts, *spec.tls.extra_names, *loopback)
+    names = (*hosts, *loopback)
     return leaf(spec, client_authority(spec), Purpose.SERVER, leaf_name(spec, member), names)
 
 
 def peer_certificate(spec: ClusterSpec, member: MemberSpec) -> CertificateSpec:
     """Contains the address from which the member connects to its peers, because they compare it."""
-    hosts = [
-        host
-        for one in members_in_certificate(spec, member)
-        for host in (*names_of(one), *hosts_in(one.listen_peer_urls))
-    ]
-    return leaf(
-        spec,
-        peer_authority(spec),
-        Purpose.PEER,
-        leaf_name(spec, member),
-        (*hosts, *spec.tls.extra_names),
-    )
+    hosts = certified_hosts(spec, member, Purpose.PEER)
+    return leaf(spec, peer_authority(spec), Purpose.PEER, leaf_name(spec, member), hosts)
 
 
 def common_certificate(spec: ClusterSpec, member: MemberSpec) -> CertificateSpec:
@@ -159,13 +145,13 @@ def leaf(
     return CertificateSpec(authority, purpose, name, parts, names, addresses, lifetime, key)
 
 
-def members_in_certificate(spec: ClusterSpec, member: MemberSpec) -> tuple[MemberSpec, ...]:
-    """The members whose names are in the certificate: all if they share one."""
-    return spec.members if spec.tls.profile is Profile.SHARED else (member,)
-
-
-def names_of(member: MemberSpec) -> tuple[str, ...]:
-    return (*member.addresses, *member.extra_names)
+def certified_hosts(spec: ClusterSpec, member: MemberSpec, purpose: Purpose) -> tuple[str, ...]:
+    """The names in the member's certificate: those of all members if they share one."""
+    hosts: list[str] = []
+    for each in spec.members if spec.tls.profile is Profile.SHARED else (member,):
+        urls = each.listen_peer_urls if purpose is Purpose.PEER else each.listen_client_urls
+        hosts += (*each.addresses, *each.extra_names, *hosts_in(urls))
+    return (*hosts, *spec.tls.extra_names)
 
 
 def leaf_name(spec: ClusterSpec, member: MemberSpec) -> str:
@@ -237,20 +223,13 @@ def installed_files(spec: ClusterSpec, member: MemberSpec) -> tuple[FileSpec, ..
 def wanted_requests(spec: ClusterSpec) -> Iterator[tuple[str, str, CertificateSpec]]:
     """All requests with their owner and name, such as `("etcd-0", "etcd-0-server", …)`."""
     for member in spec.members:
-        yield from member_requests(spec, member)
+        if spec.tls.files.server_cert == spec.tls.files.peer_cert:  # one for clients and peers
+            yield member.name, f"{member.name}-server", common_certificate(spec, member)
+        else:
+            yield member.name, f"{member.name}-server", server_certificate(spec, member)
+            yield member.name, f"{member.name}-peer", peer_certificate(spec, member)
     yield (
         OPERATOR_PAIR,
         OPERATOR_PAIR,
         leaf(spec, client_authority(spec), Purpose.CLIENT, ROOT, ()),
     )
-
-
-def member_requests(
-    spec: ClusterSpec, member: MemberSpec
-) -> Iterator[tuple[str, str, CertificateSpec]]:
-    """Two requests, or one if the member uses the same certificate for clients and peers."""
-    if spec.tls.files.server_cert == spec.tls.files.peer_cert:
-        yield member.name, f"{member.name}-server", common_certificate(spec, member)
-    else:
-        yield member.name, f"{member.name}-server", server_certificate(spec, member)
-        yield member.name, f"{member.name}-peer", peer_certificate(spec, member)

@@ -24,8 +24,7 @@ def line_of(sha256: str, path: str) -> str:
 
 
 def recorded_lines(consumer: ConsumerSpec, observed: ConsumerObservation) -> list[str]:
-    record = observed.file(consumer.written)
-    return record.text.splitlines() if record else []
+    return observed.text(consumer.written).splitlines()
 
 
 def is_of_user(path: str, consumer: ConsumerSpec, observed: ConsumerObservation) -> bool:

@@ -113,8 +113,7 @@ def combined_text(
     Certificates that a user has added outside the sections stay. A copy whose original is gone
     stays, too.
     """
-    there = observed.file(consumer.combined)
-    before = there.text if there else ""
+    before = observed.text(consumer.combined)
     copies = copies_in(before)
     sections = [section(OURS, ours)]
     for source in trusted_before(consumer, observed.files):

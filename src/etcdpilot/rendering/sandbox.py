@@ -7,7 +7,6 @@ of 128.
 
 from collections.abc import Iterable, Sequence
 
-from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.rendering.unit_quoting import optional_path
 
@@ -63,13 +62,8 @@ def sandbox(member: MemberSpec) -> Settings:
 
 def capabilities(member: MemberSpec) -> Settings:
     """None, except to listen on a port below 1024."""
-    urls = (*member.listen_client_urls, *member.listen_peer_urls)
-    if any(MemberUrl.parse(url).port < 1024 for url in urls):
-        return [
-            ("CapabilityBoundingSet", "CAP_NET_BIND_SERVICE"),
-            ("AmbientCapabilities", "CAP_NET_BIND_SERVICE"),
-        ]
-    return [("CapabilityBoundingSet", ""), ("AmbientCapabilities", "")]
+    needed = "CAP_NET_BIND_SERVICE" if any(port < 1024 for port in member.ports) else ""
+    return [("CapabilityBoundingSet", needed), ("AmbientCapabilities", needed)]
 
 
 def writable(member: MemberSpec) -> tuple[str, ...]:

@@ -6,20 +6,27 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.revisions import UNSEEN_BUMP
-from etcdpilot.model.state.operations import OpenOperation, OperationKind, operation_about
+from etcdpilot.model.state.operations import (
+    OpenOperation,
+    OperationKind,
+    ReplacedMember,
+    operation_about,
+)
 from etcdpilot.model.state.restore_record import Former
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
 from etcdpilot.state.record_types import Family, Note, PairRecords, Record, Stored, Value
 from etcdpilot.state.records import (
     AUTHORITIES,
+    BEING_DESTROYED,
     CLIENT_CA,
     FORMER,
     IDENTITY,
@@ -29,11 +36,14 @@ from etcdpilot.state.records import (
     OPERATOR,
     OPERATOR_CERTIFICATE,
     OPERATOR_KEY,
+    PAUSED,
+    REPLACED,
+    RESTORE,
     REVISION,
+    ROTATION,
     Identity,
     damaged,
 )
-from etcdpilot.state.released_operations import released_operations
 from etcdpilot.state.store import RecordStore, store_at
 
 
@@ -84,6 +94,12 @@ class StateFolder:
         assumed = (name.rpartition("/") for name in self._assumed)
         more = (name for folder, _, name in assumed if folder == family.folder)
         return sorted(filter(family.has, {*self.store.names(family.folder), *more}))
+
+    def records_of(self, declared: Record[Any] | Family) -> list[Record[Any]]:
+        """Return the present members of a family, or the one record."""
+        if isinstance(declared, Family):
+            return [declared[name] for name in self.names(declared)]
+        return [declared]
 
     def assume(self, record: Record[Value], value: Value) -> None:
         """Use this value from now on, without writing it: `LockedState.keep_assumed` does that. So
@@ -309,3 +325,21 @@ def state_home() -> Path:
     """The directory of the user for clusters without a cluster file."""
     home = os.environ.get("XDG_STATE_HOME") or str(Path.home() / ".local" / "state")
     return CHOSEN_HOMES[-1] if CHOSEN_HOMES else Path(home) / "etcdpilot"
+
+
+def released_operations(
+    read: Callable[[Record[Any]], Any],
+) -> Iterator[tuple[Record[Any], OpenOperation]]:
+    """Yield the unfinished work that earlier releases have noted, each with its own record."""
+    if (restore := read(RESTORE)) and not restore.done:
+        yield RESTORE, OpenOperation.of_restore(restore)
+    if (rotation := read(ROTATION)) and rotation.phase is not RotationPhase.DONE:
+        yield ROTATION, OpenOperation.of_rotation(rotation)
+    if read(BEING_DESTROYED) is not None:
+        yield BEING_DESTROYED, OpenOperation(OperationKind.DESTROY, ("destroy",))
+    if paused := read(PAUSED):
+        yield PAUSED, OpenOperation(OperationKind.PAUSE, ("apply",), to_resume=paused)
+    if urls := read(REPLACED):
+        members = tuple(ReplacedMember(name, peer_url=url) for name, url in urls.items())
+        arguments = ("member", "replace", members[-1].name)
+        yield REPLACED, OpenOperation(OperationKind.REPLACEMENT, arguments, members=members)

@@ -13,9 +13,7 @@ import base64
 import json
 from collections.abc import Iterable
 from contextlib import suppress
-from itertools import count
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.permissions import make_directory
@@ -29,9 +27,7 @@ from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.record_types import Family, file_record
 from etcdpilot.state.records import CONTROLLER, EXPORTED, FORMER, IDENTITY, IMPORTING
 from etcdpilot.state.restores import token_hash
-
-if TYPE_CHECKING:
-    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from etcdpilot.state.store import unused_folder
 
 MAGIC = b"etcdpilot state 1\n"
 SALT, NONCE = 16, 12
@@ -63,13 +59,8 @@ def payload_of(state: StateFolder) -> bytes:
 
 def exported_records(state: StateFolder) -> dict[str, bytes]:
     """Their contents by name, also of damaged ones."""
-    names: list[str] = []
-    for each in EXPORTED:
-        if isinstance(each, Family):
-            names += [each[name].name for name in state.names(each)]
-        else:
-            names.append(each.name)
-    contents = {name: state.read(file_record(name)) for name in sorted(names)}
+    names = sorted(record.name for each in EXPORTED for record in state.records_of(each))
+    contents = {name: state.read(file_record(name)) for name in names}
     return {name: content for name, content in contents.items() if content is not None}
 
 
@@ -85,6 +76,7 @@ def opened_export(data: bytes, passphrase: str, where: str) -> dict[str, bytes]:
     """Decrypt an export. Returns contents by name. Raises SpecError if it is not an export, or the
     passphrase is wrong."""
     from cryptography.exceptions import InvalidTag
+    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
     if is_age(data):
         return files_of(_decrypted(data, passphrase, where), where)
@@ -96,7 +88,7 @@ def opened_export(data: bytes, passphrase: str, where: str) -> dict[str, bytes]:
         )
     head, nonce, sealed = data[:begin], data[begin : begin + NONCE], data[begin + NONCE :]
     try:
-        payload = cipher(passphrase, head).decrypt(nonce, sealed, head)
+        payload = AESGCM(derived_key(passphrase, head[-SALT:])).decrypt(nonce, sealed, head)
     except InvalidTag:
         raise SpecError(f"The passphrase does not decrypt {where}.", why=WRONG) from None
     return files_of(payload, where)
@@ -128,12 +120,10 @@ def files_of(payload: bytes, where: str) -> dict[str, bytes]:
     return found
 
 
-def cipher(passphrase: str, head: bytes) -> AESGCM:
-    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+def derived_key(passphrase: str, salt: bytes) -> bytes:
     from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
 
-    key = Scrypt(salt=head[-SALT:], length=32, n=ROUNDS, r=BLOCKS, p=1).derive(passphrase.encode())
-    return AESGCM(key)
+    return Scrypt(salt=salt, length=32, n=ROUNDS, r=BLOCKS, p=1).derive(passphrase.encode())
 
 
 def import_state(
@@ -205,8 +195,7 @@ def set_aside(state: LockedState, found: dict[str, bytes]) -> Path | None:
 
 def move_records(state: LockedState, names: Iterable[str], title: str) -> Path | None:
     """To a new folder of this machine, which is returned. None if there are none."""
-    folders = (state.root / f"{title}-{number}" for number in count(1))
-    folder = next(each for each in folders if not each.exists())
+    folder = unused_folder(state.root, title)
     for name in names:
         if (content := state.read(file_record(name))) is not None:
             make_directory((folder / name).parent)

@@ -11,7 +11,7 @@ from etcdpilot.model.state import generations
 from etcdpilot.model.state.generations import AppliedFile
 from etcdpilot.state import records
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.record_types import Family, file_record
+from etcdpilot.state.record_types import file_record
 
 # Any other record is part of `OTHERS`.
 PARTS = {
@@ -38,8 +38,7 @@ def digests_of_parts(state: StateFolder) -> dict[str, str]:
     for each in records.EXPORTED:
         if each in LEFT_OUT:
             continue
-        members = [each[name] for name in state.names(each)] if isinstance(each, Family) else [each]
-        for record in members:
+        for record in state.records_of(each):
             if content := state.read(file_record(record.name)):
                 sums[PARTS.get(each, generations.OTHERS)].update(record.name.encode() + content)
     return {part: each.hexdigest()[:16] for part, each in sums.items()}

@@ -4,7 +4,6 @@ and plain copies of the few records that other programs read."""
 import re
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from itertools import count
 from pathlib import Path
 
 from etcdpilot.files.permissions import make_directory
@@ -13,7 +12,7 @@ from etcdpilot.libs.envelope.streams import NotOpened
 from etcdpilot.state.places import LAST_COPY_FILE
 from etcdpilot.state.records import PASSWORDS
 from etcdpilot.state.shared_document import SharedDocument
-from etcdpilot.state.store import RecordCopies, RecordDirectory, alone_in
+from etcdpilot.state.store import RecordCopies, RecordDirectory, alone_in, unused_folder
 
 OF_A_USER = re.compile(r"[^.~#]+")  # not a file of an editor
 
@@ -88,7 +87,7 @@ class LocalCopy:
         present = sorted(name for name in names if self.copies.exists(name))
         if not present:
             return
-        aside = unused_folder(root)
+        aside = unused_folder(root, "before-sharing")
         for name in present:
             make_directory((aside / name).parent)
             rename_durably(root / name, aside / name)
@@ -96,11 +95,6 @@ class LocalCopy:
             f"The earlier files of the state directory are in {aside}, not encrypted. Delete them when you do not "
             "need them."
         )
-
-
-def unused_folder(root: Path) -> Path:
-    folders = (root / f"before-sharing-{number}" for number in count(1))
-    return next(each for each in folders if not each.exists())
 
 
 def waiting_notes(root: Path) -> RecordDirectory:

@@ -115,14 +115,12 @@ class RunRecord:
 @contextmanager
 def recorded(state: LockedState, command: str, now: Callable[[], datetime]) -> Iterator[RunRecord]:
     record = RunRecord(state, command, now)
-    error: BaseException | None = None
     try:
         yield record
-    except BaseException as raised:
-        error = raised
-        raise
-    finally:
+    except BaseException as error:
         record.end(error)
+        raise
+    record.end(None)
 
 
 def runs(root: Path, most: int = KEPT) -> Iterator[RecordedRun]:

@@ -16,12 +16,14 @@ import os
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from cryptography.exceptions import InvalidTag
+
 from etcdpilot.libs.archives.formats import is_age
 from etcdpilot.libs.envelope.signatures import is_signed_by, sign
 from etcdpilot.model.advice import mention
 from etcdpilot.model.errors import SpecError
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.export import BLOCKS, ROUNDS, SIGNATURE, files_of, payload_of
+from etcdpilot.state.export import SIGNATURE, derived_key, files_of, payload_of
 from etcdpilot.state.records import BACKUP_SIGNING, CONTROLLER
 
 if TYPE_CHECKING:
@@ -51,10 +53,9 @@ def is_for_age(public: str) -> bool:
 def key_of_passphrase(passphrase: str, salt: bytes = b"") -> tuple[str, str]:
     """The same, derived from a passphrase. The public key contains the salt."""
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
-    from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
 
     salt = salt or os.urandom(SALT)
-    raw = Scrypt(salt=salt, length=KEY, n=ROUNDS, r=BLOCKS, p=1).derive(passphrase.encode())
+    raw = derived_key(passphrase, salt)
     key = X25519PrivateKey.from_private_bytes(raw)
     return text_of(raw), text_of(key.public_key().public_bytes_raw() + salt)
 
@@ -122,8 +123,6 @@ def is_signed_copy(copy: bytes, private: PrivateKeys, signers: tuple[str, ...]) 
 
 
 def _payload(copy: bytes, keys: PrivateKeys, where: str) -> bytes:
-    from cryptography.exceptions import InvalidTag
-
     head, _, sealed = copy.partition(b"\n")
     for private in keys:
         if is_age(copy) and (payload := _age_payload(copy, private)):

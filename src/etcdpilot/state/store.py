@@ -8,6 +8,7 @@ import os
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, suppress
 from datetime import datetime
+from itertools import count
 from pathlib import Path
 from typing import Protocol
 
@@ -230,6 +231,11 @@ class RecordsInMemory(RecordDirectory):
 
     def update(self, name: str, change: Callable[[bytes | None], bytes | None]) -> None:
         pass
+
+
+def unused_folder(root: Path, title: str) -> Path:
+    folders = (root / f"{title}-{number}" for number in count(1))
+    return next(each for each in folders if not each.exists())
 
 
 def is_file_of(handle: int, path: Path) -> bool:

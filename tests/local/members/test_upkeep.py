@@ -20,11 +20,11 @@ from etcdpilot.applying.certificates import authority_spec, write_operator
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
 from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.pki.authority import make_authority
-from etcdpilot.state.controller import begin_generation
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.records import AUTHORITIES
 from etcdpilot.state.sealed_copy import key_of_passphrase, seal_state
 from etcdpilot.workflows.context import cluster_context, cluster_file
+from etcdpilot.workflows.state.take_over import begin_generation
 from lab.crash_injection import WITH_CRASH, later
 from tests.etcd_versions import usual_lines
 from tests.extent import LONG, only_long

@@ -73,7 +73,7 @@ def judged(folder: Path, extra: str = "", clock: float = 0.0) -> tuple[list[str]
         f"{each.what} {each.why} {each.remedy}"
         for each in given_refusals(planning_input(wanted, seen_now(clock), recorded))
     ]
-    return refused, [str(each) for each in given_warnings(wanted, recorded)]
+    return refused, [str(each) for each in given_warnings(recorded)]
 
 
 def test_valid_certificates_pass_without_a_message(outside: OutsideCa, tmp_path: Path):
@@ -227,7 +227,7 @@ def test_a_server_certificate_without_the_clients_usage_costs_only_the_gateway(
     wanted = load(text, folder=str(tmp_path)).spec
     recorded = with_given(NOWHERE, wanted, tmp_path / "state", datetime.now(UTC))
     assert list(given_refusals(planning_input(wanted, seen_now(), recorded))) == []
-    assert all("gateway" in str(each) for each in given_warnings(wanted, recorded))
+    assert all("gateway" in str(each) for each in given_warnings(recorded))
 
 
 def test_peer_cert_allowed_cn_must_be_in_every_peer_certificate(outside: OutsideCa, tmp_path: Path):

@@ -8,13 +8,14 @@ from pathlib import Path
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.state.locks import Controller
 from etcdpilot.state import sealed_copy
 from etcdpilot.state.directory import KeptPair, StateFolder
-from etcdpilot.state.export import MAGIC, cipher, export_state, import_state, opened_export
+from etcdpilot.state.export import MAGIC, derived_key, export_state, import_state, opened_export
 from etcdpilot.state.records import ADDRESSES, AUTHORITIES, CONTROLLER, IDENTITY, ISSUED, Identity
 from etcdpilot.state.restores import note_former
 from etcdpilot.workflows.state.stored_states import newest_of_cluster, stored_copies
@@ -81,7 +82,13 @@ def test_an_import_writes_nothing_but_a_state(name: str) -> None:
     head, nonce = MAGIC + bytes(16), bytes(12)
     payload = b'{"identity.json": "e30=", "%s": "e30="}' % name.encode()
     with pytest.raises(SpecError, match="does not belong in a state directory"):
-        opened_export(head + nonce + cipher("p", head).encrypt(nonce, payload, head), "p", "file")
+        opened_export(
+            head
+            + nonce
+            + AESGCM(derived_key("p", head[len(MAGIC) :])).encrypt(nonce, payload, head),
+            "p",
+            "file",
+        )
 
 
 def test_an_empty_state_directory_cannot_be_exported(tmp_path: Path) -> None:

@@ -25,13 +25,11 @@ class RecorderListener(Protocol):
 
     def fails(self, error: EtcdpilotError) -> None:
         """It tries again."""
-        ...
 
     def wrote(self, head: SegmentHead, digest: str) -> None: ...
 
     def found_gaps(self, gaps: tuple[StreamGap, ...]) -> None:
         """All of the present chain."""
-        ...
 
 
 class OtherRecorder(Exception):

@@ -37,6 +37,7 @@ from etcdpilot.backups.stream.segments import (
     segment_name,
 )
 from etcdpilot.backups.timelines import Reach, Timelines
+from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import NamedRefusal
 from etcdpilot.model.reports.stream import Recording
@@ -263,9 +264,7 @@ class Chains:
                     require_link(before, segment)
                 yield (before := segment)
         finally:
-            for _, task in ahead:
-                task.cancel()
-            await asyncio.gather(*(task for _, task in ahead), return_exceptions=True)
+            await cancel_all(*(task for _, task in ahead))
 
     async def _chain(self, cluster_id: str, stored: StoredBackups) -> Chain:
         await self.check_suspects(cluster_id)

@@ -21,6 +21,7 @@ from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.all_changes import answers_from, try_another_member
 from etcdpilot.etcd.errors import Compacted, Unsupported
 from etcdpilot.etcd.keys import END_OF_KEYS
+from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.libs.snapshot.continuation import ENDED, NOT_KNOWN
 from etcdpilot.libs.snapshot.events import record_name
 from etcdpilot.model.errors import ClusterFailed
@@ -97,8 +98,7 @@ class Follower:
             except ClusterFailed:
                 await asyncio.sleep(PAUSE_SECONDS)
             finally:
-                watch.cancel()
-                await asyncio.gather(watch, return_exceptions=True)
+                await cancel_all(watch)
             if self.last > before and watch.done() and not watch.cancelled():
                 patience = FIRST_PATIENCE
 

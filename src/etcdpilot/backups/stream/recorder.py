@@ -38,6 +38,7 @@ from etcdpilot.backups.stream.protection import recipients_digest
 from etcdpilot.backups.stream.segments import ChainBase, SegmentHead, TimeMark, body_of
 from etcdpilot.backups.verification import is_as_saved
 from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.libs.snapshot.continuation import NOT_KNOWN
 from etcdpilot.libs.snapshot.values import KeysHash, Manifest
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
@@ -268,7 +269,7 @@ class Recorder:
             await self._flush(helpers[0])
             raise
         finally:
-            await ended(helpers)
+            await cancel_all(*helpers)
 
     async def _catch_up(self) -> None:
         """Before a stop, so that the last segment has the newest writes and a hash."""
@@ -280,7 +281,7 @@ class Recorder:
                 await self._add_hash()
 
     async def _flush(self, following: asyncio.Task[None]) -> None:
-        await ended([following])
+        await cancel_all(following)
         await self._writer.finish()
         await self._cut()
         while self._follower.waiting:
@@ -472,10 +473,4 @@ async def first_to_end(
         done, _ = await asyncio.wait([*tasks, *others], return_when=asyncio.FIRST_COMPLETED)
         done.pop().result()
     finally:
-        await ended(tasks)
-
-
-async def ended(tasks: list[asyncio.Task[None]]) -> None:
-    for task in tasks:
-        task.cancel()
-    await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_all(*tasks)

@@ -99,7 +99,7 @@ def foreign(wanted: ClusterSpec, member: MemberSpec) -> Refusal:
         f"{platform_of(wanted).data_place(member)} of {member.name} contains files that do not belong to etcd.",
         "A data directory must only contain the data of one member.",
         f"Set another directory in paths.data of {member.name}. Or, if the files are not needed, "
-        + renamed(wanted, member),
+        + platform_of(wanted).way_to_set_aside(member),
         "I7",
         members=(member.name,),
     )
@@ -115,16 +115,11 @@ def of_somebody(wanted: ClusterSpec, member: MemberSpec, host: HostObservation) 
             "If it belongs to this cluster, but its state directory was lost, import your copy of the state "
             "directory:",
             Command("state import FILE"),
-            "If the data is not needed, " + renamed(wanted, member),
+            "If the data is not needed, " + platform_of(wanted).way_to_set_aside(member),
         ),
         "I7",
         members=(member.name,),
     )
-
-
-def renamed(wanted: ClusterSpec, member: MemberSpec) -> Remedy:
-    """The end of a sentence, and the command that renames the present data."""
-    return platform_of(wanted).way_to_set_aside(member)
 
 
 def lost_data(inputs: PlanningInput) -> dict[str, str]:
@@ -273,7 +268,7 @@ def occupied_directory_refusals(wanted: ClusterSpec, observed: Observation) -> I
                 f"{member.name} has its data in {place} now. It would be moved to {wanted_place}, because the "
                 "cluster file names this directory.",
                 f"Set another directory in paths.data. Or, if you do not need the data in {wanted_place}, "
-                + renamed(wanted, member),
+                + platform_of(wanted).way_to_set_aside(member),
                 "I7",
                 members=(member.name,),
             )

@@ -122,12 +122,11 @@ def attributes_differ(file: FileSpec, there: FileObservation | None) -> bool:
 
 
 def option_refusals(inputs: PlanningInput, *, formed: bool) -> Iterator[Refusal]:
-    wanted, hosts = inputs.wanted, inputs.observed.reachable
+    wanted = inputs.wanted
     initial = initial_cluster(wanted, inputs.recorded, formed=formed)
-    for member in wanted.members:
-        if member.name in hosts:
-            options = member_options(wanted, member, initial)
-            yield from platform_of(wanted).option_refusals(member, hosts[member.name], options)
+    for member, host in inputs.observed.with_hosts(wanted.members):
+        options = member_options(wanted, member, initial)
+        yield from platform_of(wanted).option_refusals(member, host, options)
 
 
 def setting_lines(file: FileSpec) -> list[str]:

@@ -86,7 +86,7 @@ def installed_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             )
 
 
-def given_warnings(wanted: ClusterSpec, recorded: RecordedState) -> Iterator[Advice]:
+def given_warnings(recorded: RecordedState) -> Iterator[Advice]:
     """About problems that do not stop anything now."""
     yield from signer_warnings(recorded)
     for finding in recorded.given.authorities:

@@ -100,7 +100,6 @@ def gone_for_good(inputs: PlanningInput) -> tuple[str, ...]:
 
 def upgrade_first(inputs: PlanningInput) -> UpgradeFirst | None:
     """None if the cluster has learners, as far as is known."""
-    statuses = inputs.observed.etcd.statuses
-    running = [status.value.version for _, status in statuses if isinstance(status, Known)]
+    running = [status.version for status in inputs.observed.etcd.answers.values()]
     oldest = without_learners(running or [str(inputs.wanted.version)])
     return UpgradeFirst.of(inputs.wanted, oldest, gone_for_good(inputs)) if oldest else None

@@ -228,11 +228,12 @@ def late_clock_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterato
 def late_clock_warnings(observed: Observation) -> Iterator[str]:
     """Hosts whose own certificates are not valid by their clock."""
     for name, clock in clocks(observed):
-        for path in invalid_at(observed.reachable[name], clock):
-            yield (
-                f"The clock of {name}'s host shows {time_text(clock)}. At this time its certificate {path} "
-                "is not valid."
-            )
+        for path, facts in observed.reachable[name].certificates:
+            if not facts.is_ca and not facts.not_before <= clock < facts.not_after:
+                yield (
+                    f"The clock of {name}'s host shows {time_text(clock)}. At this time its certificate {path} "
+                    "is not valid."
+                )
 
 
 def authority_warnings(recorded: RecordedState, now: datetime) -> Iterator[Advice]:
@@ -244,12 +245,6 @@ def authority_warnings(recorded: RecordedState, now: datetime) -> Iterator[Advic
                 f"The CA {kept.name} and its certificates expire in {days} days. Replace it: "
                 + Command("pki rotate-ca")
             )
-
-
-def invalid_at(host: HostObservation, clock: datetime) -> Iterator[str]:
-    for path, facts in host.certificates:
-        if not facts.is_ca and not facts.not_before <= clock < facts.not_after:
-            yield path
 
 
 def clocks(observed: Observation) -> Iterator[tuple[str, datetime]]:

@@ -215,7 +215,7 @@ def warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Advice]
     if formed:
         yield from lost_warnings(inputs)
         yield from place_warnings(inputs)
-    yield from given_warnings(wanted, inputs.recorded)
+    yield from given_warnings(inputs.recorded)
     yield from leaked_key_warnings(inputs)
     yield from kept_key_warnings(wanted, steps)
     yield from source_warnings(inputs, formed=formed)

@@ -25,7 +25,6 @@ from etcdpilot.model.errors import ClusterFailed, HostFailed, SpecError
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.backups import DAILY, interval_of, plain_schedule
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.converge.schedule import schedule_plan, unschedule_plan
 from etcdpilot.rendering.schedule import member_schedule, on_members, timer_unit
 from etcdpilot.state.directory import LockedState
@@ -49,7 +48,7 @@ async def schedule_on_members(context: ClusterContext, *, remove: bool = False) 
     """The plan that installs timers for backups on the hosts, or removes them."""
     wanted = context.wanted
     schedule = {each.name: member_schedule(wanted, each) for each in wanted.members}
-    inputs = await planning_input.look(context, remember_identity(context.identity), schedule)
+    inputs = await planning_input.look(context, extra=schedule)
     if remove:
         return unschedule_plan(inputs)
     return schedule_plan(inputs, access_control=await has_access_control(context))

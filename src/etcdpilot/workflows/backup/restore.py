@@ -42,8 +42,7 @@ from etcdpilot.state.restores import (
 )
 from etcdpilot.workflows.backup import restore_plans
 from etcdpilot.workflows.backup.restore_checks import RESTORE, refusal_of_cas, require_newest
-from etcdpilot.workflows.backup.restore_plans import RestoreOptions
-from etcdpilot.workflows.backup.revisions import present_floor
+from etcdpilot.workflows.backup.restore_plans import RestoreOptions, present_floor
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.gate import STORE_SECONDS, evidence_for_plan

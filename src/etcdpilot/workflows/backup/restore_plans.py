@@ -6,13 +6,15 @@ from collections.abc import Collection
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from etcdpilot.backups.source import statuses_of
 from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.hosts.local import LocalHost
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError, unknown_member
-from etcdpilot.model.etcd.revisions import BUMP
+from etcdpilot.model.etcd.revisions import BUMP, RevisionFloor, revision_by_clock
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.reports.copies import as_shown
 from etcdpilot.model.reports.sources import best_source
@@ -27,6 +29,7 @@ from etcdpilot.model.state.restore_record import (
     DEFAULT_QUOTA,
     Restore,
     RestoreSource,
+    can_bump,
     identity_of,
 )
 from etcdpilot.model.steps.restore_steps import PrepareData
@@ -52,11 +55,10 @@ from etcdpilot.planning.commands.recover_quorum import (
 from etcdpilot.planning.commands.restore import restore_plan
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
-from etcdpilot.state.records import FORMER, MACHINES, OPERATIONS
-from etcdpilot.state.restores import begun, has_switched, note_restore, unfinished
+from etcdpilot.state.records import FORMER, MACHINES, OPERATIONS, REVISION
+from etcdpilot.state.restores import begun, has_switched, last_restore, note_restore, unfinished
 from etcdpilot.state.store import LOCK
 from etcdpilot.workflows.backup.restore_nonce import next_nonce
-from etcdpilot.workflows.backup.revisions import present_floor, recorded_floor
 from etcdpilot.workflows.backup.survivors import OldCluster, SurvivorCollector
 from etcdpilot.workflows.change import operations, planning_input
 from etcdpilot.workflows.context import cluster_context, cluster_file, new_local_cluster
@@ -489,3 +491,30 @@ async def remove_temporary_cluster(folder: Path) -> None:
             shutil.rmtree(each, ignore_errors=True)
         elif each.name != LOCK:
             each.unlink(missing_ok=True)
+
+
+def recorded_floor(context: ClusterContext, *, raises: bool) -> RevisionFloor:
+    """Tell from the state which revisions clients can have seen. That is enough if the snapshot is
+    the present data of a member."""
+    state = context.state
+    recorded, last = state.read(REVISION), last_restore(state)
+    seen = [recorded.highest if recorded else 0]
+    if last is not None:
+        seen += [last.source.seen, last.first_revision if has_switched(state, last) else 0]
+    unrecorded = len(state.read(FORMER)) if recorded is None else 0
+    return RevisionFloor(max(seen), unrecorded, raises, can_bump(context.wanted.version))
+
+
+async def present_floor(context: ClusterContext, *, raises: bool) -> RevisionFloor:
+    """With the revision of the members, which they tell also without a quorum."""
+    floor = recorded_floor(context, raises=raises)
+    statuses = await statuses_of(context.connection) if await context.connection.listening() else {}
+    revisions = [
+        status.value.revision
+        for status in statuses.values()
+        if isinstance(status, Known)
+        and as_hex(status.value.cluster_id) == context.identity.cluster_id
+        and not status.value.is_learner
+    ]
+    by_clock = revision_by_clock(context.clock.now())
+    return replace(floor, seen=max(floor.seen, max(revisions, default=by_clock)), by_clock=by_clock)

@@ -213,7 +213,7 @@ async def stop(context: ClusterContext) -> Plan:
     """Plan to stop every member. Their data stays."""
     from etcdpilot.planning.commands.down import stop_plan
 
-    inputs = await look(context, remember_identity(context.identity))
+    inputs = await look(context)
     # The next start needs all voters, also one that an interrupted command has just promoted.
     inputs = record_member_ids(context, inputs)
     return stop_plan(inputs, because="it was requested")

@@ -34,20 +34,22 @@ async def certificate_name_findings(context: ClusterContext) -> tuple[Finding, .
 
     if not context.wanted.encrypted:
         return ()
-    inputs = await look(context, remember_identity(context.identity))
+    inputs = await look(context)
     return certificate_findings(context.wanted, inputs.observed)
 
 
 async def look(
-    context: ClusterContext, recorded: RecordedState, extra: Files | None = None
+    context: ClusterContext, recorded: RecordedState | None = None, extra: Files | None = None
 ) -> PlanningInput:
     """Ask etcd for its state, and every host for the files that its member should have, and for
-    the `extra` ones; by default those of its scheduled backups."""
+    the `extra` ones; by default those of its scheduled backups. Without `recorded`, only the
+    identity of the cluster counts."""
     from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.observing.members.cluster import observe
     from etcdpilot.platforms.member_files import all_files, last_certificates
     from etcdpilot.rendering.schedule import kept_schedules
 
+    recorded = recorded or remember_identity(context.identity)
     files = all_files(context.wanted, recorded)
     if context.shared_look is not None:
         return PlanningInput(

@@ -3,6 +3,7 @@
 import os
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from itertools import pairwise
 from typing import NoReturn
@@ -131,7 +132,6 @@ async def run_through_hosts(
     """Run etcdctl as a child process, whose connections go through those to the hosts. Returns its
     exit code."""
     import asyncio
-    from contextlib import suppress
 
     from etcdpilot.backups.source import choose_source
     from etcdpilot.observing.members.member_status import reconsider_avoided

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.state.rotation import PHASES
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change.interface import Change, Goal
 
@@ -88,12 +89,13 @@ def defrag(
     all_: bool = False,
 ) -> Change:
     from etcdpilot.planning.commands.space import Worth
-    from etcdpilot.workflows.members.space import defragmentation
+    from etcdpilot.workflows.members.space import defragment
 
     share = None if min_share is None else min_share / 100
     free = None if min_free is None else min_free * MEBIBYTE
     worth = Worth(0, 0) if all_ else Worth(share, free)
-    return defragmentation(worth, frozenset(member))
+    plan = partial(defragment, worth=worth, only=frozenset(member))
+    return Change("defrag", plan, goal=Goal.KEEP_HEALTHY)
 
 
 def upgrade(
@@ -171,9 +173,9 @@ def member_update(cluster: SelectedCluster | None, name: str, host: str) -> Chan
 
 
 def member_promote() -> Change:
-    from etcdpilot.workflows.members import membership
+    from etcdpilot.workflows.members import external_members, membership
 
-    return repair_first(membership.promote())
+    return repair_first(Change("member promote", membership.planner(external_members.promote)))
 
 
 def repair_first(change: Change) -> Change:
@@ -209,7 +211,6 @@ def pki_rotate_ca(
     yes: bool = False,
     show: Callable[[RotationProgress, bool], None] | None = None,
 ) -> Change:
-    from etcdpilot.model.state.rotation import PHASES
     from etcdpilot.workflows.pki.ca_rotation import CaRotation
 
     if until is not None and until not in PHASES:
@@ -219,9 +220,10 @@ def pki_rotate_ca(
 
 
 def recover_nospace(*, keep_history: int = 1000) -> Change:
-    from etcdpilot.workflows.members.space import nospace_recovery
+    from etcdpilot.workflows.members.space import make_room, still_nearly_full
 
-    return nospace_recovery(keep_history)
+    plan = partial(make_room, keep=keep_history)
+    return Change("recover nospace", plan, goal=Goal.KEEP_HEALTHY, shortfall=still_nearly_full)
 
 
 def recover_password(*, allow_interruption: bool = False) -> Change:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import NotFound, Rejected, UnknownOutcome
 from etcdpilot.etcd.txn import Aspect, Delete, Get, If, Put, Txn
+from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import EventType, TxnResult
@@ -154,8 +155,7 @@ class KeyUndo:
                 self.progress(at)
             await self._delete_again(watching)
         finally:
-            watching.cancel()
-            await asyncio.gather(watching, return_exceptions=True)
+            await cancel_all(watching)
 
     async def _watch(self) -> None:
         missing = {each.key for each in self.plan.reversals if each.now is None}

@@ -8,6 +8,7 @@ from etcdpilot.backups.export_lines import End, Head, LeaseLine, Line, Pair, V2D
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import EtcdError, NotFound, Rejected, UnknownOutcome
 from etcdpilot.etcd.txn import Aspect, Get, If, Put
+from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.answers import Header, Lease, RangeResult
@@ -88,9 +89,7 @@ class KeyImport:
             await self._take(lines)
             await self._drain()
         except BaseException:
-            for task in self._running:
-                task.cancel()
-            await asyncio.gather(*self._running, return_exceptions=True)
+            await cancel_all(*self._running)
             raise
         return self.done
 

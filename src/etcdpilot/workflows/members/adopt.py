@@ -30,7 +30,7 @@ from etcdpilot.model.etcd.releases import fits_data, newest_of
 from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import listed, quoted
-from etcdpilot.model.spec.cluster import USUAL_NAME, HostKeys, Ssh
+from etcdpilot.model.spec.cluster import USUAL_NAME, HostKeys
 from etcdpilot.model.spec.consumers import DEFAULTS, Program
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.spec.users import ROOT
@@ -162,16 +162,10 @@ def logins_of(hosts: Sequence[str]) -> list[HostArgument]:
 @asynccontextmanager
 async def logged_in(logins: Sequence[HostArgument], asked: AdoptionOptions) -> AsyncIterator[Hosts]:
     keys = HostKeys.ACCEPT_NEW if asked.accept_new else HostKeys.AS_CONFIGURED
-    hosts = {
-        each: SshHost(
-            each.host,
-            replace(
-                SshLogin.of(each.host, Ssh(each.user, each.port or 22, asked.identity, keys, "")),
-                has_file=False,
-            ),
-        )
-        for each in logins
-    }
+    hosts = {}
+    for each in logins:
+        login = SshLogin(each.host, each.user, each.port or 22, asked.identity, keys)
+        hosts[each] = SshHost(each.host, replace(login, has_file=False))
     try:
         yield hosts
     finally:

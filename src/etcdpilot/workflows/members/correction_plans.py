@@ -25,8 +25,8 @@ from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.planning.commands.corrections import correction_plan
 from etcdpilot.planning.commands.external_members import with_newcomer
 from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.change.planning_input import look
 from etcdpilot.workflows.context.cluster_context import ClusterContext
-from etcdpilot.workflows.members.external_members import look
 
 
 async def plan_corrections(context: ClusterContext, edits: Sequence[MemberEdit]) -> Plan:

@@ -22,6 +22,7 @@ from etcdpilot.model.errors import Busy, HostFailed, Refused
 from etcdpilot.model.etcd.releases import NEWEST
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.pods import DATA_LABEL, ClaimState
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.recorded_state import remember_identity
@@ -191,7 +192,6 @@ def timers_of(cluster: str) -> tuple[tuple[str, str], ...]:
 def leave_namespace(wanted: ClusterSpec, root: Path, known: bool) -> Destroyed:
     """Rename the Secret with the records. The local folder goes first, if it has backups: a new
     cluster of this name would prune them."""
-    from etcdpilot.model.spec.pods import DATA_LABEL, ClaimState
     from etcdpilot.state.secret_store import RecordSecret
 
     now, state, place = SystemClock().now(), StateFolder(root), None

@@ -6,16 +6,15 @@ from dataclasses import replace
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError, unknown_member
-from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.model.state.installed import manager_of
 from etcdpilot.model.state.operations import OpenOperation, OperationKind, ReplacedMember
 from etcdpilot.model.steps.member_steps import AddLearner
-from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.commands import external_members as planning
-from etcdpilot.workflows.change import planning_input
+from etcdpilot.workflows.change.planning_input import look
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 
 
@@ -172,10 +171,6 @@ async def listens_at(urls: tuple[str, ...], name: str, context: ClusterContext) 
     return any(str(url) in urls for url in real)
 
 
-async def look(context: ClusterContext) -> PlanningInput:
-    return await planning_input.look(context, remember_identity(context.identity))
-
-
 def find(context: ClusterContext, name: str) -> MemberSpec | None:
     name = context.identity.name_of(name)
     return next((each for each in context.wanted.members if each.name == name), None)
@@ -200,9 +195,13 @@ def at_urls(context: ClusterContext, urls: tuple[str, ...]) -> MemberSpec | None
 def peer_urls(like: MemberSpec, host: str) -> tuple[str, ...]:
     """Of a URL, or of a name or address: then with the scheme and port of a member."""
     if "://" in host:
-        try:
-            return (str(MemberUrl.parse(host)),)
-        except ValueError as error:
-            raise SpecError(f"{host} is not a peer URL.", why=f"{error}.") from error
+        return (str(parse_peer_url(host)),)
     other = MemberUrl.parse(like.advertise_peer_urls[0])
     return (str(replace(other, host=host.strip("[]"))),)
+
+
+def parse_peer_url(text: str) -> MemberUrl:
+    try:
+        return MemberUrl.parse(text)
+    except ValueError as error:
+        raise SpecError(f"{text} is not a peer URL.", why=f"{error}.") from error

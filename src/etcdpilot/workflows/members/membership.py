@@ -25,7 +25,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import MACHINES, OPERATIONS
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change.interface import Change, CurrentFile, Goal, Planner
-from etcdpilot.workflows.change.planning_input import look_at_whole_cluster
+from etcdpilot.workflows.change.planning_input import look, look_at_whole_cluster
 from etcdpilot.workflows.change.status import status_of_cluster
 from etcdpilot.workflows.context import cluster_context, cluster_file
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
@@ -144,7 +144,7 @@ def dismiss(name: str) -> Change:
     """The member only leaves the member list. Its host is left to its manager."""
 
     async def plan(context: ClusterContext) -> Plan:
-        inputs = await external_members.look(context)
+        inputs = await look(context)
         ids = {as_hex(entry.id): listed for listed, entry in inputs.entries.items()}
         if name not in inputs.entries and name not in ids and name not in context.wanted.names:
             raise external_members.unknown(context, name)
@@ -326,10 +326,7 @@ def host_and_port(place: str) -> tuple[str, int | None]:
     """Split HOST, which is a name, an address or a peer URL. Only URLs have a port."""
     if "://" not in place:
         return place, None
-    try:
-        url = MemberUrl.parse(place)
-    except ValueError as error:
-        raise SpecError(f"{place} is not a peer URL.", why=f"{error}.") from error
+    url = external_members.parse_peer_url(place)
     return url.host, url.port
 
 
@@ -349,10 +346,6 @@ def name_on(place: str, wanted: ClusterSpec) -> str:
     host, _ = host_and_port(place)
     there = (member.name for member in wanted.members if member.host == host)
     return next(there, None) or next_name(wanted.names)
-
-
-def promote() -> Change:
-    return Change("member promote", planner(external_members.promote))
 
 
 def planner(without_hosts: Planner) -> Planner:

@@ -5,7 +5,6 @@ from etcdpilot.model.errors import Refused, unknown_member
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.spec.managers import BEFORE_REBOOT
 from etcdpilot.model.steps.step_facts import Trait
-from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.commands.down import member_stop_plan
 from etcdpilot.planning.commands.move_leader import move_leader_plan
 from etcdpilot.planning.commands.restart import restart_plan
@@ -28,7 +27,7 @@ async def restart(context: ClusterContext, only: frozenset[str] = frozenset()) -
 async def move_leader(context: ClusterContext, to: str | None) -> Plan:
     """Plan to hand the leadership to this member, or to any other voter."""
     require_members(context, frozenset(() if to is None else (to,)))
-    inputs = await look(context, remember_identity(context.identity))
+    inputs = await look(context)
     return move_leader_plan(inputs, to)
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from functools import partial
 
 from etcdpilot.applying.space import explain_size, fuller_than, with_quotas
 from etcdpilot.model.errors import LeftUnhealthy
@@ -16,7 +15,6 @@ from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.commands.space import Worth, defrag_plan, nospace_plan
 from etcdpilot.state.paused import paused_programs
 from etcdpilot.workflows.change import planning_input
-from etcdpilot.workflows.change.interface import Change, Goal
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.members.restart import require_members
 
@@ -34,6 +32,7 @@ async def defragment(
 ) -> Plan:
     """The plan that defragments the members, one at a time, the leader last. Members that this run
     has already defragmented are left out."""
+    require_members(context, only)
     recorded = replace(remember_identity(context.identity), paused=paused_programs(context.state))
     inputs = await look(context, recorded)
     done = frozenset(step.member for step in context.done if isinstance(step, DefragmentMember))
@@ -60,20 +59,3 @@ async def still_nearly_full(context: ClusterContext) -> LeftUnhealthy | None:
     why, remedy = await explain_size(status, context.connection, context.wanted)
     what = f"Writes work, but the database of {name} is still nearly full."
     return LeftUnhealthy(what, why=why, remedy=remedy)
-
-
-def defragmentation(worth: Worth, only: frozenset[str]) -> Change:
-    async def plan(context: ClusterContext) -> Plan:
-        require_members(context, only)
-        return await defragment(context, worth, only)
-
-    return Change("defrag", plan=plan, goal=Goal.KEEP_HEALTHY)
-
-
-def nospace_recovery(keep: int) -> Change:
-    return Change(
-        "recover nospace",
-        plan=partial(make_room, keep=keep),
-        goal=Goal.KEEP_HEALTHY,
-        shortfall=still_nearly_full,
-    )

@@ -21,7 +21,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import Archive, ClusterSpec, Directory, Package, Wheel
 from etcdpilot.planning.checks.versions import LEAVE_FROM, releases_on_the_way
 from etcdpilot.planning.commands.v2_store import V2Terms
-from etcdpilot.releases.local_binaries import HERE, has_own_directory
+from etcdpilot.releases.local_binaries import HERE, has_own_directory, named
 from etcdpilot.releases.shelf import Shelf
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, CurrentFile
 from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -190,8 +190,6 @@ def seen_from(folder: str, directory: str) -> str:
 def complete_release(text: str, wanted: ClusterSpec, shelf: Shelf) -> str:
     """The release itself, or for `3.6` the one on the `shelf`, or the newest one that is known.
     Raises SpecError for anything else."""
-    from etcdpilot.releases.local_binaries import named
-
     text = text.removeprefix("v")
     if re.fullmatch(r"\d+\.\d+\.\d+", text):
         return text

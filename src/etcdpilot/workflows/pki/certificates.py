@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
 from etcdpilot.observing.clock import SystemClock
-from etcdpilot.observing.recorded_state import operator, remember, remember_identity
+from etcdpilot.observing.recorded_state import operator, remember
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IDENTITY, MACHINES
 from etcdpilot.state.restores import begun
@@ -57,36 +57,22 @@ async def report(
     )
 
 
-async def renew(context: ClusterContext) -> Plan:
-    """The plan that issues all leaves again, without restarts."""
-    from etcdpilot.applying.clients import clients_here
-    from etcdpilot.planning.commands.rotation import renewal_plan
-
-    if context.wanted.tls.issuer.renews_on_hosts:
-        return await renew_on_nodes(context, everything=True)
-    clients = tuple(client for client, _ in clients_here(context.state))
-    return renewal_plan(await planning_input.look_at_whole_cluster(context), clients)
-
-
-async def renew_due(context: ClusterContext) -> Plan:
-    """The plan that renews the certificates that are about to expire, and changes nothing else."""
+async def renew(context: ClusterContext, *, everything: bool = False) -> Plan:
+    """Plan to issue the leaves again that are about to expire, or `everything`. Nothing else
+    changes, and no member restarts."""
     from etcdpilot.applying.clients import clients_here
     from etcdpilot.planning.checks.certificates import is_running_out
-    from etcdpilot.planning.commands.rotation import due_renewals_plan
+    from etcdpilot.planning.commands.rotation import due_renewals_plan, renewal_plan
 
     if context.wanted.tls.issuer.renews_on_hosts:
-        return await renew_on_nodes(context, everything=False)
-    now = context.clock.now()
-    here = clients_here(context.state)
-    clients = tuple(client for client, facts in here if is_running_out(facts, now))
-    return due_renewals_plan(await planning_input.look_at_whole_cluster(context), clients)
+        from etcdpilot.planning.commands.kubeadm import renewal_on_nodes_plan
 
-
-async def renew_on_nodes(context: ClusterContext, *, everything: bool) -> Plan:
-    from etcdpilot.planning.commands.kubeadm import renewal_on_nodes_plan
-
-    inputs = await planning_input.look_at_whole_cluster(context)
-    return renewal_on_nodes_plan(inputs, everything=everything)
+        inputs = await planning_input.look_at_whole_cluster(context)
+        return renewal_on_nodes_plan(inputs, everything=everything)
+    now, here = context.clock.now(), clients_here(context.state)
+    clients = tuple(client for client, facts in here if everything or is_running_out(facts, now))
+    planner = renewal_plan if everything else due_renewals_plan
+    return planner(await planning_input.look_at_whole_cluster(context), clients)
 
 
 def rescue(*, new_authority: bool) -> Change:
@@ -142,7 +128,7 @@ async def recover_identity(context: ClusterContext) -> None:
         return
     from etcdpilot.observing.lost_state import identity_of_hosts
 
-    inputs = await planning_input.look(context, remember_identity(context.identity))
+    inputs = await planning_input.look(context)
     if found := identity_of_hosts(context.wanted, inputs.observed):
         context.state.assume(IDENTITY, found)
 
@@ -205,7 +191,7 @@ def renewal(show: Callable[[Renewed], None] = lambda renewed: None) -> Change:
     async def plan(context: ClusterContext) -> Plan:
         if not context.done:
             before[:] = issued_clients(context.state)
-        return await renew(context)
+        return await renew(context, everything=True)
 
     async def compare(context: ClusterContext, outcome: ChangeOutcome) -> None:
         old = {each.fingerprint for each in before}

@@ -18,7 +18,6 @@ from etcdpilot.model.steps.member_steps import PromoteLearner
 from etcdpilot.model.steps.space_steps import DisarmCorrupt
 from etcdpilot.model.steps.steps import StartMembers, Step
 from etcdpilot.observing.members.evidence import look_at_members
-from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.checks.general_checks import NO_HOST_CHANGES, plan_of
 from etcdpilot.planning.converge.encryption import needs_tls_migration
 from etcdpilot.planning.converge.members import voting
@@ -117,7 +116,7 @@ class CurePlanner:
 
 def disarming() -> Change:
     async def plan(context: ClusterContext) -> Plan:
-        inputs = await look(context, remember_identity(context.identity))
+        inputs = await look(context)
         evidence = await look_at_members(context.connection, effort=Effort.COMPLETE)
         voters = [each for each in evidence.members if each.entry and each.is_voter]
         is_compared = len(voters) < 2 or all(isinstance(each.hash, Known) for each in voters)

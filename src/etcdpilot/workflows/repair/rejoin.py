@@ -29,8 +29,8 @@ from etcdpilot.planning.checks.learners import learner_support_refusals
 from etcdpilot.planning.commands.corrections import WAS_READ
 from etcdpilot.planning.commands.external_members import with_newcomer
 from etcdpilot.planning.converge.members import hand_over
+from etcdpilot.workflows.change.planning_input import look
 from etcdpilot.workflows.context.cluster_context import ClusterContext
-from etcdpilot.workflows.members.external_members import look
 from etcdpilot.workflows.repair.rebuild import MemberSupervisor
 
 T = TypeVar("T")

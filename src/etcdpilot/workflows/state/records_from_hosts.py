@@ -23,7 +23,7 @@ from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.observing.generations import read_generations
 from etcdpilot.observing.lost_state import identity_of_hosts, marker
-from etcdpilot.observing.recorded_state import open_connection, remember_identity
+from etcdpilot.observing.recorded_state import open_connection
 from etcdpilot.planning.checks.outdated import outdated_file
 from etcdpilot.rendering.process_options import running_options
 from etcdpilot.state import records
@@ -62,7 +62,7 @@ async def catch_up(
     ids = set(cluster_ids_of(state))
     if on_hosts.newest_of(ids) is None and any(on_hosts.found.values()):
         raise of_another_cluster(wanted.name)
-    observed = (await planning_input.look(context, remember_identity(context.identity))).observed
+    observed = (await planning_input.look(context)).observed
     has_its_cas = await keep_trusted_authorities(context, state, tell)
     if newest is not None or has_its_cas:
         take_identity(context, state, observed, newest)
@@ -76,7 +76,7 @@ async def catch_up(
 
 async def assume_identity(context: ClusterContext) -> None:
     """For a state that has none."""
-    inputs = await planning_input.look(context, remember_identity(context.identity))
+    inputs = await planning_input.look(context)
     if identity := identity_of_hosts(context.wanted, inputs.observed):
         context.state.assume(records.IDENTITY, identity)
     elif context.state.identity() is None:

@@ -6,7 +6,7 @@ import hashlib
 import json
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from etcdpilot.clusterfile.edit import set_value
 from etcdpilot.clusterfile.loaded import FilePlace
@@ -47,9 +47,6 @@ from etcdpilot.state.vault import BEGUN, Vault, VaultSight
 from etcdpilot.workflows.change.edited_file import replace_text
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.shared_places import records_of
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 COMMAND = "state share"
 

@@ -20,7 +20,6 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.restore_record import Former
 from etcdpilot.pki.certificate_parser import chain, key_matches, read_certificate
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.records import (
     ABOUT_HOSTS,
     CONTROLLER,
@@ -217,11 +216,11 @@ def believed_copy(
 
 def without_hosts(found: dict[str, bytes]) -> dict[str, bytes]:
     """Leave out what a state knows of its lost hosts, and the unfinished work on them."""
-    operations = OPERATIONS.value_of(found.get(OPERATIONS.name), RecordPlaces(Path()))
+    operations = state_in(found).read(OPERATIONS)
     kept = {name: content for name, content in found.items() if name not in ABOUT_HOSTS}
     if rotations := OPERATIONS.content_of(tuple(each for each in operations if each.rotation)):
         kept[OPERATIONS.name] = rotations  # its phase decides which CA signs
-    if generation := GENERATION.value_of(found.get(GENERATION.name), RecordPlaces(Path())):
+    if generation := state_in(found).read(GENERATION):
         # Only the hosts knew which cluster file was applied last.
         kept[GENERATION.name] = GENERATION.content_of(replace(generation, file=None)) or b""
     return kept

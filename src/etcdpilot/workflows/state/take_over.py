@@ -1,7 +1,10 @@
 """Takes over the management of a cluster on another machine."""
 
+import secrets
+import socket
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from datetime import datetime
 from pathlib import Path
 
 from etcdpilot.backups.interface import SnapshotStore
@@ -11,13 +14,13 @@ from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.users import ROOT
+from etcdpilot.model.state.locks import Controller
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.observing.certificates.member_hosts import look_at_hosts
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.generations import read_generations
 from etcdpilot.planning.commands.open_operations import refusal_by
-from etcdpilot.state.controller import begin_generation
-from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.export import import_state
 from etcdpilot.state.lock import locked
 from etcdpilot.state.places import LAST_COPY_FILE, RecordPlaces
@@ -154,3 +157,13 @@ async def claim(wanted: ClusterSpec, root: Path, tell: Callable[[Advice], None])
                 await publish(context, supersede(state, on_hosts, clock.now()), on_hosts)
         if wanted.backup is not None and wanted.backup.recovery_key:
             await renew_state_copy(wanted, state)  # a third machine would continue from here
+
+
+def begin_generation(state: LockedState, after: int, now: datetime) -> Controller:
+    """This machine manages the cluster from now on. The generation is the time, which is later than
+    that of every machine before, whether or not it has left a copy of its state. Hosts refuse the
+    lock to all earlier ones."""
+    name = f"{socket.gethostname()}, since {now.isoformat(timespec='seconds')}"
+    controller = Controller(max(after + 1, int(now.timestamp())), secrets.token_hex(8), name)
+    state.write(CONTROLLER, controller)
+    return controller

@@ -18,7 +18,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.change.plan_loop import require_no_refusals
 from etcdpilot.workflows.context.backup_stores import stores_of
 from etcdpilot.workflows.context.cluster_context import ClusterContext
-from etcdpilot.workflows.pki.certificates import renew_due
+from etcdpilot.workflows.pki.certificates import renew
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
@@ -51,7 +51,7 @@ async def proof(what: str, where: str, trying: Awaitable[object]) -> Proof:
 
 async def plan(context: ClusterContext) -> None:
     """Raises what a renewal of certificates would be refused for."""
-    require_no_refusals(await renew_due(context))
+    require_no_refusals(await renew(context))
 
 
 async def write_to_store(cluster: MaintainedCluster) -> None:

@@ -9,8 +9,10 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
 
+from etcdpilot.libs.snapshot.values import Expected
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge
+from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.reports.backups import repair_advice
 from etcdpilot.model.reports.health import ProofOf
 from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
@@ -22,7 +24,6 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.last_backup import predates_restore
 from etcdpilot.state.schedules import note_scheduled_run
 from etcdpilot.state.upkeep import TASKS, only_run
-from etcdpilot.workflows.change.interface import ChangeOutcome
 from etcdpilot.workflows.change.status import health_of_cluster
 from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.upkeep.expiry import certificates_result
@@ -95,10 +96,6 @@ def done(task: Task, text: Advice) -> TaskResult:
     return TaskResult(task, Outcome.DONE, text)
 
 
-async def change(cluster: MaintainedCluster, action: Action) -> tuple[ChangeOutcome, list[str]]:
-    return await change_unattended(cluster, AutomaticChange(action))
-
-
 async def renew_certificates(cluster: MaintainedCluster) -> TaskResult:
     """Then it checks all certificates, also those that others have issued."""
     from etcdpilot.workflows.pki.certificates import report
@@ -119,7 +116,7 @@ async def renew_own_certificates(cluster: MaintainedCluster) -> list[str]:
     if not (wanted.has_hosts and can_renew and may_have_some):
         return []
     for _ in range(2):
-        outcome, steps = await change(cluster, Action.CERTIFICATES)
+        outcome, steps = await change_unattended(cluster, AutomaticChange(Action.CERTIFICATES))
         renewed += steps
         # With an expired certificate, etcdpilot could not see the members the first time.
         if not any(isinstance(each.step, IssueOperatorCertificate) for each in outcome.last.steps):
@@ -148,7 +145,7 @@ async def back_up(cluster: MaintainedCluster) -> TaskResult:
 
 
 async def defragment(cluster: MaintainedCluster) -> TaskResult:
-    _, steps = await change(cluster, Action.DEFRAGMENT)
+    _, steps = await change_unattended(cluster, AutomaticChange(Action.DEFRAGMENT))
     return done(Task.DEFRAGMENT, "; ".join(steps) or "no database needs it")
 
 
@@ -172,7 +169,6 @@ async def compare_data(cluster: MaintainedCluster) -> TaskResult:
 async def restore_a_backup(cluster: MaintainedCluster) -> TaskResult:
     """Verify the stores, and then restore the newest data into a temporary cluster."""
     from etcdpilot.backups.verification import judge
-    from etcdpilot.libs.snapshot.values import Expected
     from etcdpilot.workflows.backup.store_checks import StoreCheck
 
     store, examine = store_of(cluster.wanted, cluster.root), partial(judge, expected=Expected())
@@ -192,7 +188,6 @@ async def drill(cluster: MaintainedCluster, *, has_chain: bool) -> TaskResult:
     from etcdpilot.backups.stream.moments import locate
     from etcdpilot.backups.stream.point_in_time import rebuilt
     from etcdpilot.backups.verification import snapshot_named
-    from etcdpilot.model.moments import PastMoment
     from etcdpilot.workflows.backup.backups import restore_as_test
     from etcdpilot.workflows.context.recorded_changes import chains_in
 

@@ -7,7 +7,6 @@ from etcdpilot.model.errors import Busy, EtcdpilotError, HostFailed, NotInCharge
 from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange, ChangeHistory
 from etcdpilot.observing.members.evidence import others_reach
-from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.commands.repairs import changes_to_make, find_problems, free_spares
 from etcdpilot.state.stopped_members import recorded_stops
 from etcdpilot.state.upkeep import HISTORY, drop_proposal, read_proposals
@@ -53,7 +52,7 @@ async def repair_problems(cluster: MaintainedCluster) -> TaskResult:
 async def look_for_problems(cluster: MaintainedCluster) -> ChangeHistory:
     """Record what is wrong now, and drop proposals for what is not wrong any more."""
     async with cluster.opened() as context:
-        inputs = await planning_input.look(context, remember_identity(context.identity))
+        inputs = await planning_input.look(context)
         found = [
             problem
             for problem in find_problems(inputs)

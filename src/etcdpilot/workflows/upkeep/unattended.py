@@ -25,7 +25,6 @@ from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.space_steps import CompactHistory
 from etcdpilot.model.units import time_text
 from etcdpilot.observing.clock import Clock, SystemClock
-from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.commands.apply import unfinished
 from etcdpilot.planning.commands.maintenance import reason_to_wait
@@ -35,6 +34,7 @@ from etcdpilot.planning.commands.repairs import (
     other_changes,
     remove_learner_plan,
 )
+from etcdpilot.planning.commands.space import Worth
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.stopped_members import recorded_stops
 from etcdpilot.state.upkeep import HISTORY, drop_proposal, save_proposal
@@ -187,9 +187,9 @@ def change_for(change: AutomaticChange) -> Change:
 
     match change.action:
         case Action.CERTIFICATES:
-            plan = certificates.renew_due
+            return Change("apply", certificates.renew, goal=Goal.KEEP_HEALTHY)
         case Action.DEFRAGMENT:
-            plan = defragment_if_possible
+            return Change("apply", defragment_if_possible, goal=Goal.KEEP_HEALTHY)
         case Action.NOSPACE:
 
             async def plan(context: ClusterContext) -> Plan:
@@ -207,12 +207,11 @@ def change_for(change: AutomaticChange) -> Change:
             return replace_dead_member(change)
         case _:
             assert_never(change.action)
-    return Change("apply", plan=plan, goal=Goal.KEEP_HEALTHY)
 
 
 async def without_learners(context: ClusterContext) -> Plan:
     """A learner and a full database block each other's repair. The operator adds it again."""
-    inputs = await planning_input.look(context, remember_identity(context.identity))
+    inputs = await planning_input.look(context)
     ids = {name: as_hex(entry.id) for name, entry in inputs.entries.items() if entry.is_learner}
     steps = [RemoveMember(name, ids[name], because="the database is full") for name in ids]
     return replace(plan_of(inputs, steps), continues=True)
@@ -227,7 +226,7 @@ def remove_learner(change: AutomaticChange) -> Change:
         return edit_file.remove_member(file.text, change.member, file.place)
 
     async def plan(context: ClusterContext) -> Plan:
-        inputs = await planning_input.look(context, remember_identity(context.identity))
+        inputs = await planning_input.look(context)
         found = [each for each in find_problems(inputs) if each.key == change.key]
         if not found and not context.done:
             raise Postponed(f"{change.member} has started, or was removed.")
@@ -296,7 +295,6 @@ def abandoned(name: str) -> Refused:
 
 async def defragment_if_possible(context: ClusterContext) -> Plan:
     """Without refusals if nothing is to be done anyway."""
-    from etcdpilot.planning.commands.space import Worth
     from etcdpilot.workflows.members import space
 
     found = await space.defragment(context, Worth())

@@ -273,7 +273,7 @@ def test_running_members_get_no_ca_that_they_do_not_trust(kept, signer, advice):
 def test_a_finding_about_given_files_refuses_or_warns(observed, refused, warnings):
     state = inputs(wanted=GIVEN, given=GivenObservation(**observed))
     assert codes(given.given_refusals(state)) == refused
-    assert len(list(given.given_warnings(GIVEN, state.recorded))) == warnings
+    assert len(list(given.given_warnings(state.recorded))) == warnings
 
 
 def test_one_request_covers_the_unusable_and_the_expiring_certificates():
