@@ -17,10 +17,8 @@ from etcdpilot.libs.gotemplate import FunctionError, function
 from etcdpilot.libs.gotemplate import kinds as k
 from etcdpilot.libs.gotemplate.fmt import sprint
 from etcdpilot.libs.gotemplate.functions import parse_type
-from etcdpilot.libs.gotemplate.kinds import GoType, Kind, Method, function_type, struct_type
-from etcdpilot.libs.gotemplate.texts import upper
+from etcdpilot.libs.gotemplate.kinds import Func, GoType, Kind, struct_type
 from etcdpilot.libs.gotemplate.values import (
-    Func,
     Mapped,
     Pointer,
     Sequenced,
@@ -36,7 +34,7 @@ from etcdpilot.libs.gotemplate.values import (
 
 LEVEL = GoType(
     "main.Level", Kind.INT, named=True,
-    methods={"String": Method(function_type((), k.STRING), lambda level: f"level-{level.value}")},
+    methods={"String": Func((), lambda level: f"level-{level.value}")},
 )  # fmt: skip
 LABEL = GoType("main.Label", Kind.STRING, named=True)
 LABELS = GoType("main.Labels", Kind.SLICE, named=True, elem=k.STRING)
@@ -52,14 +50,10 @@ def _greet(host: Struct, word: str, times: int) -> str:
 
 
 _HOST_METHODS = {
-    "Address": Method(
-        function_type((), k.STRING), lambda host: f"{host.values[0]}:{host.values[1]}"
-    ),
-    "Greet": Method(function_type((k.STRING, k.INT), k.STRING), _greet),
-    "Broken": Method(function_type((), k.STRING), _broken),
-    "All": Method(
-        function_type((k.ANY,), k.STRING, variadic=True), lambda host, *values: sprint(values)
-    ),
+    "Address": Func((), lambda host: f"{host.values[0]}:{host.values[1]}"),
+    "Greet": Func((k.STRING, k.INT), _greet),
+    "Broken": Func((), _broken),
+    "All": Func((k.ANY,), lambda host, *values: sprint(values), variadic=True),
 }
 HOST = struct_type(
     "main.Host",
@@ -168,12 +162,6 @@ def _boom() -> str:
     raise FunctionError("boom")
 
 
-def _typed(signature: str, result: GoType, call: Any) -> Func:
-    inner = function(f"{signature} -> any", call)
-    of = inner.type
-    return Func(function_type(of.parameters, result, variadic=of.variadic), call)
-
-
 def _match(pattern: str, key: str) -> bool:
     return glob(pattern).pattern.fullmatch(key) is not None
 
@@ -206,27 +194,25 @@ _OF_CONFD = [
 FUNCTIONS: dict[str, Func] = {
     **{name: _CONFD[name] for name in _OF_CONFD},
     "decode64": _CONFD["base64Decode"],
-    "match": function("string, string -> bool", _match),
-    "moment": function("int, int, int, string -> string", _moment),
-    "add": function("int, int -> int", lambda a, b: wrapped(k.INT, a + b)),
-    "up": function("string -> string", upper),
-    "joined": function("[]string, string -> string", lambda items, by: by.join(items.items)),
-    "fail": function("string -> string", _fail),
-    "boom": function("-> string", _boom),
-    "cat": function("string, ...any -> string", lambda first, *rest: first + sprint(rest)),
-    "half": function("float64 -> float64", lambda number: number / 2),
-    "tiny": function("uint8 -> uint8", lambda number: number),
-    "wide": function("int64 -> int64", lambda number: number),
-    "same": function("any -> any", lambda value: value),
-    "nothing": function("-> any", lambda: None),
-    "flip": function("bool -> bool", lambda flag: not flag),
-    "pair": _typed("string, string", KVPAIR, lambda key, value: Struct(KVPAIR, (key, value))),
-    "level": _typed("int", LEVEL, lambda number: Typed(LEVEL, number)),
+    "match": function("string, string", _match),
+    "moment": function("int, int, int, string", _moment),
+    "add": function("int, int", lambda a, b: wrapped(k.INT, a + b)),
+    "up": _CONFD["toUpper"],
+    "joined": function("[]string, string", lambda items, by: by.join(items.items)),
+    "fail": function("string", _fail),
+    "boom": function("", _boom),
+    "cat": function("string, ...any", lambda first, *rest: first + sprint(rest)),
+    "half": function("float64", lambda number: number / 2),
+    "tiny": function("uint8", lambda number: number),
+    "wide": function("int64", lambda number: number),
+    "same": function("any", lambda value: value),
+    "nothing": function("", lambda: None),
+    "flip": function("bool", lambda flag: not flag),
+    "pair": function("string, string", lambda key, value: Struct(KVPAIR, (key, value))),
+    "level": function("int", lambda number: Typed(LEVEL, number)),
     "count": function(
-        "int -> []int", lambda number: Sequenced(parse_type("[]int"), list(range(min(number, 9))))
+        "int", lambda number: Sequenced(parse_type("[]int"), list(range(min(number, 9))))
     ),
-    "list": function(
-        "...any -> []any", lambda *items: Sequenced(parse_type("[]any"), items, nil=not items)
-    ),
-    "rot": function("complex128 -> complex128", lambda number: number * 1j),
+    "list": function("...any", lambda *items: Sequenced(parse_type("[]any"), items, nil=not items)),
+    "rot": function("complex128", lambda number: number * 1j),
 }

@@ -80,7 +80,7 @@ def test_a_long_chain_of_else_if_is_accepted() -> None:
 
 
 def test_arguments_of_custom_functions_are_checked() -> None:
-    twice = {"twice": function("string -> string", lambda text: text * 2)}
+    twice = {"twice": function("string", lambda text: text * 2)}
     assert Template.parse("t", '{{twice "ab"}}', twice).render() == "abab"
     with pytest.raises(ExecutionError, match="expected string; found 1"):
         Template.parse("t", "{{twice 1}}", twice).render()
@@ -90,7 +90,7 @@ def test_an_error_in_a_function_names_the_function_and_the_line() -> None:
     def refuse() -> str:
         raise FunctionError("not today")
 
-    template = Template.parse("f.tmpl", "\n  {{refuse}}", {"refuse": function("-> string", refuse)})
+    template = Template.parse("f.tmpl", "\n  {{refuse}}", {"refuse": function("", refuse)})
     with pytest.raises(ExecutionError) as caught:
         template.render()
     assert (

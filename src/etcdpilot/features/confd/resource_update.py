@@ -24,9 +24,10 @@ from etcdpilot.libs.gotemplate.builtins import BUILTINS
 from etcdpilot.libs.gotemplate.errors import FunctionError, ParseError, TemplateError
 from etcdpilot.libs.gotemplate.executor import execute
 from etcdpilot.libs.gotemplate.functions import function
+from etcdpilot.libs.gotemplate.kinds import Func
 from etcdpilot.libs.gotemplate.parser import Parsed, parse
 from etcdpilot.libs.gotemplate.string_literals import quote
-from etcdpilot.libs.gotemplate.values import Func, Value
+from etcdpilot.libs.gotemplate.values import Value
 from etcdpilot.libs.saved_text import NotText, decoded
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
@@ -259,4 +260,4 @@ class ConfdTemplate:
             inner = replace(parsed, definitions={**parsed.definitions, parsed.name: nodes})
             return execute(inner, data, known, limits)
 
-        return function("string, any -> string", include)
+        return function("string, any", include)

@@ -1,7 +1,4 @@
-"""eq, ne, lt, le, gt and ge. As in Go, values of different kinds, such as 1 and 1.0, cannot be
-compared."""
-
-from typing import Any
+"""eq, lt and le. As in Go, values of different kinds, such as 1 and 1.0, cannot be compared."""
 
 from etcdpilot.libs.gotemplate import kinds
 from etcdpilot.libs.gotemplate.errors import FunctionError
@@ -15,7 +12,7 @@ from etcdpilot.libs.gotemplate.values import (
     kind_of,
     plain,
     same,
-    to_bytes,
+    sort_key,
     type_of,
 )
 
@@ -30,10 +27,6 @@ def eq(first: Value, *others: Value) -> bool:
     if not others:
         raise FunctionError("missing argument for comparison")
     return any(_equal(first, other) for other in others)
-
-
-def ne(first: Value, second: Value) -> bool:
-    return not _equal(first, second)
 
 
 def _equal(first: Value, second: Value) -> bool:
@@ -59,37 +52,18 @@ def _equal_others(first: Value, second: Value) -> bool:
 
 
 def lt(first: Value, second: Value) -> bool:
-    left, right = _ordered(first), _ordered(second)
+    left, right = _basic(first), _basic(second)
+    if left is None or right is None:
+        raise FunctionError("invalid type for comparison")
     if left is not right and {left, right} != kinds.INTEGERS:
         raise _incompatible(first, second)
     if left in (Kind.BOOL, Kind.COMPLEX128):
         raise FunctionError("invalid type for comparison")
-    return bool(_order(first) < _order(second))
-
-
-def _order(value: Value) -> Any:
-    bare = plain(value)
-    return to_bytes(bare) if isinstance(bare, str) else bare
-
-
-def _ordered(value: Value) -> Kind:
-    basic = _basic(value)
-    if basic is None:
-        raise FunctionError("invalid type for comparison")
-    return basic
+    return bool(sort_key(first) < sort_key(second))
 
 
 def le(first: Value, second: Value) -> bool:
     return lt(first, second) or _equal(first, second)
-
-
-def gt(first: Value, second: Value) -> bool:
-    return not le(first, second)
-
-
-def ge(first: Value, second: Value) -> bool:
-    # Not `less` turned round: with NaN on a side this is true, as it is in Go.
-    return not lt(first, second)
 
 
 def _incompatible(first: Value, second: Value) -> FunctionError:

@@ -11,15 +11,6 @@ from etcdpilot.libs.gotemplate.values import NO_VALUE, Value, indirect, to_bytes
 _HTML = str.maketrans(
     {"\0": "\ufffd", '"': "&#34;", "'": "&#39;", "&": "&amp;", "<": "&lt;", ">": "&gt;"}
 )
-_JS = {
-    "\\": "\\\\",
-    "'": "\\'",
-    '"': '\\"',
-    "<": "\\u003C",
-    ">": "\\u003E",
-    "&": "\\u0026",
-    "=": "\\u003D",
-}
 
 
 def html(*values: Value) -> str:
@@ -31,9 +22,9 @@ def js(*values: Value) -> str:
 
 
 def _js(character: str) -> str:
-    if character in _JS:
-        return _JS[character]
-    if character < " ":
+    if character in "\\'\"":
+        return "\\" + character
+    if character < " " or character in "<>&=":
         return f"\\u00{ord(character):02X}"
     if character < "\x80" or is_escaped_byte(character) or character.isprintable():
         return character
@@ -45,8 +36,6 @@ def urlquery(*values: Value) -> str:
 
 
 def _text(values: Sequence[Value]) -> str:
-    if len(values) == 1 and isinstance(values[0], str):
-        return values[0]
     return sprint([printable(value) for value in values])
 
 

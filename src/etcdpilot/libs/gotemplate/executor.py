@@ -5,25 +5,18 @@ Statements are generators, and one loop runs them. So a template that calls itse
 reaches Go's limit and not Python's."""
 
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 
-from etcdpilot.libs.gotemplate.errors import ExecutionError
 from etcdpilot.libs.gotemplate.escapers import printable
 from etcdpilot.libs.gotemplate.expressions import Scope
 from etcdpilot.libs.gotemplate.fmt import sprint, verb_of
-from etcdpilot.libs.gotemplate.kinds import INTEGERS
-from etcdpilot.libs.gotemplate.nodes import (
-    ActionNode,
-    BranchNode,
-    ListNode,
-    TemplateNode,
-    TextNode,
-)
+from etcdpilot.libs.gotemplate.kinds import INTEGERS, Func
+from etcdpilot.libs.gotemplate.nodes import ActionNode, BranchNode, ListNode, TemplateNode, TextNode
 from etcdpilot.libs.gotemplate.parser import Parsed
 from etcdpilot.libs.gotemplate.string_literals import quote
 from etcdpilot.libs.gotemplate.values import (
     NO_VALUE,
-    Func,
     Mapped,
     Sequenced,
     Value,
@@ -65,13 +58,8 @@ def execute(parsed: Parsed, data: Value, functions: Mapping[str, Func], limits: 
     """The template's output; raises ExecutionError."""
     run = _Run(limits)
     scope = Scope(parsed, functions, parsed.name, data, 0)
-    root = parsed.definitions.get(parsed.name)
-    if root is None:
-        raise ExecutionError(
-            f"template: {parsed.name}: {quote(parsed.name)} is an incomplete or empty template"
-        )
     try:
-        run.drive(run.statements(scope, data, root))
+        run.drive(run.statements(scope, data, parsed.definitions[parsed.name]))
     except RecursionError:
         raise scope.error("max expression depth exceeded") from None
     return "".join(run.out)
@@ -136,10 +124,7 @@ class _Run:
         if node.pipe.variables:
             return
         scope.node = node
-        if type(value) is str:
-            self.write(scope, value)
-            return
-        self.write(scope, sprint([printable(value)]))
+        self.write(scope, value if type(value) is str else sprint([printable(value)]))
 
     def branch(self, scope: Scope, dot: Value, node: BranchNode) -> Running:
         mark = len(scope.variables)
@@ -161,10 +146,8 @@ class _Run:
                 empty = False
                 self.step(scope)
                 _set_loop_variables(scope, node, key, element)
-                try:
+                with suppress(_Continue):
                     yield self.statements(scope, element, node.body)
-                except _Continue:
-                    pass
                 del scope.variables[inner:]
             if empty and node.otherwise is not None:
                 yield self.statements(scope, dot, node.otherwise)
@@ -186,11 +169,6 @@ class _Run:
             return ((key, held(value.entries[key], of)) for key in sorted_keys(value))
         if is_nothing(value):
             return iter(())
-        return self.counted(scope, node, value)
-
-    def counted(
-        self, scope: Scope, node: BranchNode, value: Value
-    ) -> Iterator[tuple[Value, Value]]:
         of = type_of(value)
         if of.kind not in INTEGERS:
             scope.fail(f"range can't iterate over {verb_of(value, 'v')}")
@@ -215,9 +193,6 @@ def _set_loop_variables(scope: Scope, node: BranchNode, key: Value, element: Val
     if not names:
         return
     values = (key, element) if len(names) > 1 else (element,)
-    if node.pipe.assigns:
-        for name, value in zip(names, values, strict=True):
-            scope.assign(name, value)
-        return
-    for place, value in enumerate(reversed(values), start=1):
-        scope.variables[-place][1] = value
+    for place, (name, value) in enumerate(zip(names, values, strict=True), -len(names)):
+        variable = scope.variable(name) if node.pipe.assigns else scope.variables[place]
+        variable[1] = value

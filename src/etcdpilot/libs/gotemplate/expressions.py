@@ -9,12 +9,11 @@ from etcdpilot.libs.gotemplate import kinds
 from etcdpilot.libs.gotemplate.builtins import BUILTINS
 from etcdpilot.libs.gotemplate.errors import ExecutionError, FunctionError
 from etcdpilot.libs.gotemplate.index_functions import call as call_value
-from etcdpilot.libs.gotemplate.kinds import GoType, Kind, assignable, may_be_nil
+from etcdpilot.libs.gotemplate.kinds import Func, GoType, Kind, assignable
 from etcdpilot.libs.gotemplate.nodes import (
     Anything,
     BoolNode,
     ChainNode,
-    CommandNode,
     DotNode,
     FieldNode,
     IdentifierNode,
@@ -29,7 +28,7 @@ from etcdpilot.libs.gotemplate.parser import Parsed
 from etcdpilot.libs.gotemplate.string_literals import quote
 from etcdpilot.libs.gotemplate.values import (
     NO_VALUE,
-    Func,
+    Boxed,
     Mapped,
     Pointer,
     Struct,
@@ -76,13 +75,11 @@ class Scope:
         self.parsed, self.functions = parsed, functions
         self.template, self.depth = template, depth
         self.variables: list[list[Value]] = [["$", dot]]
-        self.node: Anything | None = None
+        self.node: Anything = parsed.definitions[template]
 
     # Errors.
 
     def error(self, message: str) -> ExecutionError:
-        if self.node is None:
-            return ExecutionError(f"template: {self.template}: {message}")
         before = self.parsed.text[: self.node.position]
         line, column = before.count("\n") + 1, len(to_bytes(before[before.rfind("\n") + 1 :]))
         place = f"{self.parsed.name}:{line}:{column}"
@@ -99,19 +96,17 @@ class Scope:
         self.node = pipe
         value: Value = _ABSENT
         for command in pipe.commands:
-            value = unheld(self.command(dot, command, value))
+            first, *others = command.arguments
+            value = unheld(self.evaluate(dot, first, Arguments(others, value), command))
             # What an interface{} holds is what counts; if it holds nothing, there is nothing.
             if value is None:
                 value = NO_VALUE
         for variable in pipe.variables:
             if pipe.assigns:
-                self.assign(variable.names[0], value)
+                self.variable(variable.names[0])[1] = value
             else:
                 self.variables.append([variable.names[0], value])
         return value
-
-    def assign(self, name: str, value: Value) -> None:
-        self.variable(name)[1] = value
 
     def variable(self, name: str) -> list[Value]:
         """Return the name and the value of the innermost one."""
@@ -120,10 +115,6 @@ class Scope:
                 return pair
         # The parser lets a variable of one branch be read in the next, as Go's does.
         self.fail(f"undefined variable: {name}")
-
-    def command(self, dot: Value, command: CommandNode, final: Value) -> Value:
-        first, *others = command.arguments
-        return self.evaluate(dot, first, Arguments(others, final), command)
 
     def evaluate(self, dot: Value, node: Operand, given: Arguments, place: Anything) -> Value:
         """Evaluate a command's first word, or an argument. A function's error points at `place`."""
@@ -167,7 +158,6 @@ class Scope:
 
     def number(self, node: NumberNode) -> Value:
         """The value of a constant if no type is expected. Its notation decides the type."""
-        self.node = node
         if node.complex is not None:
             return node.complex
         if node.real is not None and _looks_like_float(node.text):
@@ -196,18 +186,14 @@ class Scope:
     ) -> Value:
         if receiver is NO_VALUE:
             return NO_VALUE
-        inside = unheld(receiver)
-        given = (
-            type_of(receiver).text
-            if inside is receiver and receiver is not None
-            else kinds.ANY.text
-        )
-        target = indirect(inside)
+        is_interface = receiver is None or type(receiver) is Boxed
+        given = (kinds.ANY if is_interface else type_of(receiver)).text
+        target = indirect(unheld(receiver))
         if target is None:
             self.fail(f"nil pointer evaluating {given}.{name}")
         method = type_of(target).methods.get(name)
         if method is not None:
-            bound = Func(method.type, partial(method.call, target))
+            bound = Func(method.parameters, partial(method.call, target), method.variadic)
             return self.call(dot, bound, node, name, arguments)
         return self.part(name, given, target, bool(arguments))
 
@@ -233,10 +219,10 @@ class Scope:
         self, dot: Value, called: Func, place: Anything, name: str, arguments: Arguments
     ) -> Value:
         given, final = arguments.written, arguments.final
-        self.check_count(called.type, name, len(given), final)
+        self.check_count(called, name, len(given), final)
         if called is BUILTINS["and"] or called is BUILTINS["or"]:
             return self.short_circuit(dot, name, given, final)
-        values = self.arguments(dot, called.type, given, final)
+        values = self.arguments(dot, called, given, final)
         if called is not BUILTINS["slice"]:
             values = [unheld(value) for value in values]
         try:
@@ -247,7 +233,7 @@ class Scope:
             self.node = place
             self.fail(f"error calling {name}: {error}")
 
-    def check_count(self, of: GoType, name: str, given: int, final: Value) -> None:
+    def check_count(self, of: Func, name: str, given: int, final: Value) -> None:
         count = given + (final is not _ABSENT)
         wanted = len(of.parameters)
         if of.variadic and count < wanted - 1:
@@ -264,7 +250,7 @@ class Scope:
         return value if final is _ABSENT else final
 
     def arguments(
-        self, dot: Value, of: GoType, given: Sequence[Operand], final: Value
+        self, dot: Value, of: Func, given: Sequence[Operand], final: Value
     ) -> list[Value]:
         last = len(of.parameters) - 1
         values = [
@@ -285,7 +271,7 @@ class Scope:
 
     def constant(self, wanted: GoType, node: BoolNode | NilNode | NumberNode | StringNode) -> Value:
         if isinstance(node, NilNode):
-            if not may_be_nil(wanted):
+            if wanted.kind not in kinds.NILLABLE:
                 self.fail(f"cannot assign nil to {wanted.text}")
             return zero(wanted)
         if wanted is kinds.ANY or wanted is kinds.VALUE:
@@ -305,7 +291,7 @@ class Scope:
         if wanted is kinds.VALUE:
             return value
         if value is NO_VALUE:
-            if may_be_nil(wanted):
+            if wanted.kind in kinds.NILLABLE:
                 return zero(wanted)
             self.fail(f"invalid value; expected {wanted.text}")
         of = kinds.ANY if value is None else type_of(value)
@@ -325,33 +311,22 @@ def _measured(value: Value) -> Value:
 
 
 def _looks_like_float(text: str) -> bool:
-    hexadecimal = (
-        len(text) > 2
-        and text[0] == "0"
-        and text[1] in "xX"
-        and not any(mark in text for mark in "pP")
-    )
-    return not hexadecimal and text[0] != "'" and any(mark in text for mark in ".eEpP")
+    marks = "pP" if text.startswith(("0x", "0X")) else ".eEpP"
+    return text[0] != "'" and any(mark in text for mark in marks)
 
 
 def _fitting(wanted: GoType, node: BoolNode | NumberNode | StringNode) -> tuple[str, Value]:
     """Go's name for a constant of this type, and the value of the node. The value is None if the
     node has another type."""
     number = node if isinstance(node, NumberNode) else None
-    kind = wanted.kind
-    if kind is Kind.BOOL:
-        return "bool", node.text == "true" if isinstance(node, BoolNode) else None
-    if kind is Kind.STRING:
-        return "string", node.value if isinstance(node, StringNode) else None
-    if kind is Kind.INT:
-        return "integer", number and number.integer
-    if kind is Kind.UINT:
-        return "unsigned integer", number and number.unsigned
-    if kind is Kind.FLOAT:
-        return "float", number and number.real
-    if kind is Kind.COMPLEX128:
-        return "complex", number and number.complex
-    return "", None
+    return {
+        Kind.BOOL: ("bool", node.text == "true" if isinstance(node, BoolNode) else None),
+        Kind.STRING: ("string", node.value if isinstance(node, StringNode) else None),
+        Kind.INT: ("integer", number and number.integer),
+        Kind.UINT: ("unsigned integer", number and number.unsigned),
+        Kind.FLOAT: ("float", number and number.real),
+        Kind.COMPLEX128: ("complex", number and number.complex),
+    }.get(wanted.kind, ("", None))
 
 
 def _as_reflect_shows(value: Value) -> str:

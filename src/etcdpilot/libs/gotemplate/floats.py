@@ -9,23 +9,19 @@ SHORTEST = -1
 
 
 def format_float(number: float, verb: str, precision: int) -> str:
-    """As `strconv.FormatFloat`; `verb` is one of eEfgGxXb. `precision` may be
-    SHORTEST, except for eEf."""
-    if math.isnan(number):
-        return "NaN"
-    if math.isinf(number):
-        return "+Inf" if number > 0 else "-Inf"
-    sign, size = ("-" if math.copysign(1, number) < 0 else ""), abs(number)
+    """As `strconv.FormatFloat`, without the sign; `verb` is one of eEfgGxXb. `precision` may be
+    SHORTEST, except for eEf. No template can get an infinite number, or NaN."""
+    size = abs(number)
     match verb:
         case "x" | "X":
             text = _hexadecimal(size, precision)
-            return sign + (text.upper() if verb == "X" else text)
+            return text.upper() if verb == "X" else text
         case "b":
-            return sign + _binary(size)
+            return _binary(size)
         case "e" | "E" | "f":
-            return f"{number:.{precision}{verb}}"
+            return f"{size:.{precision}{verb}}"
         case _:
-            return sign + _general(size, verb, precision)
+            return _general(size, verb, precision)
 
 
 def _general(size: float, verb: str, precision: int) -> str:

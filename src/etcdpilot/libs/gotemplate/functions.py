@@ -3,8 +3,8 @@
 from collections.abc import Callable, Mapping
 
 from etcdpilot.libs.gotemplate import kinds
-from etcdpilot.libs.gotemplate.kinds import GoType, function_type
-from etcdpilot.libs.gotemplate.values import Func, Value
+from etcdpilot.libs.gotemplate.kinds import Func, GoType
+from etcdpilot.libs.gotemplate.values import Value
 
 _NAMES: dict[str, GoType] = {
     **{of.text: of for of in kinds.BASIC},
@@ -23,16 +23,12 @@ def parse_type(text: str) -> GoType:
     return _NAMES[text]
 
 
-def function(signature: str, call: Callable[..., Value]) -> Func:
-    """`function("string, ...any -> string", f)`: Go's types, the arrow, and the type of the
-    result."""
-    left, _, right = signature.partition("->")
-    texts = [text.strip() for text in left.split(",") if text.strip()]
-    variadic = bool(texts) and texts[-1].startswith("...")
-    parameters = tuple(parse_type(text.removeprefix("...")) for text in texts)
-    return Func(function_type(parameters, parse_type(right.strip()), variadic=variadic), call)
+def function(parameters: str, call: Callable[..., Value]) -> Func:
+    """`function("string, ...any", f)`: with Go's types of the parameters."""
+    types = (parse_type(text.strip(".,")) for text in parameters.split())
+    return Func(tuple(types), call, variadic="..." in parameters)
 
 
 def functions(of: Mapping[str, tuple[str, Callable[..., Value]]]) -> dict[str, Func]:
-    """Several at once: name → (signature, function)."""
-    return {name: function(signature, call) for name, (signature, call) in of.items()}
+    """Several at once: name → (parameters, function)."""
+    return {name: function(parameters, call) for name, (parameters, call) in of.items()}

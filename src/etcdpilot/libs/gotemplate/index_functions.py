@@ -1,5 +1,6 @@
 """The functions index, slice, len and call."""
 
+from collections.abc import Sequence
 from typing import NoReturn
 
 from etcdpilot.libs.gotemplate import kinds
@@ -40,32 +41,26 @@ def index(item: Value, *places: Value) -> Value:
 def _indexed(item: Value, place: Value) -> Value:
     if isinstance(item, Mapped):
         key = prepared(place, item.type.key or kinds.STRING)
-        found = item.entries.get(plain(key) if type(key) is not Typed else key, item)
-        return zero(item.type.elem or kinds.ANY) if found is item else found
+        return item.entries.get(key, zero(item.type.elem or kinds.ANY))
     if isinstance(item, Sequenced):
-        number = _place(place, len(item.items))
-        if number == len(item.items):
-            raise FunctionError("reflect: slice index out of range")
-        return item.items[number]
+        return _element(item.items, place, "slice")
     if kind_of(item) is Kind.STRING:
-        return _byte(to_bytes(plain(item)), place)
+        return Typed(kinds.UINT8, _element(to_bytes(plain(item)), place, "string"))
     raise FunctionError(f"can't index item of type {type_of(item).text}")
 
 
-def _byte(data: bytes, place: Value) -> Value:
-    number = _place(place, len(data))
-    if number == len(data):
-        raise FunctionError("reflect: string index out of range")
-    return Typed(kinds.UINT8, data[number])
+def _element(items: Sequence[Value], place: Value, of: str) -> Value:
+    number = _place(place, len(items))
+    if number == len(items):
+        raise FunctionError(f"reflect: {of} index out of range")
+    return items[number]
 
 
 def _place(place: Value, capacity: int) -> int:
     """An index as a number. As in Go, the capacity itself is allowed here, and refused later."""
     if is_nothing(place):
         raise FunctionError("cannot index slice/array with nil")
-    if type(place) is Boxed:
-        raise FunctionError(f"cannot index slice/array with type {kinds.ANY.text}")
-    of = type_of(place)
+    of = kinds.ANY if type(place) is Boxed else type_of(place)
     if of.kind not in kinds.INTEGERS:
         raise FunctionError(f"cannot index slice/array with type {of.text}")
     number = wrapped(kinds.INT, plain(place))
@@ -96,21 +91,13 @@ def slice_(item: Value, *places: Value) -> Value:
     if len(places) > 3:
         raise FunctionError(f"too many slice indexes: {len(places)}")
     if kind_of(item) is Kind.STRING:
-        return _sliced_string(item, places)
+        if len(places) == 3:
+            raise FunctionError("cannot 3-index slice a string")
+        data = to_bytes(plain(item))
+        start, end, _ = _bounds(places, len(data), len(data))
+        return made(type_of(item), from_bytes(data[start:end]))
     if not isinstance(item, Sequenced):
         raise FunctionError(f"can't slice item of type {type_of(item).text}")
-    return _sliced(item, places)
-
-
-def _sliced_string(item: Value, places: tuple[Value, ...]) -> Value:
-    if len(places) == 3:
-        raise FunctionError("cannot 3-index slice a string")
-    data = to_bytes(plain(item))
-    start, end, _ = _bounds(places, len(data), len(data))
-    return made(type_of(item), from_bytes(data[start:end]))
-
-
-def _sliced(item: Sequenced, places: tuple[Value, ...]) -> Sequenced:
     everything = [*item.items, *item.spare] if item.spare else item.items
     start, end, capacity = _bounds(places, len(item.items), len(everything))
     return Sequenced(item.type, everything[start:end], item.nil, everything[end:capacity])

@@ -22,14 +22,13 @@ class Kind(Enum):
     MAP = auto()
     STRUCT = auto()
     POINTER = auto()
-    FUNC = auto()
     INTERFACE = auto()
     # A parameter that takes anything as it is, also nothing at all: Go's `reflect.Value`.
     VALUE = auto()
 
 
 INTEGERS = frozenset({Kind.INT, Kind.UINT})
-NILLABLE = frozenset({Kind.SLICE, Kind.MAP, Kind.INTERFACE})
+NILLABLE = frozenset({Kind.SLICE, Kind.MAP, Kind.INTERFACE, Kind.VALUE})
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -37,8 +36,7 @@ class GoType:
     """A type; two are the same when kind and text are.
 
     `fields` are a struct's, in order. `methods` map a name to what calls it: the receiver, then the
-    arguments. `parameters`, `variadic` and `result` are a function's; the last parameter of a
-    variadic one is its element type.
+    arguments.
     """
 
     text: str
@@ -47,10 +45,7 @@ class GoType:
     elem: GoType | None = None
     key: GoType | None = None
     fields: tuple[tuple[str, GoType], ...] = ()
-    methods: Mapping[str, Method] = field(default_factory=dict)
-    parameters: tuple[GoType, ...] = ()
-    variadic: bool = False
-    result: GoType | None = None
+    methods: Mapping[str, Func] = field(default_factory=dict)
     bits: int = 64  # of an integer
 
     def __eq__(self, other: object) -> bool:
@@ -61,25 +56,15 @@ class GoType:
     def __hash__(self) -> int:
         return hash(self.text)
 
-    @property
-    def underlying(self) -> str:
-        """The text of the type that a named slice or map is made of."""
-        match self.kind:
-            case Kind.SLICE:
-                return f"[]{self.elem and self.elem.text}"
-            case Kind.MAP:
-                return f"map[{self.key and self.key.text}]{self.elem and self.elem.text}"
-            case _:
-                return self.text
 
+@dataclass(frozen=True, slots=True, eq=False)
+class Func:
+    """A function that a template may call. `call` gets values of its parameters' types and may
+    raise FunctionError. If it is `variadic`, the last parameter can be repeated."""
 
-@dataclass(frozen=True, slots=True)
-class Method:
-    """A method of a type: its signature without the receiver, and the Python function, which gets
-    the receiver as its first argument."""
-
-    type: GoType
+    parameters: tuple[GoType, ...]
     call: Callable[..., Any]
+    variadic: bool = False
 
 
 BOOL = GoType("bool", Kind.BOOL)
@@ -113,18 +98,8 @@ def pointer_to(elem: GoType) -> GoType:
     return GoType(f"*{elem.text}", Kind.POINTER, elem=elem)
 
 
-def function_type(
-    parameters: tuple[GoType, ...], result: GoType, *, variadic: bool = False
-) -> GoType:
-    texts = [parameter.text for parameter in parameters]
-    if variadic:
-        texts[-1] = f"...{texts[-1]}"
-    text = f"func({', '.join(texts)}) {result.text}"
-    return GoType(text, Kind.FUNC, parameters=parameters, variadic=variadic, result=result)
-
-
 def struct_type(
-    name: str, fields: tuple[tuple[str, GoType], ...], methods: Mapping[str, Method] | None = None
+    name: str, fields: tuple[tuple[str, GoType], ...], methods: Mapping[str, Func] | None = None
 ) -> GoType:
     return GoType(name, Kind.STRUCT, named=True, fields=fields, methods=methods or {})
 
@@ -134,12 +109,5 @@ def assignable(have: GoType, want: GoType) -> bool:
     if have is want or want is ANY or have == want:
         return True
     # Go lets a named type stand for an unnamed one of the same make, and the other way round.
-    return (
-        have.kind is want.kind
-        and not (have.named and want.named)
-        and have.underlying == want.underlying
-    )
-
-
-def may_be_nil(kind: GoType) -> bool:
-    return kind.kind in NILLABLE or kind.kind is Kind.VALUE
+    has_same_parts = (have.kind, have.key, have.elem) == (want.kind, want.key, want.elem)
+    return have.elem is not None and has_same_parts and not (have.named and want.named)

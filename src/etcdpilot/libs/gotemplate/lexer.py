@@ -4,14 +4,67 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from dataclasses import dataclass
+from enum import Enum, auto
 
+from etcdpilot.libs.gotemplate.printf import sprintf
 from etcdpilot.libs.gotemplate.string_literals import REPLACEMENT, is_escaped_byte, quote
-from etcdpilot.libs.gotemplate.tokens import KEYWORDS, Token, TokenKind
+
+
+class TokenKind(Enum):
+    ERROR = auto()
+    BOOL = auto()
+    CHAR = auto()  # a printable ASCII character that has no other meaning
+    CHARACTER = auto()  # a character constant, quotes included
+    COMPLEX = auto()
+    ASSIGN = auto()
+    DECLARE = auto()
+    EOF = auto()
+    FIELD = auto()
+    IDENTIFIER = auto()
+    LEFT_DELIMITER = auto()
+    LEFT_PAREN = auto()
+    NUMBER = auto()
+    PIPE = auto()
+    RIGHT_DELIMITER = auto()
+    RIGHT_PAREN = auto()
+    SPACE = auto()
+    STRING = auto()
+    TEXT = auto()
+    VARIABLE = auto()
+    KEYWORD = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class Token:
+    """A piece of a template: `position` counts characters from the start of the text, `line` from
+    1."""
+
+    kind: TokenKind
+    position: int
+    text: str
+    line: int
+
+    @property
+    def keyword(self) -> str:
+        return self.text if self.kind is TokenKind.KEYWORD else ""
+
+    def __str__(self) -> str:
+        """As Go's messages name it."""
+        if self.kind in (TokenKind.EOF, TokenKind.ERROR):
+            return self.text
+        if self.kind is TokenKind.KEYWORD:
+            return f"<{self.text}>"
+        # Go measures in bytes whether a token is long, and cuts it by characters.
+        long = len(self.text.encode("utf-8", "surrogateescape")) > 10
+        return f"{quote(self.text[:10])}..." if long else quote(self.text)
+
 
 _SPACES = " \t\r\n"
 _LEFT = re.compile(r"\{\{(?P<trims>-[ \t\r\n])?")
 _RIGHT = re.compile(r"\}\}|[ \t\r\n]-\}\}[ \t\r\n]*")  # with the space that it trims
 _TERMINATOR = re.compile(r"[ \t\r\n.,|:)(]|\}\}|\Z")
+_KEYWORD = re.compile(r"\.|block|break|continue|define|else|end|if|range|nil|template|with")
 _NUMBER_START = re.compile(r"[-+0-9]|\.(?:[0-9]|\Z)")
 # What looks like a number. The parser checks it.
 _NUMBER = re.compile(
@@ -30,9 +83,8 @@ _SIMPLE_TOKENS = {
     TokenKind.PIPE: re.compile(r"\|"),
     TokenKind.LEFT_PAREN: re.compile(r"\("),
     TokenKind.RIGHT_PAREN: re.compile(r"\)"),
-    TokenKind.STRING: re.compile(r'"(?:[^"\\\n]|\\.)*+"'),
+    TokenKind.STRING: re.compile(r'"(?:[^"\\\n]|\\.)*+"|`[^`]*`'),
     TokenKind.CHARACTER: re.compile(r"'(?:[^'\\\n]|\\.)*+'"),
-    TokenKind.RAW_STRING: re.compile("`[^`]*`"),
 }
 # The error if none of these matches, by the next character.
 _UNFINISHED = {
@@ -49,8 +101,8 @@ class Lexer:
     """Tokens of one text. An error is a token too, and the last one; after the end there are only
     more ends."""
 
-    def __init__(self, text: str, *, keywords: frozenset[str]):
-        self.text, self.keywords = text, keywords
+    def __init__(self, text: str) -> None:
+        self.text = text
         self.position, self.line = 0, 1
 
     def tokens(self) -> Iterator[Token]:
@@ -126,8 +178,8 @@ class Lexer:
         if not _TERMINATOR.match(self.text, end):
             raise LexerError(f"bad character {_as_unicode(self.text[end])}")
         word = self.text[self.position : end]
-        if word in self.keywords:
-            return self._take(KEYWORDS[word], end)
+        if _KEYWORD.fullmatch(word):
+            return self._take(TokenKind.KEYWORD, end)
         if word in ("true", "false"):
             return self._take(TokenKind.BOOL, end)
         return self._take(_SIGILS.get(word[0], TokenKind.IDENTIFIER), end)
@@ -171,8 +223,4 @@ class LexerError(Exception):
 
 
 def _as_unicode(character: str) -> str:
-    """`U+00E9 'é'`, as Go's %#U writes it."""
-    if is_escaped_byte(character):
-        character = REPLACEMENT
-    name = f"U+{ord(character):04X}"
-    return f"{name} '{character}'" if character.isprintable() else name
+    return sprintf("%#U", [ord(REPLACEMENT if is_escaped_byte(character) else character)])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 
 from etcdpilot.libs.gotemplate.string_literals import quote
@@ -189,11 +190,5 @@ def _as_operand(operand: Operand) -> str:
 def is_empty(nodes: ListNode) -> bool:
     """Whether it contains only space. Such a template does not replace another one with the same
     name."""
-    return all(isinstance(node, TextNode) and not node.text.strip(_WHITE) for node in nodes.nodes)
-
-
-# The White_Space of Unicode; Python's own strip would take 0x1c to 0x1f too.
-_WHITE = (
-    " \t\n\v\f\r\x85\xa0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008"
-    "\u2009\u200a\u2028\u2029\u202f\u205f\u3000"
-)
+    white = re.compile(r"[^\S\x1c-\x1f]*")  # for Go, 0x1c to 0x1f are no space
+    return all(isinstance(node, TextNode) and white.fullmatch(node.text) for node in nodes.nodes)

@@ -7,13 +7,13 @@ parser took.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from typing import NoReturn
 
 from etcdpilot.libs.gotemplate import constants
 from etcdpilot.libs.gotemplate.errors import ParseError
-from etcdpilot.libs.gotemplate.lexer import Lexer
+from etcdpilot.libs.gotemplate.lexer import Lexer, Token, TokenKind
 from etcdpilot.libs.gotemplate.nodes import (
     ActionNode,
     BoolNode,
@@ -39,11 +39,14 @@ from etcdpilot.libs.gotemplate.nodes import (
     is_empty,
 )
 from etcdpilot.libs.gotemplate.string_literals import BadLiteral, quote, unquote
-from etcdpilot.libs.gotemplate.tokens import KEYWORDS, Token, TokenKind
 
-_STRINGS = (TokenKind.STRING, TokenKind.RAW_STRING)
 _LITERALS = (BoolNode, StringNode, NumberNode, NilNode, DotNode)
-_CHAINS = (TokenKind.IF, TokenKind.WITH)
+_CHAINS = ("if", "with")
+_NUMBERS = {
+    TokenKind.NUMBER: constants.number_constant,
+    TokenKind.CHARACTER: constants.character_constant,
+    TokenKind.COMPLEX: constants.complex_constant,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,13 +62,8 @@ class Parsed:
 def parse(name: str, text: str, functions: Collection[str]) -> Parsed:
     """Raises ParseError. `functions` are the names that may be called, the built-in ones among
     them."""
-    # A function called break or continue takes the keyword away, as in Go.
-    keywords = frozenset(
-        word for word in KEYWORDS if word not in functions or word not in ("break", "continue")
-    )
-    tokens = Lexer(text, keywords=keywords).tokens()
     parsed = Parsed(name, text, {})
-    parser = _Parser(parsed, tokens, functions)
+    parser = _Parser(parsed, Lexer(text).tokens(), functions)
     try:
         parser.whole()
     except RecursionError:
@@ -76,9 +74,7 @@ def parse(name: str, text: str, functions: Collection[str]) -> Parsed:
 class _Parser:
     def __init__(self, parsed: Parsed, tokens: Iterator[Token], functions: Collection[str]) -> None:
         self.parsed, self.tokens, self.functions = parsed, tokens, functions
-        self.latest: Token | None = (
-            None  # the last token taken from the lexer, also when it was put back
-        )
+        self.line = 0  # of the last token taken from the lexer, also when it was put back
         self.waiting: list[Token] = []  # tokens put back, the next one last
         self.variables = ["$"]
         self.action_line = 0
@@ -89,8 +85,9 @@ class _Parser:
     def next(self) -> Token:
         if self.waiting:
             return self.waiting.pop()
-        self.latest = next(self.tokens)
-        return self.latest
+        token = next(self.tokens)
+        self.line = token.line
+        return token
 
     def back(self, *tokens: Token) -> None:
         """Put tokens back. The last one is the next to be read."""
@@ -111,17 +108,16 @@ class _Parser:
         self.back(token)
         return token
 
-    def expect(self, context: str, *kinds: TokenKind) -> Token:
+    def expect(self, context: str, kind: TokenKind) -> Token:
         token = self.next_non_space()
-        if token.kind not in kinds:
+        if token.kind is not kind:
             self.unexpected(token, context)
         return token
 
     # Errors.
 
     def error(self, message: str) -> ParseError:
-        line = self.latest.line if self.latest else 0
-        return ParseError(f"template: {self.parsed.name}:{line}: {message}")
+        return ParseError(f"template: {self.parsed.name}:{self.line}: {message}")
 
     def unexpected(self, token: Token, context: str) -> NoReturn:
         if token.kind is not TokenKind.ERROR:
@@ -145,8 +141,8 @@ class _Parser:
         while self.peek().kind is not TokenKind.EOF:
             if self.peek().kind is TokenKind.LEFT_DELIMITER:
                 delimiter, token = self.next(), self.next_non_space()
-                if token.kind is TokenKind.DEFINE:
-                    self.definition_parser().definition()
+                if token.keyword == "define":
+                    _Parser(self.parsed, self.tokens, self.functions).definition()
                     continue
                 self.back(token, delimiter)
             statement = self.statement()
@@ -155,12 +151,9 @@ class _Parser:
             root.nodes.append(statement)
         self.add(self.parsed.name, root)
 
-    def definition_parser(self) -> _Parser:
-        return _Parser(self.parsed, self.tokens, self.functions)
-
     def definition(self) -> None:
         context = "define clause"
-        name = self.literal(self.expect(context, *_STRINGS))
+        name = self.literal(self.expect(context, TokenKind.STRING))
         self.expect(context, TokenKind.RIGHT_DELIMITER)
         body, end = self.items()
         if not isinstance(end, EndNode):
@@ -197,19 +190,26 @@ class _Parser:
 
     def action(self) -> Statement | EndNode | ElseNode:
         token = self.next_non_space()
-        control = _CONTROLS.get(token.kind)
-        if control is not None:
-            return control(self, token)
+        match token.keyword:
+            case "if" | "range" | "with":
+                return self.branch(token.keyword)
+            case "else":
+                return self.otherwise()
+            case "end":
+                return EndNode(self.expect("end", TokenKind.RIGHT_DELIMITER).position, "{{end}}")
+            case "break" | "continue":
+                return self.jump(token)
+            case "block":
+                return self.block()
+            case "template":
+                return self.template()
         self.back(token)
         return ActionNode(token.position, self.pipeline("command", TokenKind.RIGHT_DELIMITER))
 
-    def end(self, _: Token) -> EndNode:
-        return EndNode(self.expect("end", TokenKind.RIGHT_DELIMITER).position, "{{end}}")
-
-    def otherwise(self, _: Token) -> ElseNode:
+    def otherwise(self) -> ElseNode:
         # `else if` and `else with` leave their keyword for the branch that they continue.
         token = self.peek_non_space()
-        if token.kind not in _CHAINS:
+        if token.keyword not in _CHAINS:
             token = self.expect("else", TokenKind.RIGHT_DELIMITER)
         return ElseNode(token.position, "{{else}}")
 
@@ -220,27 +220,27 @@ class _Parser:
             raise self.error(f"{action} outside {{{{range}}}}")
         return JumpNode(keyword.position, action)
 
-    def branch(self, keyword: Token) -> BranchNode:
+    def branch(self, keyword: str) -> BranchNode:
         """An `if`, `range` or `with` whose keyword has been read.
 
         A chain of `else if` is read in a loop and put together from its end: it may be long.
         """
-        seen, kind = len(self.variables), keyword.kind
-        deeper = 1 if kind is TokenKind.RANGE else 0
+        seen = len(self.variables)
+        deeper = 1 if keyword == "range" else 0
         links: list[tuple[PipeNode, ListNode]] = []
         while True:
-            pipe = self.pipeline(keyword.text, TokenKind.RIGHT_DELIMITER)
+            pipe = self.pipeline(keyword, TokenKind.RIGHT_DELIMITER)
             self.range_depth += deeper
             body, end = self.items()
             self.range_depth -= deeper
             links.append((pipe, body))
-            if isinstance(end, EndNode) or kind not in _CHAINS or self.peek().kind is not kind:
+            if isinstance(end, EndNode) or keyword not in _CHAINS or self.peek().keyword != keyword:
                 break
             self.next()
         otherwise = None if isinstance(end, EndNode) else self.last_else()
         del self.variables[seen:]
         for pipe, body in reversed(links):
-            branch = BranchNode(pipe.position, keyword.text, pipe, body, otherwise)
+            branch = BranchNode(pipe.position, keyword, pipe, body, otherwise)
             otherwise = ListNode(branch.position, [branch])
         return branch
 
@@ -250,21 +250,21 @@ class _Parser:
             raise self.error(f"expected end; found {end}")
         return body
 
-    def block(self, _: Token) -> TemplateNode:
+    def block(self) -> TemplateNode:
         context = "block clause"
-        token = self.expect(context, *_STRINGS)
+        token = self.expect(context, TokenKind.STRING)
         name = self.literal(token)
         pipe = self.pipeline(context, TokenKind.RIGHT_DELIMITER)
-        inner = self.definition_parser()
+        inner = _Parser(self.parsed, self.tokens, self.functions)
         body, end = inner.items()
         if not isinstance(end, EndNode):
             raise self.error(f"unexpected {end} in {context}")
         inner.add(name, body)
         return TemplateNode(token.position, name, pipe)
 
-    def template(self, _: Token) -> TemplateNode:
+    def template(self) -> TemplateNode:
         context = "template clause"
-        token = self.expect(context, *_STRINGS)
+        token = self.expect(context, TokenKind.STRING)
         name = self.literal(token)
         following, pipe = self.next_non_space(), None
         if following.kind is not TokenKind.RIGHT_DELIMITER:
@@ -278,11 +278,9 @@ class _Parser:
         position = self.peek_non_space().position
         assigns, variables = self.declarations(context)
         commands: list[CommandNode] = []
-        while (token := self.next_non_space()).kind is not end:
-            if token.kind not in _TERMS:
-                self.unexpected(token, context)
-            self.back(token)
-            commands.append(self.command())
+        while self.peek_non_space().kind is not end:
+            commands.append(self.command(context))
+        self.next()
         self.check_commands(commands, context)
         return PipeNode(position, assigns, variables, tuple(commands))
 
@@ -322,28 +320,24 @@ class _Parser:
             if isinstance(command.arguments[0], _LITERALS):
                 raise self.error(f"non executable command in pipeline stage {stage}")
 
-    def command(self) -> CommandNode:
-        position = self.peek_non_space().position
-        arguments: list[Operand] = []
-        while True:
-            operand = self.operand()
-            if operand is not None:
+    def command(self, context: str) -> CommandNode:
+        first = self.peek()
+        arguments = [self.operand() or self.unexpected(first, context)]
+        while (token := self.next()).kind is TokenKind.SPACE:
+            if operand := self.operand():
                 arguments.append(operand)
-            token = self.next()
-            if token.kind is TokenKind.SPACE:
-                continue
-            if token.kind in (TokenKind.RIGHT_DELIMITER, TokenKind.RIGHT_PAREN):
-                self.back(token)
-            elif token.kind is not TokenKind.PIPE:
-                self.unexpected(token, "operand")
-            break
-        if not arguments:
-            raise self.error("empty command")
-        return CommandNode(position, tuple(arguments))
+        if token.kind in (TokenKind.RIGHT_DELIMITER, TokenKind.RIGHT_PAREN):
+            self.back(token)
+        elif token.kind is not TokenKind.PIPE:
+            self.unexpected(token, "operand")
+        return CommandNode(first.position, tuple(arguments))
 
     def operand(self) -> Operand | None:
         """A term and the fields after it. None if the next token does not begin an operand."""
-        node = self.term()
+        try:
+            node = self.term(self.next_non_space())
+        except BadLiteral as bad:
+            raise self.error(str(bad)) from None
         if node is None or self.peek().kind is not TokenKind.FIELD:
             return node
         # From here on the node's place is that of its second part: errors point there.
@@ -351,72 +345,34 @@ class _Parser:
         names: list[str] = []
         while self.peek().kind is TokenKind.FIELD:
             names.append(self.next().text[1:])
-        if isinstance(node, FieldNode):
-            return FieldNode(position, (*node.names, *names))
-        if isinstance(node, VariableNode):
-            return VariableNode(position, (*node.names, *names))
+        if isinstance(node, FieldNode | VariableNode):
+            return type(node)(position, (*node.names, *names))
         if isinstance(node, _LITERALS):
             raise self.error(f"unexpected . after term {quote(str(node))}")
         return ChainNode(position, node, tuple(names))
 
-    def term(self) -> Operand | None:
-        token = self.next_non_space()
-        reader = _TERMS.get(token.kind)
-        if reader is not None:
-            return reader(self, token)
+    def term(self, token: Token) -> Operand | None:
+        position, text = token.position, token.text
+        match token.kind:
+            case TokenKind.IDENTIFIER if text not in self.functions:
+                raise self.error(f"function {quote(text)} not defined")
+            case TokenKind.IDENTIFIER:
+                return IdentifierNode(position, text)
+            case TokenKind.VARIABLE if text not in self.variables:
+                raise self.error(f"undefined variable {quote(text)}")
+            case TokenKind.VARIABLE:
+                return VariableNode(position, (text,))
+            case TokenKind.FIELD:
+                return FieldNode(position, (text[1:],))
+            case TokenKind.KEYWORD if text in (".", "nil"):
+                return (DotNode if text == "." else NilNode)(position, text)
+            case TokenKind.BOOL:
+                return BoolNode(position, text)
+            case TokenKind.STRING:
+                return StringNode(position, text, unquote(text))
+            case TokenKind.LEFT_PAREN:
+                return self.pipeline("parenthesized pipeline", TokenKind.RIGHT_PAREN)
+            case kind if kind in _NUMBERS:
+                return _NUMBERS[kind](position, text)
         self.back(token)
         return None
-
-    def identifier(self, token: Token) -> IdentifierNode:
-        if token.text not in self.functions:
-            raise self.error(f"function {quote(token.text)} not defined")
-        return IdentifierNode(token.position, token.text)
-
-    def variable(self, token: Token) -> VariableNode:
-        if token.text not in self.variables:
-            raise self.error(f"undefined variable {quote(token.text)}")
-        return VariableNode(token.position, (token.text,))
-
-    def number(self, token: Token) -> NumberNode:
-        read: Callable[[int, str], NumberNode] = {
-            TokenKind.CHARACTER: constants.character_constant,
-            TokenKind.COMPLEX: constants.complex_constant,
-        }.get(token.kind, constants.number_constant)
-        try:
-            return read(token.position, token.text)
-        except BadLiteral as bad:
-            raise self.error(str(bad)) from None
-
-    def string(self, token: Token) -> StringNode:
-        return StringNode(token.position, token.text, self.literal(token))
-
-    def parenthesized(self, _: Token) -> PipeNode:
-        return self.pipeline("parenthesized pipeline", TokenKind.RIGHT_PAREN)
-
-
-_CONTROLS: dict[TokenKind, Callable[[_Parser, Token], Statement | EndNode | ElseNode]] = {
-    TokenKind.BLOCK: _Parser.block,
-    TokenKind.BREAK: _Parser.jump,
-    TokenKind.CONTINUE: _Parser.jump,
-    TokenKind.ELSE: _Parser.otherwise,
-    TokenKind.END: _Parser.end,
-    TokenKind.IF: _Parser.branch,
-    TokenKind.RANGE: _Parser.branch,
-    TokenKind.TEMPLATE: _Parser.template,
-    TokenKind.WITH: _Parser.branch,
-}
-
-_TERMS: dict[TokenKind, Callable[[_Parser, Token], Operand]] = {
-    TokenKind.IDENTIFIER: _Parser.identifier,
-    TokenKind.DOT: lambda _, token: DotNode(token.position, token.text),
-    TokenKind.NIL: lambda _, token: NilNode(token.position, token.text),
-    TokenKind.VARIABLE: _Parser.variable,
-    TokenKind.FIELD: lambda _, token: FieldNode(token.position, (token.text[1:],)),
-    TokenKind.BOOL: lambda _, token: BoolNode(token.position, token.text),
-    TokenKind.CHARACTER: _Parser.number,
-    TokenKind.COMPLEX: _Parser.number,
-    TokenKind.NUMBER: _Parser.number,
-    TokenKind.LEFT_PAREN: _Parser.parenthesized,
-    TokenKind.STRING: _Parser.string,
-    TokenKind.RAW_STRING: _Parser.string,
-}

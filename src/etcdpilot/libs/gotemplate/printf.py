@@ -1,12 +1,13 @@
-"""Go's `fmt.Sprintf`: reads a format and hands each verb with its argument to a Printer."""
+"""Go's `fmt.Sprintf`: reads a format and gives each verb its argument."""
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
 
 from etcdpilot.libs.gotemplate import kinds
-from etcdpilot.libs.gotemplate.fmt import Flags, Printer
+from etcdpilot.libs.gotemplate.fmt import FormatVerb
 from etcdpilot.libs.gotemplate.string_literals import REPLACEMENT, is_escaped_byte
-from etcdpilot.libs.gotemplate.values import Value, kind_of, plain, type_of
+from etcdpilot.libs.gotemplate.values import Value, is_nothing, joined, kind_of, plain
 
 _FLAGS = {"#": "sharp", "0": "zero", "+": "plus", "-": "minus", " ": "space"}
 # Go takes no width or precision beyond this one.
@@ -14,13 +15,7 @@ _LARGEST = 1_000_000
 
 
 def sprintf(template: str, arguments: Sequence[Value]) -> str:
-    reading = _FormatReader(template, arguments, Printer())
-    while reading.place < len(template):
-        reading.plain_text()
-        if reading.place < len(template):
-            reading.verb()
-    reading.surplus()
-    return reading.printer.text()
+    return joined("".join(_FormatReader(template, arguments).pieces()))
 
 
 @dataclass(slots=True)
@@ -29,110 +24,90 @@ class _FormatReader:
 
     template: str
     arguments: Sequence[Value]
-    printer: Printer
     place: int = 0
     index: int = 0
-    reordered: bool = (
-        False  # an index like [2] was seen, so surplus arguments cannot be recognized any more
-    )
+    reordered: bool = False  # after an index like [2], surplus arguments cannot be recognized
     good_index: bool = True
     after_index: bool = False
 
-    def plain_text(self) -> None:
-        end = self.template.find("%", self.place)
-        end = len(self.template) if end < 0 else end
-        self.printer.write(self.template[self.place : end])
-        self.place = end
+    def take(self, pattern: str) -> str:
+        """Skip what matches here, and return it."""
+        match = re.compile(pattern, re.DOTALL).match(self.template, self.place)
+        taken = match[0] if match else ""
+        self.place += len(taken)
+        return taken
 
-    def verb(self) -> None:
-        self.place += 1
-        self.good_index, self.after_index = True, False
-        self.printer.flags = flags = Flags()
-        self.read_flags(flags)
-        self.read_index()
-        self.read_width(flags)
-        self.read_precision(flags)
+    def pieces(self) -> Iterator[str]:
+        yield self.take("[^%]*")
+        while self.take("%"):
+            self.good_index = True
+            verb = FormatVerb()
+            for flag in self.take("[-#0+ ]*"):
+                setattr(verb, _FLAGS[flag], True)
+            yield from self.read_width(verb)
+            yield from self.read_precision(verb)
+            yield self.apply(verb)
+            yield self.take("[^%]*")
+        if not self.reordered and (surplus := self.arguments[self.index :]):
+            texts = (sprintf("%v" if is_nothing(each) else "%T=%[1]v", [each]) for each in surplus)
+            yield f"%!(EXTRA {', '.join(texts)})"
+
+    def apply(self, verb: FormatVerb) -> str:
+        """Read the verb's letter, and format its argument."""
         if not self.after_index:
             self.read_index()
-        if self.place >= len(self.template):
-            self.printer.write("%!(NOVERB)")
-            return
-        verb = self.template[self.place]
-        self.place += 1
-        self.print(REPLACEMENT if is_escaped_byte(verb) else verb, flags)
-
-    def print(self, verb: str, flags: Flags) -> None:
-        if verb == "%":
-            self.printer.write("%")
-        elif not self.good_index:
-            self.printer.write(f"%!{verb}(BADINDEX)")
-        elif self.index >= len(self.arguments):
-            self.printer.write(f"%!{verb}(MISSING)")
-        else:
-            self.print_argument(verb, flags)
-
-    def print_argument(self, verb: str, flags: Flags) -> None:
-        if verb in "vw":
-            flags.sharp_v, flags.sharp, flags.plus_v, flags.plus = (
-                flags.sharp,
-                False,
-                flags.plus,
-                False,
-            )
-        self.printer.argument(self.arguments[self.index], verb)
+        letter = self.take(".")
+        verb.letter = REPLACEMENT if is_escaped_byte(letter) else letter
+        if not letter:
+            return "%!(NOVERB)"
+        if letter == "%":
+            return "%"
+        if not self.good_index:
+            return f"%!{verb.letter}(BADINDEX)"
+        if self.index >= len(self.arguments):
+            return f"%!{verb.letter}(MISSING)"
+        if letter in "vw":
+            verb = replace(verb, sharp_v=verb.sharp, sharp=False, plus_v=verb.plus, plus=False)
         self.index += 1
+        return verb.argument(self.arguments[self.index - 1])
 
-    def read_flags(self, flags: Flags) -> None:
-        while (name := _FLAGS.get(self.here())) is not None:
-            setattr(flags, name, True)
-            self.place += 1
+    def read_width(self, verb: FormatVerb) -> Iterator[str]:
+        self.read_index()
+        if not self.take(r"\*"):
+            width = self.read_number()
+            self.good_index &= not (self.after_index and width is not None)
+        elif (width := self.number_argument()) is None:
+            yield "%!(BADWIDTH)"
+        elif width < 0:
+            verb.minus = True
+        verb.width = abs(width or 0)
 
-    def here(self) -> str:
-        return self.template[self.place : self.place + 1]
-
-    def read_width(self, flags: Flags) -> None:
-        if self.here() != "*":
-            flags.width = self.read_number()
-            self.good_index &= not (self.after_index and flags.width is not None)
+    def read_precision(self, verb: FormatVerb) -> Iterator[str]:
+        if not self.take(r"\.(?=.)"):  # a point at the very end is a verb, and a bad one
             return
-        flags.width = self.number_argument()
-        if flags.width is None:
-            self.printer.write("%!(BADWIDTH)")
-        elif flags.width < 0:
-            flags.width, flags.minus, flags.zero = -flags.width, True, False
-        self.after_index = False
-
-    def read_precision(self, flags: Flags) -> None:
-        # A point at the very end is a verb, and a bad one.
-        if self.here() != "." or self.place + 1 >= len(self.template):
-            return
-        self.place += 1
         self.good_index &= not self.after_index
         self.read_index()
-        if self.here() != "*":
-            flags.precision = self.read_number() or 0
-            return
-        precision = self.number_argument()
-        flags.precision = precision if precision is not None and precision >= 0 else None
-        if flags.precision is None:
-            self.printer.write("%!(BADPREC)")
-        self.after_index = False
+        if not self.take(r"\*"):
+            verb.precision = self.read_number() or 0
+        elif (precision := self.number_argument()) is None or precision < 0:
+            yield "%!(BADPREC)"
+        else:
+            verb.precision = precision
 
     def read_number(self) -> int | None:
         """Read digits of the format. If the number is too large, the rest of the format is skipped,
         as in Go."""
-        start, number = self.place, 0
-        while "0" <= self.here() <= "9":
-            if number > _LARGEST:
-                self.place = len(self.template)
+        number = None
+        for digit in self.take("[0-9]*"):
+            if number and number > _LARGEST:
+                self.take(".*")
                 return None
-            number = number * 10 + int(self.here())
-            self.place += 1
-        return number if self.place > start else None
+            number = (number or 0) * 10 + int(digit)
+        return number
 
     def number_argument(self) -> int | None:
         """The `*`: a width or precision that is an argument itself."""
-        self.place += 1
+        self.after_index = False
         if self.index >= len(self.arguments):
             return None
         value = self.arguments[self.index]
@@ -144,31 +119,10 @@ class _FormatReader:
 
     def read_index(self) -> None:
         """`[2]`: the argument to take, counted from one."""
-        self.after_index = False
-        if self.here() != "[":
-            return
-        self.reordered = True
-        closing = self.template.find("]", self.place)
-        if closing < 0 or len(self.template) - self.place < 3:
+        written = self.take(r"\[(?=..)[^]]*\]|\[")
+        self.reordered |= bool(written)
+        self.after_index = bool(re.fullmatch(r"\[[0-9]{1,9}\]", written))
+        if self.after_index and 1 <= (number := int(written[1:-1])) <= len(self.arguments):
+            self.index = number - 1
+        elif written:
             self.good_index = False
-            self.place += 1
-            return
-        inside, self.place = self.template[self.place + 1 : closing], closing + 1
-        number = int(inside) if inside.isascii() and inside.isdigit() and len(inside) < 10 else None
-        if number is not None and 1 <= number <= len(self.arguments):
-            self.index, self.after_index = number - 1, True
-            return
-        self.good_index = False
-        self.after_index = number is not None
-
-    def surplus(self) -> None:
-        if self.reordered or self.index >= len(self.arguments):
-            return
-        self.printer.flags = Flags()
-        self.printer.write("%!(EXTRA ")
-        for place, value in enumerate(self.arguments[self.index :]):
-            self.printer.write(", " if place else "")
-            if kind_of(value) is not None:
-                self.printer.write(f"{type_of(value).text}=")
-            self.printer.argument(value, "v")
-        self.printer.write(")")

@@ -7,7 +7,7 @@ such as that of a missing key. It is printed differently.
 
 No template gets arrays, byte slices, float32, nil pointers or functions as data."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
@@ -71,15 +71,6 @@ class Pointer:
     target: Value
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class Func:
-    """A function that a template may call. `call` gets values of its parameters' types and may
-    raise FunctionError."""
-
-    type: GoType
-    call: Callable[..., Value]
-
-
 @dataclass(frozen=True, slots=True)
 class Boxed:
     """A value inside an `interface{}`: only while a chain of fields is walked, and for the elements
@@ -121,6 +112,7 @@ _PLAIN: dict[type, GoType] = {
     complex: kinds.COMPLEX128,
     str: kinds.STRING,
 }
+_ZEROS = {of.kind: python_type() for python_type, of in _PLAIN.items()}
 
 
 def type_of(value: Value) -> GoType:
@@ -163,10 +155,6 @@ def wrapped(of: GoType, number: int) -> int:
 def zero(wanted: GoType) -> Value:
     """The value that a variable of this type begins with."""
     match wanted.kind:
-        case Kind.BOOL:
-            return made(wanted, False)
-        case Kind.STRING:
-            return made(wanted, "")
         case Kind.SLICE:
             return Sequenced(wanted, (), nil=True)
         case Kind.MAP:
@@ -178,7 +166,7 @@ def zero(wanted: GoType) -> Value:
         case Kind.VALUE:
             return NO_VALUE
         case kind:
-            return made(wanted, 0.0 if kind is Kind.FLOAT else 0j if kind is Kind.COMPLEX128 else 0)
+            return made(wanted, _ZEROS.get(kind, 0))
 
 
 def truth(value: Value) -> bool:
@@ -215,13 +203,7 @@ def same(left: Value, right: Value) -> bool:
 
 def comparable(of: GoType) -> bool:
     """Whether Go's == is defined on a type."""
-    match of.kind:
-        case Kind.SLICE | Kind.MAP:
-            return False
-        case Kind.STRUCT:
-            return all(comparable(part) for _, part in of.fields)
-        case _:
-            return True
+    return of.kind not in (Kind.SLICE, Kind.MAP) and all(comparable(part) for _, part in of.fields)
 
 
 def to_bytes(text: str) -> bytes:
@@ -234,19 +216,15 @@ def from_bytes(data: bytes) -> str:
 
 def joined(text: str) -> str:
     """Join strings. Bytes that were not UTF-8 in the parts can be UTF-8 together."""
-    if text.isascii():
-        return text
-    try:
-        text.encode("utf-8")
-    except UnicodeEncodeError:
-        return from_bytes(to_bytes(text))
-    return text
+    return text if text.isascii() else from_bytes(to_bytes(text))
 
 
 def sorted_keys(of: Mapped) -> list[Any]:
     """The keys of a map in the order in which Go prints and ranges over them."""
-    keys = list(of.entries)
-    kind = of.type.key.kind if of.type.key else None
-    if kind is Kind.STRING:
-        return sorted(keys, key=lambda key: to_bytes(plain(key)))
-    return sorted(keys, key=plain)
+    return sorted(of.entries, key=sort_key)
+
+
+def sort_key(scalar: Value) -> Any:
+    """Go orders strings by their bytes."""
+    bare = plain(scalar)
+    return to_bytes(bare) if isinstance(bare, str) else bare

@@ -10,9 +10,9 @@ from etcdpilot.features.confd.templates import gojson
 from etcdpilot.libs.gotemplate.errors import FunctionError
 from etcdpilot.libs.gotemplate.fmt import sprint
 from etcdpilot.libs.gotemplate.functions import functions
+from etcdpilot.libs.gotemplate.kinds import Func
 from etcdpilot.libs.gotemplate.string_literals import quote
 from etcdpilot.libs.gotemplate.values import (
-    Func,
     Mapped,
     Sequenced,
     Value,
@@ -95,49 +95,41 @@ def _append(items: Value, item: Value) -> Sequenced:
     return anything([*items.items, item])
 
 
-def _entries(of: Mapped) -> list[Value]:
-    return [of.entries[key] for key in sorted_keys(of)]
-
-
-def _ternary(yes: Value, no: Value, condition: bool) -> Value:
-    return yes if condition else no
-
-
 FORK: Mapping[str, Func] = functions(
     {
-        "default": ("any, ...any -> any", _default),
-        "ternary": ("any, any, bool -> any", _ternary),
-        "coalesce": ("...any -> any", _coalesce),
-        "empty": ("any -> bool", lambda value: not truth(value)),
-        "toJson": ("any -> string", gojson.dump),
-        "toPrettyJson": ("any -> string", lambda value: gojson.dump(value, indent=2)),
-        "fromJson": ("string -> any", gojson.parse),
-        "indent": ("int, string -> string", _indent),
-        "nindent": ("int, string -> string", lambda spaces, text: "\n" + _indent(spaces, text)),
-        "quote": ("any -> string", lambda value: quote(sprint([value]))),
-        "squote": ("any -> string", lambda value: f"'{sprint([value])}'"),
-        "regexMatch": (
-            "string, string -> bool",
-            lambda pattern, text: _regex(pattern).search(text) is not None,
-        ),
-        "regexFind": ("string, string -> string", _find),
-        "regexReplaceAll": ("string, string, string -> string", _replace_all),
-        "trimPrefix": ("string, string -> string", lambda text, start: text.removeprefix(start)),
-        "repeat": ("int, string -> string", _repeat),
-        "nospace": ("string -> string", lambda text: joined("".join(text.split()))),
-        "snakecase": ("string -> string", lambda text: "_".join(_words(text)).lower()),
-        "kebabcase": ("string -> string", lambda text: "-".join(_words(text)).lower()),
+        "default": ("any, ...any", _default),
+        "ternary": ("any, any, bool", lambda yes, no, condition: yes if condition else no),
+        "coalesce": ("...any", _coalesce),
+        "empty": ("any", lambda value: not truth(value)),
+        "toJson": ("any", gojson.dump),
+        "toPrettyJson": ("any", lambda value: gojson.dump(value, indent=2)),
+        "fromJson": ("string", gojson.parse),
+        "indent": ("int, string", _indent),
+        "nindent": ("int, string", lambda spaces, text: "\n" + _indent(spaces, text)),
+        "quote": ("any", lambda value: quote(sprint([value]))),
+        "squote": ("any", lambda value: f"'{sprint([value])}'"),
+        "regexMatch": ("string, string", lambda pattern, text: bool(_regex(pattern).search(text))),
+        "regexFind": ("string, string", _find),
+        "regexReplaceAll": ("string, string, string", _replace_all),
+        "trimPrefix": ("string, string", lambda text, start: text.removeprefix(start)),
+        "repeat": ("int, string", _repeat),
+        "nospace": ("string", lambda text: joined("".join(text.split()))),
+        "snakecase": ("string", lambda text: "_".join(_words(text)).lower()),
+        "kebabcase": ("string", lambda text: "-".join(_words(text)).lower()),
         "camelcase": (
-            "string -> string",
+            "string",
             lambda text: "".join(word[:1].upper() + word[1:] for word in _words(text)),
         ),
-        "dict": ("...any -> map[string]any", _dict),
-        "list": ("...any -> []any", lambda *items: anything(items)),
-        "hasKey": ("map[string]any, string -> bool", lambda of, key: key in of.entries),
-        "keys": ("map[string]any -> []string", lambda of: strings(sorted_keys(of))),
-        "values": ("map[string]any -> []any", lambda of: anything(_entries(of))),
-        "append": ("any, any -> []any", _append),
-        "pluck": ("string, ...any -> []any", _pluck),
-        "sha256sum": ("string -> string", lambda text: hashlib.sha256(to_bytes(text)).hexdigest()),
+        "dict": ("...any", _dict),
+        "list": ("...any", lambda *items: anything(items)),
+        "hasKey": ("map[string]any, string", lambda of, key: key in of.entries),
+        "keys": ("map[string]any", lambda of: strings(sorted_keys(of))),
+        "values": (
+            "map[string]any",
+            lambda of: anything([of.entries[key] for key in sorted_keys(of)]),
+        ),
+        "append": ("any, any", _append),
+        "pluck": ("string, ...any", _pluck),
+        "sha256sum": ("string", lambda text: hashlib.sha256(to_bytes(text)).hexdigest()),
     }
 )

@@ -4,30 +4,22 @@ they do there."""
 import base64
 import re
 from collections.abc import Callable, Mapping
-from typing import Any
+from dataclasses import astuple
+from functools import partial
 
 from etcdpilot.features.confd.templates import gojson
 from etcdpilot.features.confd.templates.fork import FORK
-from etcdpilot.features.confd.templates.gotime import TIME, time_value
+from etcdpilot.features.confd.templates.gotime import time_value
 from etcdpilot.features.confd.templates.paths import base, dir_
 from etcdpilot.features.confd.templates.tree import KeyTree
-from etcdpilot.features.confd.templates.world import SrvAnswer, TemplateEnvironment
+from etcdpilot.features.confd.templates.world import TemplateEnvironment
 from etcdpilot.features.confd.values import FALSE, TRUE
 from etcdpilot.libs.gotemplate import kinds
 from etcdpilot.libs.gotemplate.errors import FunctionError
 from etcdpilot.libs.gotemplate.functions import function, functions
-from etcdpilot.libs.gotemplate.kinds import (
-    GoType,
-    Kind,
-    function_type,
-    pointer_to,
-    slice_of,
-    struct_type,
-)
-from etcdpilot.libs.gotemplate.string_literals import quote
-from etcdpilot.libs.gotemplate.texts import lower, upper
+from etcdpilot.libs.gotemplate.kinds import Func, GoType, Kind, pointer_to, slice_of, struct_type
+from etcdpilot.libs.gotemplate.string_literals import REPLACEMENT, is_escaped_byte, quote
 from etcdpilot.libs.gotemplate.values import (
-    Func,
     Pointer,
     Sequenced,
     Struct,
@@ -64,23 +56,24 @@ def confd_functions(tree: KeyTree, world: TemplateEnvironment) -> dict[str, Func
 
 
 def _of_tree(tree: KeyTree) -> dict[str, Func]:
+    def pair(key: str) -> Struct:
+        return Struct(KV_PAIR, (key, _value(tree, key)))
+
+    def pairs(pattern: str) -> Sequenced:
+        return Sequenced(KV_PAIRS, [pair(key) for key in tree.matching(pattern)])
+
+    def values(pattern: str) -> Sequenced:
+        return strings(sorted((tree.entries[key] for key in tree.matching(pattern)), key=to_bytes))
+
     return {
-        "exists": function("string -> bool", lambda key: key in tree.entries),
-        "get": _typed(
-            (kinds.STRING,), KV_PAIR, lambda key: Struct(KV_PAIR, (key, _value(tree, key)))
-        ),
-        "gets": _typed((kinds.STRING,), KV_PAIRS, lambda pattern: _pairs(tree, pattern)),
-        "getv": function(
-            "string, ...string -> string", lambda key, *default: _value(tree, key, *default)
-        ),
-        "getvs": function("string -> []string", lambda pattern: strings(_values(tree, pattern))),
-        "ls": function("string -> []string", lambda path: strings(tree.children(path))),
-        "lsdir": function("string -> []string", lambda path: strings(tree.directories(path))),
+        "exists": function("string", lambda key: key in tree.entries),
+        "get": function("string", pair),
+        "gets": function("string", pairs),
+        "getv": function("string, ...string", partial(_value, tree)),
+        "getvs": function("string", values),
+        "ls": function("string", lambda path: strings(tree.children(path))),
+        "lsdir": function("string", lambda path: strings(tree.directories(path))),
     }
-
-
-def _typed(parameters: tuple[GoType, ...], result: GoType, call: Callable[..., Value]) -> Func:
-    return Func(function_type(parameters, result), call)
 
 
 def _value(tree: KeyTree, key: str, *default: str) -> str:
@@ -92,42 +85,25 @@ def _value(tree: KeyTree, key: str, *default: str) -> str:
     raise FunctionError(f"key does not exist: {key}")
 
 
-def _pairs(tree: KeyTree, pattern: str) -> Sequenced:
-    return Sequenced(
-        KV_PAIRS, [Struct(KV_PAIR, (key, tree.entries[key])) for key in tree.matching(pattern)]
-    )
-
-
-def _values(tree: KeyTree, pattern: str) -> list[str]:
-    return sorted((tree.entries[key] for key in tree.matching(pattern)), key=to_bytes)
-
-
 def _of_world(world: TemplateEnvironment) -> dict[str, Func]:
+    def getenv(name: str, default: str = "", *_: str) -> str:
+        return world.environment(name) or default
+
+    def addresses(mark: str, name: str) -> Sequenced:
+        return strings(sorted(one for one in world.addresses(name) if mark in one))
+
     return {
-        "getenv": function(
-            "string, ...string -> string",
-            lambda name, *default: _environment(world, name, *default),
-        ),
-        "datetime": _typed((), TIME, lambda: time_value(world.now())),
-        "fileExists": function("string -> bool", world.file_exists),
-        "lookupIP": _lookup(lambda name: world.addresses(name)),
-        "lookupIPV4": _lookup(lambda name: [one for one in world.addresses(name) if "." in one]),
-        "lookupIPV6": _lookup(lambda name: [one for one in world.addresses(name) if ":" in one]),
-        "lookupSRV": _typed(
-            (kinds.STRING,) * 3, slice_of(pointer_to(SRV)), lambda *asked: _services(world, *asked)
-        ),
-        "hostname": function("-> string", world.hostname),
-        "lookupIfaceIPV4": function("string -> string", lambda name: _first(world, name, ".")),
-        "lookupIfaceIPV6": function("string -> string", lambda name: _first(world, name, ":")),
+        "getenv": function("string, ...string", getenv),
+        "datetime": function("", lambda: time_value(world.now())),
+        "fileExists": function("string", world.file_exists),
+        "lookupIP": function("string", partial(addresses, "")),
+        "lookupIPV4": function("string", partial(addresses, ".")),
+        "lookupIPV6": function("string", partial(addresses, ":")),
+        "lookupSRV": function("string, string, string", partial(_services, world)),
+        "hostname": function("", world.hostname),
+        "lookupIfaceIPV4": function("string", lambda name: _first(world, name, ".")),
+        "lookupIfaceIPV6": function("string", lambda name: _first(world, name, ":")),
     }
-
-
-def _environment(world: TemplateEnvironment, name: str, *default: str) -> str:
-    return world.environment(name) or (default[0] if default else "")
-
-
-def _lookup(look: Callable[[str], Any]) -> Func:
-    return function("string -> []string", lambda name: strings(sorted(look(name))))
 
 
 def _first(world: TemplateEnvironment, name: str, mark: str) -> str:
@@ -138,28 +114,33 @@ def _first(world: TemplateEnvironment, name: str, mark: str) -> str:
 
 
 def _services(world: TemplateEnvironment, service: str, protocol: str, name: str) -> Sequenced:
-    found = sorted(world.services(service, protocol, name), key=_service_order)
-    return Sequenced(
-        slice_of(pointer_to(SRV)), [Pointer(pointer_to(SRV), _service(one)) for one in found]
-    )
+    answers = map(astuple, world.services(service, protocol, name))
+    records = []
+    # confd sorts by a text, with the numbers one after the other.
+    for target, *numbers in sorted(answers, key=lambda fields: "".join(map(str, fields))):
+        record = Struct(SRV, (target, *(Typed(kinds.UINT16, each) for each in numbers)))
+        records.append(Pointer(pointer_to(SRV), record))
+    return Sequenced(slice_of(pointer_to(SRV)), records)
 
 
-def _service_order(one: SrvAnswer) -> str:
-    # The text that confd sorts by: numbers as text, one after the other.
-    return f"{one.target}{one.port}{one.priority}{one.weight}"
+def _in_case(change: Callable[[str], str], text: str) -> str:
+    """Convert each character separately. In Go, one character never becomes two, and a byte that is
+    not UTF-8 becomes U+FFFD."""
+    if text.isascii():
+        return change(text)
+    valid = (REPLACEMENT if is_escaped_byte(one) else one for one in text)
+    return "".join(change(one) if len(change(one)) == 1 else one for one in valid)
 
 
-def _service(one: SrvAnswer) -> Struct:
-    numbers = (Typed(kinds.UINT16, number) for number in (one.port, one.priority, one.weight))
-    return Struct(SRV, (one.target, *numbers))
+def _by_length(of: GoType, text_of: Callable[[Value], str]) -> Func:
+    def sort(values: Sequenced) -> Sequenced:
+        return Sequenced(of, sorted(values.items, key=lambda item: len(to_bytes(text_of(item)))))
+
+    return Func((of,), sort)
 
 
 def _split(text: str, separator: str) -> Sequenced:
     return strings(text.split(separator) if separator else list(text))
-
-
-def _replace(text: str, old: str, new: str, count: int) -> str:
-    return joined(text.replace(old, new, count if count >= 0 else -1))
 
 
 def _map(*values: Value) -> Value:
@@ -200,14 +181,6 @@ def _reverse(value: Value) -> Value:
     return value
 
 
-def _sort_by_length(values: Sequenced) -> Sequenced:
-    return Sequenced(_STRINGS, sorted(values.items, key=lambda text: len(to_bytes(text))))
-
-
-def _sort_pairs_by_length(values: Sequenced) -> Sequenced:
-    return Sequenced(_PAIRS, sorted(values.items, key=lambda pair: len(to_bytes(pair.values[0]))))
-
-
 def _quotient(left: int, right: int) -> int:
     if not right:
         raise FunctionError("runtime error: integer divide by zero")
@@ -228,36 +201,33 @@ def _sequence(first: int, last: int) -> Sequenced:
 _PURE: Mapping[str, Func] = {
     **functions(
         {
-            "base": ("string -> string", base),
-            "dir": ("string -> string", dir_),
-            "split": ("string, string -> []string", _split),
-            "join": ("[]string, string -> string", lambda items, by: joined(by.join(items.items))),
-            "json": ("string -> map[string]any", lambda text: gojson.parse(text, dict)),
-            "jsonArray": ("string -> []any", lambda text: gojson.parse(text, list)),
-            "map": ("...any -> map[string]any", _map),
-            "toUpper": ("string -> string", upper),
-            "toLower": ("string -> string", lower),
-            "contains": ("string, string -> bool", lambda text, part: part in text),
-            "replace": ("string, string, string, int -> string", _replace),
-            "trimSuffix": ("string, string -> string", lambda text, end: text.removesuffix(end)),
-            "base64Encode": (
-                "string -> string",
-                lambda text: base64.b64encode(to_bytes(text)).decode(),
-            ),
-            "base64Decode": ("string -> string", lambda text: from_bytes(decode(to_bytes(text)))),
-            "parseBool": ("string -> bool", _parse_bool),
-            "reverse": ("any -> any", _reverse),
-            "sortByLength": ("[]string -> []string", _sort_by_length),
-            "add": ("int, int -> int", lambda left, right: _int(left + right)),
-            "sub": ("int, int -> int", lambda left, right: _int(left - right)),
-            "mul": ("int, int -> int", lambda left, right: _int(left * right)),
-            "div": ("int, int -> int", _quotient),
-            "mod": ("int, int -> int", lambda left, right: left - right * _quotient(left, right)),
-            "seq": ("int, int -> []int", _sequence),
-            "atoi": ("string -> int", _atoi),
+            "base": ("string", base),
+            "dir": ("string", dir_),
+            "split": ("string, string", _split),
+            "join": ("[]string, string", lambda items, by: joined(by.join(items.items))),
+            "json": ("string", lambda text: gojson.parse(text, dict)),
+            "jsonArray": ("string", lambda text: gojson.parse(text, list)),
+            "map": ("...any", _map),
+            "toUpper": ("string", partial(_in_case, str.upper)),
+            "toLower": ("string", partial(_in_case, str.lower)),
+            "contains": ("string, string", lambda text, part: part in text),
+            "replace": ("string, string, string, int", lambda *given: joined(str.replace(*given))),
+            "trimSuffix": ("string, string", lambda text, end: text.removesuffix(end)),
+            "base64Encode": ("string", lambda text: base64.b64encode(to_bytes(text)).decode()),
+            "base64Decode": ("string", lambda text: from_bytes(decode(to_bytes(text)))),
+            "parseBool": ("string", _parse_bool),
+            "reverse": ("any", _reverse),
+            "add": ("int, int", lambda left, right: _int(left + right)),
+            "sub": ("int, int", lambda left, right: _int(left - right)),
+            "mul": ("int, int", lambda left, right: _int(left * right)),
+            "div": ("int, int", _quotient),
+            "mod": ("int, int", lambda left, right: left - right * _quotient(left, right)),
+            "seq": ("int, int", _sequence),
+            "atoi": ("string", _atoi),
         }
     ),
-    "sortKVByLength": _typed((_PAIRS,), _PAIRS, _sort_pairs_by_length),
+    "sortKVByLength": _by_length(_PAIRS, lambda pair: pair.values[0]),
+    "sortByLength": _by_length(_STRINGS, str),
 }
 
 

@@ -18,10 +18,12 @@ from etcdpilot.libs.gotemplate.values import (
     Struct,
     Value,
     anything,
-    is_nothing,
+    is_nil,
     plain,
     sorted_keys,
     string_map,
+    to_bytes,
+    zero,
 )
 
 _SPACES = r"[ \t\r\n]*"
@@ -33,21 +35,17 @@ def parse(text: str, wanted: type | None = None) -> Value:
     something else."""
     too_large: list[str] = []
     document = _loaded(text, too_large)
+    into = (string_map({}) if wanted is dict else anything(())).type
     if wanted is not None and document is not None and not isinstance(document, wanted):
-        into = "map[string]interface {}" if wanted is dict else "[]interface {}"
         raise FunctionError(
-            f"json: cannot unmarshal {_NAMES[type(document)]} into Go value of type {into}"
+            f"json: cannot unmarshal {_NAMES[type(document)]} into Go value of type {into.text}"
         )
     if too_large:
         raise FunctionError(
             f"json: cannot unmarshal number {too_large[0]} into Go value of type float64"
         )
     if document is None and wanted is not None:
-        return (
-            Mapped(string_map({}).type, nil=True)
-            if wanted is dict
-            else Sequenced(anything(()).type, (), nil=True)
-        )
+        return zero(into)
     return _value(document)
 
 
@@ -60,10 +58,7 @@ def _loaded(text: str, too_large: list[str]) -> Any:
             too_large.append(digits)
         return found
 
-    try:
-        text.encode("utf-8")
-    except UnicodeEncodeError:
-        text = text.encode("utf-8", "surrogateescape").decode("utf-8", "replace")
+    text = to_bytes(text).decode("utf-8", "replace")
     try:
         return json.loads(text, parse_int=number, parse_float=number, parse_constant=_no_constant)
     except RecursionError:
@@ -86,11 +81,7 @@ def _value(document: Any) -> Value:
 
 def _text(text: str) -> str:
     # Half a pair of surrogates, written as \ud800, is a replacement character in Go.
-    return (
-        text
-        if text.isascii()
-        else "".join(REPLACEMENT if "\ud800" <= one <= "\udfff" else one for one in text)
-    )
+    return re.sub("[\ud800-\udfff]", REPLACEMENT, text)
 
 
 class _Scanner:
@@ -108,7 +99,9 @@ class _Scanner:
     def fail(self, where: str) -> NoReturn:
         if self.place == len(self.text):
             raise FunctionError("unexpected end of JSON input")
-        raise FunctionError(f"invalid character {_character(self.text[self.place])} {where}")
+        # Go looks at the bytes of the text one by one, and shows the byte as a character.
+        byte = self.text[self.place].encode()[0]
+        raise FunctionError(f"invalid character {quote_rune(byte)} {where}")
 
     def take(self, pattern: str) -> str:
         """Skip what matches here, and return it."""
@@ -168,13 +161,6 @@ class _Scanner:
             self.expect("[0-9]+", "in exponent of numeric literal")
 
 
-def _character(character: str) -> str:
-    # Go looks at the bytes of the text one by one, and shows the byte as a character.
-    return quote_rune(
-        character.encode("utf-8", "replace")[0] if character > "\x7f" else ord(character)
-    )
-
-
 def dump(value: Value, indent: int | None = None) -> str:
     """As `json.Marshal` writes it: keys in order, and <, > and & escaped."""
     separators = (",", ": ") if indent else (",", ":")
@@ -185,15 +171,13 @@ def dump(value: Value, indent: int | None = None) -> str:
 
 
 def _python(value: Value) -> Any:
+    if is_nil(value):
+        return None
     match value:
         case Mapped():
-            return (
-                None
-                if value.nil
-                else {str(plain(key)): _python(value.entries[key]) for key in sorted_keys(value)}
-            )
+            return {str(plain(key)): _python(value.entries[key]) for key in sorted_keys(value)}
         case Sequenced():
-            return None if value.nil else [_python(item) for item in value.items]
+            return [_python(item) for item in value.items]
         case Struct():
             return {
                 name: _python(item)
@@ -201,10 +185,7 @@ def _python(value: Value) -> Any:
             }
         case Pointer(target=target):
             return _python(target)
+        case float() if value.is_integer() and abs(value) < 1e21:
+            return int(value)
         case _:
-            bare = None if is_nothing(value) else plain(value)
-            return (
-                int(bare)
-                if isinstance(bare, float) and bare.is_integer() and abs(bare) < 1e21
-                else bare
-            )
+            return plain(value)

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 
 from etcdpilot.libs.gotemplate import kinds
-from etcdpilot.libs.gotemplate.kinds import GoType, Kind, Method, function_type
+from etcdpilot.libs.gotemplate.kinds import Func, GoType, Kind
 from etcdpilot.libs.gotemplate.values import Struct, Typed, Value
 
 _FIRST_HALF = ("January", "February", "March", "April", "May", "June")
@@ -76,12 +76,8 @@ def _part(at: datetime, text: str) -> str:
     return text[0] + digits if digits else ""
 
 
-def _text(value: Struct) -> str:
-    return format_time(value.values[0], "2006-01-02 15:04:05.999999999 -0700 MST")
-
-
 def _named(name: str, names: tuple[str, ...], first: int) -> GoType:
-    shown = Method(function_type((), kinds.STRING), lambda value: names[value.value - first])
+    shown = Func((), lambda value: names[value.value - first])
     return GoType(name, Kind.INT, named=True, methods={"String": shown})
 
 
@@ -89,32 +85,25 @@ _MONTH = _named("time.Month", _MONTHS, 1)
 _WEEKDAY = _named("time.Weekday", (_DAYS[6], *_DAYS[:6]), 0)
 
 
-def _asked(result: GoType, ask: Callable[[datetime], Value]) -> Method:
-    return Method(function_type((), result), lambda value: ask(value.values[0]))
+def _method(ask: Callable[..., Value], *parameters: GoType) -> Func:
+    return Func(parameters, lambda time, *given: ask(time.values[0], *given))
 
 
 _METHODS = {
-    "String": Method(function_type((), kinds.STRING), _text),
-    "Format": Method(
-        function_type((kinds.STRING,), kinds.STRING),
-        lambda at, layout: format_time(at.values[0], layout),
-    ),
-    "Year": _asked(kinds.INT, lambda at: at.year),
-    "Month": _asked(_MONTH, lambda at: Typed(_MONTH, at.month)),
-    "Day": _asked(kinds.INT, lambda at: at.day),
-    "Hour": _asked(kinds.INT, lambda at: at.hour),
-    "Minute": _asked(kinds.INT, lambda at: at.minute),
-    "Second": _asked(kinds.INT, lambda at: at.second),
-    "Nanosecond": _asked(kinds.INT, lambda at: at.microsecond * 1000),
-    "YearDay": _asked(kinds.INT, lambda at: at.timetuple().tm_yday),
-    "Weekday": _asked(_WEEKDAY, lambda at: Typed(_WEEKDAY, at.isoweekday() % 7)),
-    "Unix": _asked(kinds.INT64, lambda at: Typed(kinds.INT64, int(at.timestamp()))),
-    "UnixNano": _asked(
-        kinds.INT64, lambda at: Typed(kinds.INT64, int(at.timestamp() * 1_000_000) * 1000)
-    ),
-    "UTC": Method(
-        function_type((), kinds.ANY), lambda value: time_value(value.values[0].astimezone(UTC))
-    ),
+    "String": _method(lambda at: format_time(at, "2006-01-02 15:04:05.999999999 -0700 MST")),
+    "Format": _method(format_time, kinds.STRING),
+    "Year": _method(lambda at: at.year),
+    "Month": _method(lambda at: Typed(_MONTH, at.month)),
+    "Day": _method(lambda at: at.day),
+    "Hour": _method(lambda at: at.hour),
+    "Minute": _method(lambda at: at.minute),
+    "Second": _method(lambda at: at.second),
+    "Nanosecond": _method(lambda at: at.microsecond * 1000),
+    "YearDay": _method(lambda at: at.timetuple().tm_yday),
+    "Weekday": _method(lambda at: Typed(_WEEKDAY, at.isoweekday() % 7)),
+    "Unix": _method(lambda at: Typed(kinds.INT64, int(at.timestamp()))),
+    "UnixNano": _method(lambda at: Typed(kinds.INT64, int(at.timestamp() * 1_000_000) * 1000)),
+    "UTC": _method(lambda at: time_value(at.astimezone(UTC))),
 }
 TIME = GoType("time.Time", Kind.STRUCT, named=True, fields=(("wall", kinds.ANY),), methods=_METHODS)
 
