@@ -24,10 +24,9 @@ import pytest
 
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import EtcdError
-from etcdpilot.features.confd.etcd_source import EtcdSource
 from etcdpilot.features.confd.log import ConfdLog
 from etcdpilot.features.confd.loops import Confd
-from etcdpilot.features.confd.source import HistoryLost
+from etcdpilot.features.confd.source import EtcdSource, HistoryLost
 from etcdpilot.features.confd.templates.world import TemplateEnvironment
 from etcdpilot.features.confd.values import ConfdSettings
 from lab.probes import async_until

@@ -1,6 +1,7 @@
 """The command confd: confd's own flags, with one dash or two, and its exit codes."""
 
 import os
+from dataclasses import replace
 from pathlib import Path
 
 import click
@@ -8,7 +9,7 @@ from click import get_current_context
 
 from etcdpilot import __version__
 from etcdpilot.console.cluster_selection import select_cluster
-from etcdpilot.features.confd.values import ConfdSettings
+from etcdpilot.features.confd.values import CommandLine, ConfdSettings
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.context.selected_cluster import need_credentials
@@ -43,15 +44,13 @@ def confd(arguments: tuple[str, ...]) -> None:
         get_current_context().exit(_run(line))
 
 
-def _run(line: object) -> int:
+def _run(line: CommandLine) -> int:
     import asyncio
 
     from etcdpilot.features.confd.log import ConfdLog
     from etcdpilot.features.confd.loops import one_line
     from etcdpilot.features.confd.program import run, settings_of
-    from etcdpilot.features.confd.settings import CommandLine
 
-    assert isinstance(line, CommandLine)
     try:
         settings = _of_cluster(settings_of(line, os.environ))
         return asyncio.run(run(settings, ConfdLog(settings.log_level)))
@@ -62,7 +61,6 @@ def _run(line: object) -> int:
 
 def _of_cluster(settings: ConfdSettings) -> ConfdSettings:
     """In a cluster's folder its nodes and certificates need not be given again."""
-    from etcdpilot.features.confd.program import with_cluster
 
     asked = get_current_context().obj or {}
     if settings.compat or not (
@@ -79,13 +77,15 @@ def _of_cluster(settings: ConfdSettings) -> ConfdSettings:
         return settings
     access = chosen.wanted.access
     if access is not None:
-        given = (access.cacert, access.cert, access.key)
-        return with_cluster(settings, access.endpoints, given)
-    need_credentials(chosen, "confd")
-    folder = StateFolder(chosen.state.absolute()) if chosen.wanted.encrypted else None
-    certificates = (
-        (str(folder.client_ca), str(folder.operator_certificate), str(folder.operator_key))
-        if folder
-        else ("", "", "")
-    )
-    return with_cluster(settings, chosen.wanted.client_urls, certificates)
+        nodes, files = access.endpoints, [access.cacert, access.cert, access.key]
+    else:
+        need_credentials(chosen, "confd")
+        nodes, state = chosen.wanted.client_urls, StateFolder(chosen.state.absolute())
+        paths = (state.client_ca, state.operator_certificate, state.operator_key)
+        files = [str(path) if chosen.wanted.encrypted else "" for path in paths]
+    if settings.nodes or settings.srv_domain or settings.srv_record:
+        return settings
+    if settings.client_cakeys or settings.client_cert:
+        return replace(settings, nodes=nodes)
+    ca, certificate, key = files
+    return replace(settings, nodes=nodes, client_cakeys=ca, client_cert=certificate, client_key=key)

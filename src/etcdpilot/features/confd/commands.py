@@ -33,24 +33,24 @@ async def run(command: str, seconds: float) -> Ended:
     # A file, not a pipe: a service that the command has started may keep a pipe open, and `wait`
     # would wait until it is closed.
     with tempfile.TemporaryFile() as output:
-        process = await asyncio.create_subprocess_exec(
-            "/bin/sh",
-            "-c",
+        process = await asyncio.create_subprocess_shell(
             command,
             stdin=asyncio.subprocess.DEVNULL,
             stdout=output,
             stderr=asyncio.subprocess.STDOUT,
             start_new_session=True,
         )
+        code = None
         try:
             async with asyncio.timeout(seconds or None):
                 code = await process.wait()
         except TimeoutError:
-            await _kill(process)
             return Ended(f"no answer within {seconds:g} s", "")
-        except asyncio.CancelledError:
-            await _kill(process)
-            raise
+        finally:
+            if code is None:
+                with contextlib.suppress(ProcessLookupError):
+                    os.killpg(process.pid, signal.SIGKILL)
+                await process.wait()
         output.seek(0)
         return Ended(_problem(code), output.read(_KEPT_OUTPUT).decode("utf-8", "replace").strip())
 
@@ -59,9 +59,3 @@ def _problem(code: int) -> str:
     if code < 0:
         return f"signal: {signal.strsignal(-code) or -code}".lower()
     return f"exit status {code}" if code else ""
-
-
-async def _kill(process: asyncio.subprocess.Process) -> None:
-    with contextlib.suppress(ProcessLookupError):
-        os.killpg(process.pid, signal.SIGKILL)
-    await process.wait()

@@ -5,20 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 from contextlib import aclosing
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 
 from etcdpilot.features.confd.log import ConfdLog
 from etcdpilot.features.confd.resource_file import read_resource
 from etcdpilot.features.confd.resource_update import Processor, ResourceOutcome
-from etcdpilot.features.confd.source import (
-    HistoryLost,
-    KeySource,
-    KeyUpdate,
-    State,
-    covers,
-    outermost,
-)
+from etcdpilot.features.confd.source import HistoryLost, KeySource, KeyUpdate, covers, outermost
 from etcdpilot.features.confd.templates.world import TemplateEnvironment
 from etcdpilot.features.confd.values import ConfdSettings, Resource
 from etcdpilot.files.permissions import require_trusted
@@ -31,63 +24,52 @@ FIRST_PAUSE, LONGEST_PAUSE = 0.1, 10.0
 BACKEND_PAUSE = 2.0
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Confd:
     settings: ConfdSettings
     source: KeySource
     world: TemplateEnvironment
     log: ConfdLog
-    failures: list[str] = field(default_factory=list)  # of the last time that all were made
-
-    def processor(self, resource: Resource) -> Processor:
-        return Processor(resource, self.settings, self.world, self.log)
+    last_failure: str = ""  # of the last time that all were made
 
     async def once(self) -> bool:
         """Every resource one time; whether all went well. Raises EtcdpilotError when etcd cannot be
         read."""
-        found = find_resources(self.settings, self.log)
-        paths = [path for resource in found.resources for path in resource.paths]
+        resources, unread = find_resources(self.settings, self.log)
+        paths = [path for resource in resources for path in resource.paths]
         state = await self.source.state(paths)
-        self.failures.clear()
-        for resource in found.resources:
-            processor = self.processor(resource)
+        self.last_failure = ""
+        for resource in resources:
+            processor = Processor(resource, self.settings, self.world, self.log)
             if await processor.process(below(resource, state.entries)) in _WRONG:
-                self.failures.append(processor.reason)
-        return not self.failures and not found.failed
+                self.last_failure = processor.reason
+        return not self.last_failure and not unread
 
     async def at_intervals(self) -> None:
         """Never returns. What failed is tried again before the interval is over, unless
         `compat`."""
         pause = FIRST_PAUSE
         while True:
-            if await self._once_or_said():
+            try:
+                is_done = await self.once()
+            except EtcdpilotError as error:
+                self.log.error(one_line(error))
+                is_done = False
+            if is_done or self.settings.compat:
                 pause = FIRST_PAUSE
                 await asyncio.sleep(self.settings.interval)
             else:
-                await asyncio.sleep(
-                    self.settings.interval
-                    if self.settings.compat
-                    else min(self.settings.interval, pause)
-                )
+                await asyncio.sleep(min(self.settings.interval, pause))
                 pause = min(pause * 2, LONGEST_PAUSE)
-
-    async def _once_or_said(self) -> bool:
-        try:
-            return await self.once()
-        except EtcdpilotError as error:
-            self.log.error(one_line(error))
-            return False
 
     async def on_change(self) -> None:
         """Never returns. Processes each resource, in its own task, whenever one of its keys
         changes."""
-        found = find_resources(self.settings, self.log)
-        if not found.resources and found.failed:
+        resources, unread = find_resources(self.settings, self.log)
+        if resources:
+            await WatchedKeys(self, resources).run()
+        elif unread:
             raise SpecError("No resource could be read.")
-        if not found.resources:
-            return
-        desk = WatchedKeys(self, found.resources)
-        await desk.run()
 
 
 def below(resource: Resource, entries: Mapping[bytes, bytes]) -> dict[bytes, bytes]:
@@ -98,7 +80,7 @@ def below(resource: Resource, entries: Mapping[bytes, bytes]) -> dict[bytes, byt
     }
 
 
-def one_line(error: EtcdpilotError) -> str:
+def one_line(error: Exception) -> str:
     parts = [part.strip() for part in str(error).split("\n") if part.strip()]
     return "".join(
         f"{each} " if each.endswith((".", ":")) else f"{each}; " for each in parts
@@ -109,7 +91,7 @@ class WatchedKeys:
     """Holds every key that some resource looks at, brings it up to date, and tells the resources
     that it concerns."""
 
-    def __init__(self, confd: Confd, resources: tuple[Resource, ...]) -> None:
+    def __init__(self, confd: Confd, resources: list[Resource]) -> None:
         self.confd = confd
         self.workers = [ResourceWorker(confd, resource) for resource in resources]
         self.by_path: dict[bytes, list[ResourceWorker]] = {}
@@ -127,26 +109,18 @@ class WatchedKeys:
     async def follow(self) -> None:
         """A state, then its changes; a new state whenever the changes were lost."""
         while True:
-            state = await self.first_state()
-            for worker in self.workers:
-                worker.begin(below(worker.resource, state.entries))
             try:
+                state = await self.confd.source.state(self.paths)
+                for worker in self.workers:
+                    worker.begin(below(worker.resource, state.entries))
                 await self.changes_after(state.revision)
             except* HistoryLost:
                 self.confd.log.warning(
                     "Some changes were compacted before they were received: all keys are read again"
                 )
             except* EtcdpilotError as group:
-                self.confd.log.error("; ".join(one_line(error) for error in _leaves(group)))
+                self.confd.log.error("; ".join(one_line(error) for error in group.exceptions))
                 await asyncio.sleep(BACKEND_PAUSE)
-
-    async def first_state(self) -> State:
-        while True:
-            try:
-                return await self.confd.source.state(self.paths)
-            except EtcdpilotError as error:
-                self.confd.log.error(one_line(error))
-            await asyncio.sleep(BACKEND_PAUSE)
 
     async def changes_after(self, revision: int) -> None:
         """One watch for each path; ends only with an error."""
@@ -173,20 +147,13 @@ class WatchedKeys:
         return found
 
 
-def _leaves(group: BaseExceptionGroup[EtcdpilotError]) -> list[EtcdpilotError]:
-    found: list[EtcdpilotError] = []
-    for error in group.exceptions:
-        found += _leaves(error) if isinstance(error, BaseExceptionGroup) else [error]
-    return found
-
-
 class ResourceWorker:
     """One resource's own task: its keys, whether they changed since the last rendering, and what is
     to be tried again."""
 
     def __init__(self, confd: Confd, resource: Resource) -> None:
         self.confd, self.resource = confd, resource
-        self.processor = confd.processor(resource)
+        self.processor = Processor(resource, confd.settings, confd.world, confd.log)
         self.entries: dict[bytes, bytes] = {}
         self.changed = asyncio.Event()
         self.last_write = float("-inf")
@@ -241,21 +208,9 @@ class ResourceWorker:
         return True
 
 
-# Finds and reads the resources of a confd folder; one that cannot be read does not take the
-# others with it.
-
-
-@dataclass(frozen=True, slots=True)
-class FoundResources:
-    """`failed` counts the files that could not be read; each was logged."""
-
-    resources: tuple[Resource, ...]
-    failed: int
-
-
-def find_resources(settings: ConfdSettings, log: ConfdLog) -> FoundResources:
-    """Every `*toml` below `conf.d`, in order. With `compat` one bad file stops all, as in confd:
-    SpecError.
+def find_resources(settings: ConfdSettings, log: ConfdLog) -> tuple[list[Resource], int]:
+    """Every `*toml` below `conf.d`, in order, and the number of those that could not be read.
+    These are logged. With `compat` one bad file stops all, as in confd: SpecError.
 
     Refused, except with `compat`, where other users can change a resource or a template: they name
     commands to run.
@@ -263,7 +218,7 @@ def find_resources(settings: ConfdSettings, log: ConfdLog) -> FoundResources:
     folder = Path(settings.confdir)
     if not folder.is_dir():
         log.warning(f"Cannot load template resources: confdir '{folder}' does not exist")
-        return FoundResources((), 0)
+        return [], 0
     files = sorted(path for path in (folder / "conf.d").rglob("*toml") if path.is_file())
     if not files:
         log.warning("Found no templates")
@@ -273,11 +228,9 @@ def find_resources(settings: ConfdSettings, log: ConfdLog) -> FoundResources:
         if not settings.compat:
             require_trusted(path, "The confd file")
         try:
+            text = read_text(path, CONFD_TOML)
             resource = read_resource(
-                read_text(path, CONFD_TOML),
-                str(path),
-                prefix=settings.prefix,
-                compat=settings.compat,
+                text, str(path), prefix=settings.prefix, compat=settings.compat
             )
         except SpecError as error:
             if settings.compat:
@@ -288,4 +241,4 @@ def find_resources(settings: ConfdSettings, log: ConfdLog) -> FoundResources:
         if not settings.compat:
             require_trusted(folder / "templates" / resource.src, "The confd file")
         resources.append(resource)
-    return FoundResources(tuple(resources), failed)
+    return resources, failed

@@ -25,13 +25,6 @@ def read_resource(text: str, file: str, *, prefix: str = "", compat: bool = Fals
     with all problems."""
     table = parse_toml(text, file, CONFD_TOML).get("template")
     reading = _TemplateTable(table if isinstance(table, dict) else {}, file)
-    resource = _resource(reading, prefix, compat)
-    if reading.problems:
-        raise SpecError(f"{file} cannot be used.", problems=tuple(reading.problems))
-    return resource
-
-
-def _resource(reading: _TemplateTable, prefix: str, compat: bool) -> Resource:
     own = prefix or reading.text("prefix")
     prefix = _clean(f"/{own}")
     src, dest = reading.text("src"), reading.text("dest")
@@ -40,8 +33,7 @@ def _resource(reading: _TemplateTable, prefix: str, compat: bool) -> Resource:
     if not dest:
         reading.problem("dest", "empty dest: set the file to write")
     keys = reading.texts("keys")
-    return Resource(
-        file=reading.file,
+    resource = Resource(
         src=src,
         dest=dest,
         prefix=prefix,
@@ -58,6 +50,9 @@ def _resource(reading: _TemplateTable, prefix: str, compat: bool) -> Resource:
         debounce=0.0 if compat else reading.seconds("debounce", 0.0),
         min_reload_interval=0.0 if compat else reading.seconds("min_reload_interval", 0.0),
     )
+    if reading.problems:
+        raise SpecError(f"{file} cannot be used.", problems=tuple(reading.problems))
+    return resource
 
 
 def _clean(path: str) -> str:

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from pathlib import Path
 
-from etcdpilot.features.confd.commands import filled, run
+from etcdpilot.features.confd.commands import Ended, filled, run
 from etcdpilot.features.confd.log import ConfdLog
 from etcdpilot.features.confd.staged_file import Staged, stage
 from etcdpilot.features.confd.templates.functions import confd_functions
@@ -24,7 +24,6 @@ from etcdpilot.libs.gotemplate.builtins import BUILTINS
 from etcdpilot.libs.gotemplate.errors import FunctionError, ParseError, TemplateError
 from etcdpilot.libs.gotemplate.executor import execute
 from etcdpilot.libs.gotemplate.functions import function
-from etcdpilot.libs.gotemplate.kinds import Func
 from etcdpilot.libs.gotemplate.parser import Parsed, parse
 from etcdpilot.libs.gotemplate.string_literals import quote
 from etcdpilot.libs.gotemplate.values import Value
@@ -39,9 +38,7 @@ class ResourceOutcome(Enum):
     WRITTEN = "written"
     NOT_WRITTEN = "not written"  # noop
     FAILED = "failed"
-    RELOAD_OWED = (
-        "reload owed"  # the file was written, but the program that reads it was not reloaded yet
-    )
+    RELOAD_OWED = "reload owed"  # the file was written, but its program was not reloaded yet
 
 
 class ResourceFailed(Exception):
@@ -67,18 +64,15 @@ class Processor:
         try:
             outcome = await self._process(entries)
             self.reason = self.reason if outcome is ResourceOutcome.RELOAD_OWED else ""
-        except ResourceFailed as failed:
-            return self._failed(str(failed))
+            return outcome
+        except (ResourceFailed, TemplateError) as failed:
+            self._say(str(failed))
         except OSError as error:
-            return self._failed(f"{error.strerror}: {error.filename or self.resource.dest}")
+            self._say(f"{error.strerror}: {error.filename or self.resource.dest}")
         except Exception as error:  # a mistake of ours in one file must not stop the others
-            return self._failed(
+            self._say(
                 f"{self.resource.dest} could not be created: {error!r}. This is a bug in etcdpilot."
             )
-        return outcome
-
-    def _failed(self, why: str) -> ResourceOutcome:
-        self._say(why)
         return ResourceOutcome.FAILED
 
     def _say(self, why: str) -> None:
@@ -88,12 +82,15 @@ class Processor:
 
     async def _process(self, entries: Mapping[bytes, bytes]) -> ResourceOutcome:
         template = self._template()
-        text = await asyncio.to_thread(self._render, template, dict(entries))
+        tree = await asyncio.to_thread(tree_of, dict(entries), self.resource.prefix)
+        text = await asyncio.to_thread(template.render, tree, self.world)
         if not self.settings.compat:
             self._require_own_directory()
         staged = stage(self.resource, text.encode("utf-8", "surrogateescape"))
-        self._warn(staged)
-        installed = False
+        for warning in staged.warnings:
+            if warning not in self._warned:
+                self._warned.add(warning)
+                self.log.warning(warning)
         try:
             if not staged.differs():
                 self.log.debug(f"Target config {self.resource.dest} in sync")
@@ -101,10 +98,10 @@ class Processor:
             if self.settings.noop:
                 self.log.warning(f"Noop mode enabled. {self.resource.dest} will not be modified")
                 return ResourceOutcome.NOT_WRITTEN
-            installed = await self._install(staged)
+            await self._install(staged)
         finally:
-            if not installed and not self.settings.keep_stage_file:
-                staged.discard()
+            if not self.settings.keep_stage_file:
+                staged.path.unlink(missing_ok=True)
         return await self._settle_debt(ResourceOutcome.WRITTEN)
 
     def _require_own_directory(self) -> None:
@@ -122,27 +119,25 @@ class Processor:
                 )
             )
 
+    @property
+    def _template_path(self) -> Path:
+        return Path(self.settings.confdir) / "templates" / self.resource.src
+
     def _template(self) -> ConfdTemplate:
-        path = self._template_path()
+        path = self._template_path
         try:
             seen = path.stat()
         except OSError:
             raise ResourceFailed(f"Missing template: {path}") from None
         stamp = (seen.st_mtime_ns, seen.st_size, seen.st_ino)
         if self._read is None or self._read[0] != stamp:
-            self._read = (stamp, self._parsed(path))
+            self.log.debug(f"Compiling source template {path}")
+            try:
+                self._read = (stamp, ConfdTemplate.parse(path.name, self._template_text(path)))
+            except (ParseError, SpecError) as error:
+                cause = " ".join(str(error).split("\n")) if isinstance(error, SpecError) else error
+                raise ResourceFailed(f"Unable to process template {path}, {cause}") from None
         return self._read[1]
-
-    def _template_path(self) -> Path:
-        return Path(self.settings.confdir) / "templates" / self.resource.src
-
-    def _parsed(self, path: Path) -> ConfdTemplate:
-        self.log.debug(f"Compiling source template {path}")
-        try:
-            return ConfdTemplate.parse(path.name, self._template_text(path))
-        except (ParseError, SpecError) as error:
-            cause = " ".join(str(error).split("\n")) if isinstance(error, SpecError) else error
-            raise ResourceFailed(f"Unable to process template {path}, {cause}") from None
 
     def _template_text(self, path: Path) -> str:
         """Line ends and bytes of other encodings belong to the file that is written. confd also
@@ -153,36 +148,25 @@ class Processor:
                 return decoded(saved)
         return saved.decode("utf-8", "surrogateescape")
 
-    def _render(self, template: ConfdTemplate, entries: Mapping[bytes, bytes]) -> str:
-        try:
-            return template.render(tree_of(entries, self.resource.prefix), self.world)
-        except TemplateError as error:
-            raise ResourceFailed(str(error)) from None
-
-    def _warn(self, staged: Staged) -> None:
-        for warning in staged.warnings:
-            if warning not in self._warned:
-                self._warned.add(warning)
-                self.log.warning(warning)
-
-    async def _install(self, staged: Staged) -> bool:
+    async def _install(self, staged: Staged) -> None:
         dest = self.resource.dest
         self.log.info(f"Target config {dest} out of sync")
         if self.resource.check_cmd and not self.settings.sync_only:
-            await self._check(staged)
+            ended = await self._run(
+                self.resource.check_cmd, staged.path, self.resource.check_timeout
+            )
+            if ended.problem:
+                if ended.output:
+                    self.log.error(ended.output)
+                raise ResourceFailed(f"Config check failed: {ended.problem}")
         self._owe_reload()
         if not staged.install():
             self.log.warning(f"{dest} is a mount point, so it could not be replaced in one step")
-        return True
 
-    async def _check(self, staged: Staged) -> None:
-        command = filled(self.resource.check_cmd, src=str(staged.path), dest=self.resource.dest)
+    async def _run(self, command: str, src: Path, seconds: float) -> Ended:
+        command = filled(command, src=str(src), dest=self.resource.dest)
         self.log.debug(f"Running {command}")
-        ended = await run(command, self.resource.check_timeout)
-        if ended.problem:
-            if ended.output:
-                self.log.error(ended.output)
-            raise ResourceFailed(f"Config check failed: {ended.problem}")
+        return await run(command, seconds)
 
     # What is owed: a mark beside the file says that a reload is still to come. It is set before the
     # file is replaced, so that neither a failed reload nor an end of this program in between is
@@ -209,31 +193,22 @@ class Processor:
             outcome is ResourceOutcome.WRITTEN or (not self.settings.compat and self._debt.exists())
         )
         if owes and not self.settings.noop:
-            if not await self._reload():
+            command, seconds = self.resource.reload_cmd, self.resource.reload_timeout
+            ended = await self._run(command, self._template_path, seconds)
+            if ended.problem:
+                output = f"\n{ended.output}" if ended.output else ""
+                self._say(f"Reload of {self.resource.dest} failed: {ended.problem}{output}")
                 return ResourceOutcome.RELOAD_OWED
             self._debt.unlink(missing_ok=True)
         if outcome is ResourceOutcome.WRITTEN:
             self.log.info(f"Target config {self.resource.dest} has been updated")
         return outcome
 
-    async def _reload(self) -> bool:
-        command = filled(
-            self.resource.reload_cmd, src=str(self._template_path()), dest=self.resource.dest
-        )
-        self.log.debug(f"Running {command}")
-        ended = await run(command, self.resource.reload_timeout)
-        if not ended.problem:
-            return True
-        output = f"\n{ended.output}" if ended.output else ""
-        self._say(f"Reload of {self.resource.dest} failed: {ended.problem}{output}")
-        return False
-
-
-# A confd template: read once, rendered for every state of its keys.
-
 
 @dataclass(frozen=True, slots=True)
 class ConfdTemplate:
+    """Read once, rendered for every state of its keys."""
+
     parsed: Parsed
 
     @classmethod
@@ -244,20 +219,15 @@ class ConfdTemplate:
 
     def render(self, tree: KeyTree, world: TemplateEnvironment) -> str:
         """Raises ExecutionError; a template that ends in an error has written nothing."""
-        limits = Limits()
-        known = {**BUILTINS, **confd_functions(tree, world)}
-        known["include"] = self._include(known, limits)
-        return execute(self.parsed, None, known, limits)
-
-    def _include(self, known: dict[str, Func], limits: Limits) -> Func:
-        """The fork's `include "name" data`: a defined template as text, for a pipeline."""
         parsed = self.parsed
 
         def include(name: str, data: Value) -> str:
-            nodes = parsed.definitions.get(name)
-            if nodes is None:
+            """The fork's `include "name" data`: a defined template as text, for a pipeline."""
+            if name not in parsed.definitions:
                 raise FunctionError(f"template {quote(name)} not defined")
-            inner = replace(parsed, definitions={**parsed.definitions, parsed.name: nodes})
-            return execute(inner, data, known, limits)
+            definitions = parsed.definitions | {parsed.name: parsed.definitions[name]}
+            return execute(replace(parsed, definitions=definitions), data, known, Limits())
 
-        return function("string, any", include)
+        known = {**BUILTINS, **confd_functions(tree, world)}
+        known["include"] = function("string, any", include)
+        return execute(parsed, None, known, Limits())

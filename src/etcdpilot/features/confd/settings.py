@@ -5,26 +5,23 @@ flags win, unless `compat` asks for the program's way.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import asdict
 from typing import Any
 
 from etcdpilot.features.confd.log import LEVELS
-from etcdpilot.features.confd.values import FALSE, TRUE, ConfdSettings
+from etcdpilot.features.confd.values import FALSE, TRUE, CommandLine, ConfdSettings
 from etcdpilot.files.misplaced_secrets import require_path
 from etcdpilot.files.user_files import parse_toml
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.inputs import CONFD_TOML
 
-_SWITCHES = (
-    "onetime",
-    "watch",
-    "noop",
-    "sync-only",
-    "keep-stage-file",
-    "basic-auth",
-    "client-insecure",
-    "version",
-)
+_DEFAULTS = asdict(ConfdSettings())
+_SWITCHES = {"version"} | {
+    name.replace("_", "-")
+    for name, usual in _DEFAULTS.items()
+    if usual is False and name != "compat"
+}
+_TYPE_NAMES = {list: "a list of texts", int: "a whole number", bool: "true or false", str: "text"}
 # These flags are accepted, and mean nothing here.
 _OF_OTHER_BACKENDS = frozenset(
     [
@@ -89,16 +86,6 @@ class UsageError(SpecError):
     """The command line is wrong: exit code 2, with confd's words."""
 
 
-@dataclass(frozen=True, slots=True)
-class CommandLine:
-    """What the flags set, by the names of Settings; `wants` is what to do instead of running: "",
-    version or help."""
-
-    given: Mapping[str, Any]
-    config_file: str = "/etc/confd/confd.toml"
-    wants: str = ""
-
-
 def read_flags(arguments: Sequence[str]) -> CommandLine:
     """Go's flags: one dash or two, `-name value` or `-name=value`, switches alone. Raises
     UsageError."""
@@ -131,7 +118,9 @@ def _set(given: dict[str, Any], name: str, value: str | None, waiting: list[str]
     if name == "node":
         given["nodes"] = (*given.get("nodes", ()), value)
     elif name == "interval":
-        given["interval"] = _whole_number(name, value)
+        if not value.isdecimal():
+            raise UsageError(f'invalid value "{value}" for flag -{name}: parse error\n{USAGE}')
+        given["interval"] = float(value)
     elif name in _MEANINGS and name != "file":
         given[setting] = value
 
@@ -144,12 +133,6 @@ def _switch(name: str, value: str | None) -> bool:
     raise UsageError(f'invalid boolean value "{value}" for -{name}: parse error\n{USAGE}')
 
 
-def _whole_number(name: str, value: str) -> float:
-    if not value.isdecimal():
-        raise UsageError(f'invalid value "{value}" for flag -{name}: parse error\n{USAGE}')
-    return float(value)
-
-
 def read_settings(
     line: CommandLine, file_text: str | None, environment: Mapping[str, str]
 ) -> ConfdSettings:
@@ -160,12 +143,8 @@ def read_settings(
         name: environment[key] for key, name in _ENVIRONMENT.items() if environment.get(key)
     }
     compat = "confd" in (line.given.get("compat"), from_file.get("compat"))
-    layers = (
-        (from_environment, line.given, from_file)
-        if compat
-        else (from_environment, from_file, line.given)
-    )
-    values: dict[str, Any] = {name: value for layer in layers for name, value in layer.items()}
+    weaker, stronger = (line.given, from_file) if compat else (from_file, line.given)
+    values: dict[str, Any] = {**from_environment, **weaker, **stronger}
     for name in ("confdir", *_ENVIRONMENT.values()):
         require_path(values.get(name, ""), name)
     values["compat"] = compat
@@ -187,27 +166,15 @@ def read_settings(
 def _from_file(text: str, file: str) -> dict[str, Any]:
     document = parse_toml(text, file, CONFD_TOML)
     known = {key.replace("-", "_"): value for key, value in document.items() if key in _FILE_KEYS}
-    problems = tuple(_problems(known, file))
+    problems = []
+    for key, value in known.items():
+        sort = {"nodes": list, "interval": int, "compat": str}.get(key, type(_DEFAULTS[key]))
+        if type(value) is not sort:
+            problems.append(Problem(file, 0, 0, key, f"must be {_TYPE_NAMES[sort]}, not {value!r}"))
     if problems:
-        raise SpecError(f"{file} cannot be used.", problems=problems)
+        raise SpecError(f"{file} cannot be used.", problems=tuple(problems))
     if "nodes" in known:
         known["nodes"] = tuple(known["nodes"])
     if "interval" in known:
         known["interval"] = float(known["interval"])
     return known
-
-
-def _problems(known: Mapping[str, Any], file: str) -> list[Problem]:
-    wanted = {"nodes": list, "interval": int}
-    wanted |= dict.fromkeys(
-        ("watch", "noop", "sync_only", "basic_auth", "client_insecure", "keep_stage_file"), bool
-    )
-    found = []
-    for key, value in known.items():
-        sort = wanted.get(key, str)
-        if not isinstance(value, sort) or (sort is int and isinstance(value, bool)):
-            found.append(Problem(file, 0, 0, key, f"must be {_NAMES[sort]}, not {value!r}"))
-    return found
-
-
-_NAMES = {list: "a list of texts", int: "a whole number", bool: "true or false", str: "text"}

@@ -17,6 +17,7 @@ from etcdpilot.files.file_locks import open_handle
 from etcdpilot.libs.durable_files import rename_durably, sync
 
 _MADE_WITH = 0o644
+_KEPT = -1  # for fchown
 _IN_PLACE = (errno.EBUSY, errno.EXDEV)
 
 
@@ -38,12 +39,10 @@ class Staged:
             seen, new = self.dest.stat(), self.path.stat()
         except FileNotFoundError:
             return True
-        same = (seen.st_uid, seen.st_gid, stat.S_IMODE(seen.st_mode), seen.st_size) == (
-            *self.owner,
-            stat.S_IMODE(new.st_mode),
-            new.st_size,
-        )
-        return not same or self.dest.read_bytes() != self.path.read_bytes()
+        if (seen.st_uid, seen.st_gid) != self.owner or seen.st_size != new.st_size:
+            return True
+        has_same_mode = stat.S_IMODE(seen.st_mode) == stat.S_IMODE(new.st_mode)
+        return not has_same_mode or self.dest.read_bytes() != self.path.read_bytes()
 
     def install(self) -> bool:
         """Renames it over the destination; False when that is a mount of its own and was written in
@@ -75,9 +74,6 @@ class Staged:
             os.fchmod(file.fileno(), stat.S_IMODE(new.st_mode))
         self.path.unlink()
 
-    def discard(self) -> None:
-        self.path.unlink(missing_ok=True)
-
 
 def stage(resource: Resource, content: bytes) -> Staged:
     """Raises OSError when the folder of the destination is missing or full; then nothing is left
@@ -97,11 +93,19 @@ def stage(resource: Resource, content: bytes) -> Staged:
 
 
 def _owner(resource: Resource, folder: Path) -> tuple[tuple[int, int], tuple[str, ...]]:
-    """User and group that a new file there can be given, tried with an empty one."""
+    """User and group that a new file there can be given, tried with an empty one. If the user does
+    not exist or this process may not set it, the file is written anyway, with a warning."""
+    warnings: list[str] = []
+    uid = resource.uid if resource.uid is not None else _id_of("user", resource.owner, warnings)
+    gid = resource.gid if resource.gid is not None else _id_of("group", resource.group, warnings)
     with tempfile.TemporaryFile(dir=folder) as probe:
-        warnings = _give_to_owner(probe.fileno(), resource)
+        try:
+            if (uid, gid) != (_KEPT, _KEPT):
+                os.fchown(probe.fileno(), uid, gid)
+        except OSError as error:
+            warnings.append(f"the owner of {resource.dest} cannot be changed: {error.strerror}")
         given = os.fstat(probe.fileno())
-    return (given.st_uid, given.st_gid), warnings
+    return (given.st_uid, given.st_gid), tuple(warnings)
 
 
 def _mode(resource: Resource, dest: Path) -> int:
@@ -115,24 +119,9 @@ def _mode(resource: Resource, dest: Path) -> int:
         return _MADE_WITH
 
 
-def _give_to_owner(handle: int, resource: Resource) -> tuple[str, ...]:
-    """Set the owner. If the user does not exist or this process may not do that, the file is
-    written anyway, with a warning."""
-    warnings: list[str] = []
-    uid = resource.uid if resource.uid is not None else _id_of("user", resource.owner, warnings)
-    gid = resource.gid if resource.gid is not None else _id_of("group", resource.group, warnings)
-    if uid is None and gid is None:
-        return tuple(warnings)
-    try:
-        os.fchown(handle, -1 if uid is None else uid, -1 if gid is None else gid)
-    except OSError as error:
-        warnings.append(f"the owner of {resource.dest} cannot be changed: {error.strerror}")
-    return tuple(warnings)
-
-
-def _id_of(kind: Literal["user", "group"], name: str, warnings: list[str]) -> int | None:
+def _id_of(kind: Literal["user", "group"], name: str, warnings: list[str]) -> int:
     if not name:
-        return None
+        return _KEPT
     try:
         return pwd.getpwnam(name).pw_uid if kind == "user" else grp.getgrnam(name).gr_gid
     except KeyError:
@@ -140,4 +129,4 @@ def _id_of(kind: Literal["user", "group"], name: str, warnings: list[str]) -> in
         warnings.append(
             f"the {kind} {name!r} does not exist, so the file {effect} the user that runs this"
         )
-        return None
+        return _KEPT

@@ -1,6 +1,8 @@
 """confd's words: what a template resource asks for, and how the whole program is set."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import Any
 
 # What Go's strconv.ParseBool accepts.
 TRUE, FALSE = ("1", "t", "T", "TRUE", "true", "True"), ("0", "f", "F", "FALSE", "false", "False")
@@ -15,7 +17,6 @@ class Resource:
     see.
     """
 
-    file: str
     src: str
     dest: str
     prefix: str
@@ -59,3 +60,13 @@ class ConfdSettings:
     username: str = ""
     password: str = ""
     compat: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class CommandLine:
+    """What the flags set, by the names of Settings; `wants` is what to do instead of running: "",
+    version or help."""
+
+    given: Mapping[str, Any]
+    config_file: str = "/etc/confd/confd.toml"
+    wants: str = ""

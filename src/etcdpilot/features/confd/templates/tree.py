@@ -4,8 +4,7 @@ included."""
 from bisect import bisect_left
 from collections.abc import Iterator, Mapping
 
-from etcdpilot.features.confd.templates.globs import glob
-from etcdpilot.features.confd.templates.paths import base, clean, dir_
+from etcdpilot.features.confd.templates.paths import base, clean, dir_, glob
 from etcdpilot.libs.gotemplate.values import from_bytes, to_bytes
 
 
@@ -39,7 +38,7 @@ class KeyTree:
         wanted = _terms(path)
         names = {base(key) for key in (path,) if key in self.entries}
         for key in self.keys:
-            if key != path and _begins_with(_terms(dir_(key)), wanted):
+            if key != path and _terms(dir_(key))[: len(wanted)] == wanted:
                 names.add(key.removeprefix(path).removeprefix("/").partition("/")[0])
         return sorted(names, key=to_bytes)
 
@@ -47,33 +46,16 @@ class KeyTree:
         """Those children that have children; of "/" none, as in confd."""
         wanted = _terms(path)
         folders = (_terms(dir_(key)) for key in self._from(path))
-        return sorted(
-            {terms[len(wanted)] for terms in folders if _is_below(terms, wanted)}, key=to_bytes
-        )
+        below = (terms[len(wanted) :] for terms in folders if terms[: len(wanted)] == wanted)
+        return sorted({terms[0] for terms in below if terms}, key=to_bytes)
 
 
 def tree_of(entries: Mapping[bytes, bytes], prefix: str) -> KeyTree:
     """Keys and values as etcd holds them, the keys without the prefix and with a leading slash."""
     cut = len(prefix) if prefix != "/" else 0
-    return KeyTree(
-        {_without(from_bytes(key), cut): from_bytes(value) for key, value in entries.items()}
-    )
-
-
-def _without(key: str, cut: int) -> str:
-    rest = key[cut:]
-    if not rest.startswith("/"):
-        rest = f"/{rest}"
-    return clean(rest) if "//" in rest or "/." in rest or rest.endswith("/") else rest
+    keys = (clean("/" + from_bytes(key)[cut:]) for key in entries)
+    return KeyTree(dict(zip(keys, map(from_bytes, entries.values()), strict=True)))
 
 
 def _terms(path: str) -> list[str]:
     return clean(path).split("/")
-
-
-def _begins_with(terms: list[str], wanted: list[str]) -> bool:
-    return terms[: len(wanted)] == wanted
-
-
-def _is_below(terms: list[str], wanted: list[str]) -> bool:
-    return len(terms) > len(wanted) and _begins_with(terms, wanted)
