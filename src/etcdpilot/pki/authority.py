@@ -18,15 +18,14 @@ from etcdpilot.model.spec.certificates import (
     KeyUsage,
 )
 from etcdpilot.model.units import time_text
-from etcdpilot.pki.certificate_parser import ca_constraints, extension_of, load_certificates, pem
-from etcdpilot.pki.keys import (
-    PrivateKey,
-    key_pem,
-    load_key,
-    make_key,
-    public_key_digest,
-    signing_hash,
+from etcdpilot.pki.certificate_parser import (
+    ca_constraints,
+    extension_of,
+    is_key_of,
+    load_certificates,
+    pem,
 )
+from etcdpilot.pki.keys import PrivateKey, key_pem, load_key, make_key, signing_hash
 from etcdpilot.pki.names import alternative_names, extended_key_usage, key_usage, x509_name
 
 # A host whose clock is a little behind must accept a certificate that was just issued.
@@ -74,15 +73,25 @@ def make_authority(spec: AuthoritySpec, now: datetime) -> Authority:
     identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
     qualifier = (AUTHORITY_ATTRIBUTE, identifier.digest.hex()[:16])
     subject = x509_name((*spec.organisation, ("CN", spec.common_name), qualifier))
-    begin = now - CLOCK_TOLERANCE
-    builder = (
-        certificate_builder(subject, subject, key.public_key(), begin, now + spec.lifetime)
-        .add_extension(x509.BasicConstraints(ca=True, path_length=spec.path_length), critical=True)
+    validity = (now - CLOCK_TOLERANCE, now + spec.lifetime)
+    return Authority(self_signed(subject, key, validity, spec.path_length), key)
+
+
+def self_signed(
+    subject: x509.Name,
+    key: PrivateKey,
+    validity: tuple[datetime, datetime],
+    path_length: int | None,
+) -> x509.Certificate:
+    identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
+    return (
+        certificate_builder(subject, subject, key.public_key(), *validity)
         .add_extension(key_usage((KeyUsage.CERT_SIGN, KeyUsage.CRL_SIGN)), critical=True)
+        .add_extension(x509.BasicConstraints(ca=True, path_length=path_length), critical=True)
         .add_extension(identifier, critical=False)
         .add_extension(authority_key_identifier(identifier), critical=False)
+        .sign(key, signing_hash(key))
     )
-    return Authority(builder.sign(key, signing_hash(key)), key)
 
 
 def load_authority(
@@ -94,7 +103,7 @@ def load_authority(
     except SpecError as error:
         raise SpecError("The CA certificate is not a certificate in PEM.", why=error.why) from error
     key = load_key(key_text, passphrase, source="The CA key")
-    if public_key_digest(certificate.public_key()) != public_key_digest(key.public_key()):
+    if not is_key_of(key, certificate):
         raise SpecError(
             "The CA key does not belong to the CA certificate.", why="Their public keys differ."
         )
@@ -135,12 +144,14 @@ def issue(authority: Authority, spec: CertificateSpec, now: datetime) -> Issued:
     """A new key and its certificate, signed by the authority."""
     key = make_key(spec.key)
     certificate = sign(authority, spec, key.public_key(), now)
-    return Issued(
-        spec,
-        with_chain(authority, certificate),
-        key_pem(key),
-        certificate.not_valid_after_utc,
-    )
+    chain = with_chain(authority, certificate)
+    return Issued(spec, chain, key_pem(key), certificate.not_valid_after_utc)
+
+
+def with_chain(authority: Authority, leaf: x509.Certificate) -> bytes:
+    above = (authority.certificate, *authority.parents)
+    intermediates = (each for each in above if each.subject != each.issuer)
+    return b"".join(map(pem, (leaf, *intermediates)))
 
 
 def make_request(spec: CertificateSpec, key: PrivateKey | None = None) -> tuple[bytes, bytes]:
@@ -209,11 +220,4 @@ def certificate_builder(
         .serial_number(x509.random_serial_number())
         .not_valid_before(begin)
         .not_valid_after(end)
-    )
-
-
-def with_chain(authority: Authority, leaf: x509.Certificate) -> bytes:
-    above = (authority.certificate, *authority.parents)
-    return b"".join(
-        pem(certificate) for certificate in (leaf, *(c for c in above if c.subject != c.issuer))
     )

@@ -1,5 +1,6 @@
 """Reads certificates and requests, and tells which key or signature belongs to which."""
 
+import re
 from collections.abc import Sequence
 from typing import TypeVar
 
@@ -13,7 +14,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import CertificateFacts, KeyKind
 from etcdpilot.model.state.locks import printable
-from etcdpilot.pki.keys import PublicKey, load_key, public_key_digest
+from etcdpilot.pki.keys import PrivateKey, PublicKey, load_key, public_key_digest
 from etcdpilot.pki.names import distinguished_name, extended_key_usages, key_usages
 
 Extension = TypeVar("Extension", bound=x509.ExtensionType)
@@ -127,10 +128,11 @@ def key_type(key: PublicKey) -> tuple[str, int]:
 
 def key_matches(key_pem: bytes, certificate_text: bytes) -> bool:
     """Whether the key belongs to the first certificate; SpecError if one cannot be read."""
-    key = load_key(key_pem)
-    return public_key_digest(key.public_key()) == public_key_digest(
-        load_certificates(certificate_text)[0].public_key()
-    )
+    return is_key_of(load_key(key_pem), load_certificates(certificate_text)[0])
+
+
+def is_key_of(key: PrivateKey, certificate: x509.Certificate) -> bool:
+    return public_key_digest(key.public_key()) == public_key_digest(certificate.public_key())
 
 
 def signed_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
@@ -202,9 +204,5 @@ def _names_of(
 
 def _signature(certificate: x509.Certificate) -> str:
     name = certificate.signature_algorithm_oid._name
-    return {
-        "sha256WithRSAEncryption": "rsa-sha256",
-        "sha384WithRSAEncryption": "rsa-sha384",
-        "sha512WithRSAEncryption": "rsa-sha512",
-        "sha1WithRSAEncryption": "rsa-sha1",
-    }.get(name, name.replace("-with-", "-").lower())
+    with_rsa = re.fullmatch(r"(sha(?:1|256|384|512))WithRSAEncryption", name)
+    return f"rsa-{with_rsa[1]}" if with_rsa else name.replace("-with-", "-").lower()

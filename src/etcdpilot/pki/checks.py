@@ -125,19 +125,11 @@ def names(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> Ite
                 if leaf.hosts
                 else "It has only a common name, which is ignored."
             )
-            yield Finding(
-                "TLS-003",
-                severity,
-                use.where,
-                f"does not cover {', '.join(missing)}",
-                f"{why} Connections to any other name or address fail.",
-                issue_again(
-                    use.issuer,
-                    "Issue it again with every address that the member advertises or listens on",
-                    APPLY,
-                ),
-                stops=severity is Severity.ERROR,
-            )
+            what = f"does not cover {', '.join(missing)}"
+            why += " Connections to any other name or address fail."
+            cure = "Issue it again with every address that the member advertises or listens on"
+            lack = use.finding("TLS-003", severity, what, why, issue_again(use.issuer, cure, APPLY))
+            yield replace(lack, stops=severity is Severity.ERROR)
 
 
 def allowed_name(

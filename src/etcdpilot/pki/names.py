@@ -37,17 +37,8 @@ EXTENDED_USAGES = {
 }
 EXTENDED_USAGE_WORDS = {oid: word for word, oid in EXTENDED_USAGES.items()}
 
-_USAGE_FIELDS = {
-    KeyUsage.DIGITAL_SIGNATURE: "digital_signature",
-    KeyUsage.CONTENT_COMMITMENT: "content_commitment",
-    KeyUsage.KEY_ENCIPHERMENT: "key_encipherment",
-    KeyUsage.DATA_ENCIPHERMENT: "data_encipherment",
-    KeyUsage.KEY_AGREEMENT: "key_agreement",
-    KeyUsage.CERT_SIGN: "key_cert_sign",
-    KeyUsage.CRL_SIGN: "crl_sign",
-    KeyUsage.ENCIPHER_ONLY: "encipher_only",
-    KeyUsage.DECIPHER_ONLY: "decipher_only",
-}
+_USAGE_FIELDS = {usage: usage.name.lower() for usage in KeyUsage}  # as cryptography calls them
+_USAGE_FIELDS[KeyUsage.CERT_SIGN] = "key_cert_sign"
 
 
 def x509_name(name: DistinguishedName) -> x509.Name:

@@ -14,8 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.features.cfssl.bundles import bundle
-from etcdpilot.features.cfssl.certinfo import certificate_info
+from etcdpilot.features.cfssl.certinfo import bundle, certificate_info
 from etcdpilot.features.cfssl.defaults import print_defaults
 from etcdpilot.features.cfssl.errors import CfsslError
 from etcdpilot.features.cfssl.issuance import generate, init_authority, load_signer, sign

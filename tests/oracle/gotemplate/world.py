@@ -9,8 +9,8 @@ from datetime import UTC, datetime, timedelta, timezone
 from typing import Any
 
 from etcdpilot.features.confd.templates.functions import confd_functions
-from etcdpilot.features.confd.templates.globs import glob
 from etcdpilot.features.confd.templates.gotime import format_time
+from etcdpilot.features.confd.templates.paths import glob
 from etcdpilot.features.confd.templates.tree import KeyTree
 from etcdpilot.features.confd.templates.world import TemplateEnvironment
 from etcdpilot.libs.gotemplate import FunctionError, function

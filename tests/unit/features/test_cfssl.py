@@ -12,8 +12,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 
-from etcdpilot.features.cfssl.bundles import bundle, bundle_pem
-from etcdpilot.features.cfssl.certinfo import certificate_info, signer_info
+from etcdpilot.features.cfssl.certinfo import bundle, bundle_pem, certificate_info, signer_info
 from etcdpilot.features.cfssl.defaults import print_defaults
 from etcdpilot.features.cfssl.documents import go_duration
 from etcdpilot.features.cfssl.errors import CfsslError

@@ -31,7 +31,7 @@ NOT_OF_USERS = (
     "cli/pki/request.py",
     "clusterfile/cache.py",
     "etcd/authorities.py",
-    "features/confd/program.py",
+    "features/confd/templates/world.py",
     "features/confd/staged_file.py",
     "features/dashboard/access.py",
     "model/etcd/metrics.py",

@@ -22,6 +22,7 @@ from etcdpilot.console.advice import shown
 from etcdpilot.console.groups import Verbs
 from etcdpilot.console.invocation import together
 from etcdpilot.console.text import clean
+from etcdpilot.features.cfssl.errors import CfsslError, CommandFailed
 from etcdpilot.files import user_files
 from etcdpilot.files.user_files import UnreadableFile
 from etcdpilot.model.errors import SpecError
@@ -34,19 +35,12 @@ if TYPE_CHECKING:
 Command = Callable[..., Any]
 
 
-class CommandFailed(SpecError):
-    """cfssl ends with 1 where the other commands end with 2."""
-
-    exit_code = 1
-
-
 def in_cfssls_words(command: Command) -> Command:
     """An error that cfssl has a code for is its JSON object on standard error, then what we know
     besides. Exit 1."""
 
     @functools.wraps(command)
     def wrapped(*arguments: Any, **options: Any) -> Any:
-        from etcdpilot.features.cfssl.errors import CfsslError
 
         try:
             return command(*arguments, **options)
@@ -96,16 +90,7 @@ LOGLEVEL = go_option("loglevel", default=1, hidden=True, expose_value=False)
 @click.argument("request", default="")
 @in_cfssls_words
 def gencert(
-    initca: bool,
-    renewca: bool,
-    ca: str,
-    ca_key: str,
-    passphrase_file: str,
-    config: str,
-    profile: str,
-    hostname: str,
-    bare: str,
-    request: str,
+    initca: bool, renewca: bool, hostname: str, bare: str, request: str, **signing: str
 ) -> None:
     """Create a key and a certificate from a JSON request. `-` reads standard input.
 
@@ -116,18 +101,19 @@ def gencert(
     """
     from etcdpilot.features.cfssl import issuance
 
-    now, passphrase = datetime.now(UTC), read_passphrase(passphrase_file)
+    now, passphrase = datetime.now(UTC), read_passphrase(signing["passphrase_file"])
+    ca, ca_key = signing["ca"], signing["ca_key"]
     if renewca:
         made = issuance.renew_authority(*read_pair(ca, ca_key), now, passphrase)
     elif initca:
         key = read(ca_key) if ca_key else None
-        text, policy = read_argument(request, CFSSL_JSON), read_json(config)
+        text, policy = read_argument(request, CFSSL_JSON), read_json(signing["config"])
         made = issuance.init_authority(
             text, now, key_pem=key, passphrase=passphrase, configuration=policy
         )
     else:
         text = read_argument(request, CFSSL_JSON)
-        signer = load_signer(ca, ca_key, passphrase_file, config, profile)
+        signer = load_signer(**signing)
         made = issuance.generate(text, signer, now, hostname=hostname)
     hand_out(made, bare)
 
@@ -138,24 +124,13 @@ def gencert(
 @click.argument("request", default="")
 @click.argument("subject", default="")
 @in_cfssls_words
-def sign(
-    ca: str,
-    ca_key: str,
-    passphrase_file: str,
-    config: str,
-    profile: str,
-    hostname: str,
-    bare: str,
-    csr: str,
-    request: str,
-    subject: str,
-) -> None:
+def sign(hostname: str, bare: str, csr: str, request: str, subject: str, **signing: str) -> None:
     """Sign a certificate request in PEM. SUBJECT is a JSON file with names to use instead of those
     in the request."""
     from etcdpilot.features.cfssl import issuance
 
     text = read_argument(csr or request)
-    signer = load_signer(ca, ca_key, passphrase_file, config, profile)
+    signer = load_signer(**signing)
     made = issuance.sign(
         text, signer, datetime.now(UTC), hostname=hostname, subject_text=read_json(subject)
     )
@@ -193,7 +168,7 @@ def info(cert: str, ca: str, config: str, profile: str, file: str) -> None:
 def bundle(cert: str, key: str, ca_bundle: str, int_bundle: str, bare: str) -> None:
     """Print a certificate and its chain up to a trusted root as JSON. --bare NAME writes
     NAME-bundle.pem."""
-    from etcdpilot.features.cfssl import bundles
+    from etcdpilot.features.cfssl import certinfo
     from etcdpilot.features.cfssl.output import OutputFile
 
     if not cert or not ca_bundle:
@@ -201,11 +176,11 @@ def bundle(cert: str, key: str, ca_bundle: str, int_bundle: str, bare: str) -> N
             "Must specify the certificate with -cert and the trusted roots with -ca-bundle."
         )
     key_pem = read(key) if key else b""
-    made = bundles.bundle(
+    made = certinfo.bundle(
         read(cert), read(ca_bundle), read(int_bundle) if int_bundle else b"", key_pem=key_pem
     )
     if bare:
-        write_files([OutputFile(f"{bare}-bundle.pem", 0o644, bundles.bundle_pem(made))])
+        write_files([OutputFile(f"{bare}-bundle.pem", 0o644, certinfo.bundle_pem(made))])
     else:
         click.echo(made, nl=False)
 
@@ -216,10 +191,7 @@ def print_defaults(kind: str) -> None:
     """Print an example of a signing configuration (config) or of a request (csr)."""
     from etcdpilot.features.cfssl import defaults
 
-    try:
-        click.echo(defaults.print_defaults(kind), nl=False)
-    except SpecError as error:
-        raise CommandFailed(error.what, remedy=error.advice) from None
+    click.echo(defaults.print_defaults(kind), nl=False)
 
 
 def load_signer(

@@ -3,7 +3,7 @@
 import json
 from typing import Any
 
-from etcdpilot.model.errors import SpecError
+from etcdpilot.features.cfssl.errors import CommandFailed
 
 _LEAF_USAGES = ["signing", "key encipherment"]
 
@@ -34,7 +34,7 @@ def print_defaults(kind: str) -> str:
             f"\t{name}\n" for name in sorted(DEFAULTS)
         )
     if kind not in DEFAULTS:
-        raise SpecError(
+        raise CommandFailed(
             f"There are no defaults for {kind!r}.",
             remedy=f"Use one of {', '.join(DEFAULTS)}.",
         )

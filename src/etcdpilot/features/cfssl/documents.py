@@ -59,16 +59,16 @@ class JsonObject:
 
     def section(self, key: str) -> JsonObject | None:
         found = self._find(key)
-        return None if found is None else _object(found, self._at(key), self.code)
+        return None if found is None else _object(found, f"{self.path}.{key}", self.code)
 
     def sections(self, key: str) -> tuple[JsonObject, ...]:
         numbered = enumerate(self._value(key, list, "a list of objects", []))
-        return tuple(_object(each, self._at(f"{key}[{at}]"), self.code) for at, each in numbered)
+        return tuple(_object(each, f"{self.path}.{key}[{at}]", self.code) for at, each in numbered)
 
     def named_sections(self, key: str) -> dict[str, JsonObject]:
         inner = self.section(key)
         named = inner.values.items() if inner else ()
-        return {name: _object(each, self._at(f"{key}.{name}"), self.code) for name, each in named}
+        return {name: _object(each, f"{self.path}.{key}.{name}", self.code) for name, each in named}
 
     def duration(self, key: str) -> timedelta | None:
         """Go's words for a duration (87600h, 1h30m); None where there is none."""
@@ -81,10 +81,7 @@ class JsonObject:
             raise self.error(key, str(error)) from None
 
     def error(self, key: str, words: str) -> CfsslError:
-        return CfsslError(self.code, f"{self._at(key)} {words}")
-
-    def _at(self, key: str) -> str:
-        return f"{self.path}.{key}"
+        return CfsslError(self.code, f"{self.path}.{key} {words}")
 
     def _find(self, key: str) -> Any:
         if key in self.values:

@@ -19,11 +19,15 @@ REQUEST_UNREADABLE = 9002
 REQUEST_INVALID = 9300
 
 
-class CfsslError(SpecError):
-    """What cfssl prints as `{"code": …, "message": …}` before it exits with 1; `why` says more than
-    cfssl does."""
+class CommandFailed(SpecError):
+    """cfssl ends with 1 where the other commands end with 2."""
 
     exit_code = 1
+
+
+class CfsslError(CommandFailed):
+    """What cfssl prints as `{"code": …, "message": …}` before it exits with 1; `why` says more than
+    cfssl does."""
 
     def __init__(self, code: int, message: str, *, why: str = "", remedy: Advice = "") -> None:
         super().__init__(message, why=why, remedy=remedy)

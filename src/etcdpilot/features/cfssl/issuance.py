@@ -7,30 +7,18 @@ from datetime import datetime
 
 from cryptography import x509
 
-from etcdpilot.features.cfssl.certinfo import certificates_in
+from etcdpilot.features.cfssl.certinfo import certificates_in, load_private_key
 from etcdpilot.features.cfssl.documents import JsonObject
-from etcdpilot.features.cfssl.errors import (
-    CA_MISMATCH,
-    PRIVATE_KEY_ENCRYPTED,
-    PRIVATE_KEY_UNREADABLE,
-    REQUEST,
-    REQUEST_UNREADABLE,
-    CfsslError,
-)
+from etcdpilot.features.cfssl.errors import CA_MISMATCH, REQUEST, REQUEST_UNREADABLE, CfsslError
 from etcdpilot.features.cfssl.output import Output
-from etcdpilot.features.cfssl.policies import Policy, read_policy
-from etcdpilot.features.cfssl.requests import (
-    DEFAULT_AUTHORITY_EXPIRY,
-    read_hosts,
-    read_request,
-    read_subject,
-)
-from etcdpilot.features.cfssl.x509_layout import CfsslSigner, request_pem, self_signed, signed_leaf
+from etcdpilot.features.cfssl.policies import Policy, SigningProfile, read_policy
+from etcdpilot.features.cfssl.requests import read_hosts, read_request, read_subject
+from etcdpilot.features.cfssl.x509_layout import CfsslSigner, request_pem, signed_leaf
 from etcdpilot.libs.pem import certificate_request
-from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import name_text
-from etcdpilot.pki.certificate_parser import ca_constraints, extension_of, pem
-from etcdpilot.pki.keys import PrivateKey, load_key, public_key_digest, traditional_key_pem
+from etcdpilot.pki.authority import self_signed
+from etcdpilot.pki.certificate_parser import ca_constraints, extension_of, is_key_of, pem
+from etcdpilot.pki.keys import traditional_key_pem
 from etcdpilot.pki.names import distinguished_name
 
 
@@ -46,7 +34,7 @@ def load_signer(
     chosen = read_policy(configuration).choose(profile)
     certificate = certificates_in(certificate_pem)[0]
     key = load_private_key(key_pem, passphrase, "the CA key")
-    if public_key_digest(key.public_key()) != public_key_digest(certificate.public_key()):
+    if not is_key_of(key, certificate):
         words = "x509: provided PrivateKey doesn't match parent's PublicKey"
         raise CfsslError(
             CA_MISMATCH, words, why="The CA key does not belong to the CA certificate."
@@ -69,13 +57,13 @@ def init_authority(
         raise CfsslError(
             REQUEST, "missing subject information", why="A CA needs a CN, or one of names."
         )
-    key = load_private_key(key_pem, passphrase, "the CA key") if key_pem else request.key.make()
-    expiry = request.expiry or DEFAULT_AUTHORITY_EXPIRY
-    certificate = self_signed(request.subject, key, now, expiry, request.path_length)
+    key = load_private_key(key_pem, passphrase, "the CA key") if key_pem else request.make_key()
+    validity = SigningProfile("ca", request.expiry, ()).window(now)
+    certificate = self_signed(request.subject, key, validity, request.path_length)
     warnings = (
         advise_on_authority(certificate, read_policy(configuration), now) if configuration else ()
     )
-    asked = request_pem(request, request.hosts, key)
+    asked = request_pem(request, key)
     return Output(pem(certificate), asked, b"" if key_pem else traditional_key_pem(key), warnings)
 
 
@@ -89,7 +77,8 @@ def renew_authority(
     if limits is None:
         raise CfsslError(CA_MISMATCH, "the certificate to renew is not a CA's")
     lifetime = old.not_valid_after_utc - old.not_valid_before_utc
-    return Output(pem(self_signed(old.subject, signer.key, now, lifetime, limits.path_length)))
+    validity = SigningProfile("ca", lifetime, ()).window(now)
+    return Output(pem(self_signed(old.subject, signer.key, validity, limits.path_length)))
 
 
 def generate(
@@ -97,12 +86,10 @@ def generate(
 ) -> Output:
     """`gencert`: a key, its request, and the certificate that the CA makes of it."""
     request = read_request(request_text, hostname)
-    key, names = request.key.make(), request.hosts
+    key, names = request.make_key(), request.hosts
     certificate = signed_leaf(signer, request.subject, names, key.public_key(), now)
     warnings = advise_on_leaf(certificate, signer, has_names=bool(names))
-    return Output(
-        pem(certificate), request_pem(request, names, key), traditional_key_pem(key), warnings
-    )
+    return Output(pem(certificate), request_pem(request, key), traditional_key_pem(key), warnings)
 
 
 def sign(
@@ -124,25 +111,8 @@ def sign(
     else:
         names = list(extension_of(request, x509.SubjectAlternativeName) or ())
     certificate = signed_leaf(signer, subject, names, request.public_key(), now)
-    return Output(
-        pem(certificate),
-        certificate_request(request_text),
-        warnings=advise_on_leaf(certificate, signer, has_names=bool(names)),
-    )
-
-
-def load_private_key(text: bytes, passphrase: bytes | None, source: str) -> PrivateKey:
-    """A private key, or cfssl's two errors for those that cannot be read."""
-    try:
-        return load_key(text, passphrase, source=source)
-    except SpecError as error:
-        if b"ENCRYPTED" in text:
-            raise CfsslError(
-                PRIVATE_KEY_ENCRYPTED, "Private key is encrypted.", why=error.what + error.why
-            ) from None
-        raise CfsslError(
-            PRIVATE_KEY_UNREADABLE, "Failed to parse private key", why=str(error)
-        ) from None
+    warnings = advise_on_leaf(certificate, signer, has_names=bool(names))
+    return Output(pem(certificate), certificate_request(request_text), warnings=warnings)
 
 
 def load_request(text: bytes) -> x509.CertificateSigningRequest:
@@ -150,12 +120,11 @@ def load_request(text: bytes) -> x509.CertificateSigningRequest:
         request = x509.load_pem_x509_csr(certificate_request(text))
     except ValueError:
         why = "It is not a certificate request in PEM."
-        raise CfsslError(REQUEST_UNREADABLE, "CSR Decode failed", why=why) from None
-    if not request.is_signature_valid:
-        raise CfsslError(
-            REQUEST_UNREADABLE, "CSR Decode failed", why="It is not signed by its own key."
-        )
-    return request
+    else:
+        if request.is_signature_valid:
+            return request
+        why = "It is not signed by its own key."
+    raise CfsslError(REQUEST_UNREADABLE, "CSR Decode failed", why=why)
 
 
 # Warnings on standard error about certificates that some clients will not accept.

@@ -3,7 +3,7 @@
 
 import ipaddress
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta
@@ -18,9 +18,7 @@ from etcdpilot.model.spec.certificates import KeyKind
 from etcdpilot.pki.keys import PrivateKey, make_key
 from etcdpilot.pki.names import NAME_PARTS, subject_problem
 
-DEFAULT_AUTHORITY_EXPIRY = timedelta(
-    hours=43800
-)  # five years, whatever the signing configuration says
+AUTHORITY_EXPIRY = timedelta(hours=43800)  # five years, whatever the signing configuration says
 
 # One relative name per part, with as many values as there are entries of it, as Go's pkix.Name
 # writes a subject.
@@ -32,26 +30,13 @@ _NAME = re.compile(r"[A-Za-z0-9_*](?:[A-Za-z0-9_*-]*[A-Za-z0-9_])?", re.ASCII)
 
 
 @dataclass(frozen=True, slots=True)
-class KeyOptions:
-    """Which key to make: algorithm and bits."""
-
-    algorithm: str
-    size: int
-
-    def make(self) -> PrivateKey:
-        if self.algorithm == "rsa":
-            return rsa.generate_private_key(public_exponent=65537, key_size=self.size)
-        return make_key(KeyKind(f"ecdsa-p{self.size}"))
-
-
-@dataclass(frozen=True, slots=True)
 class CfsslRequest:
     """What one JSON asks for. `expiry` and `path_length` count for a CA alone."""
 
     subject: x509.Name
     hosts: list[x509.GeneralName]
-    key: KeyOptions
-    expiry: timedelta | None
+    make_key: Callable[[], PrivateKey]
+    expiry: timedelta
     path_length: int | None
 
 
@@ -64,8 +49,8 @@ def read_request(text: bytes | str, hostname: str = "") -> CfsslRequest:
     return CfsslRequest(
         subject=read_subject(document),
         hosts=read_hosts(hosts),
-        key=_key(document.section("key")),
-        expiry=authority.duration("expiry") if authority else None,
+        make_key=_key_maker(document.section("key")),
+        expiry=(authority.duration("expiry") if authority else None) or AUTHORITY_EXPIRY,
         path_length=_path_length(authority) if authority else None,
     )
 
@@ -74,10 +59,6 @@ def read_subject(document: JsonObject) -> x509.Name:
     names = document.sections("names")
     parts = [(part, [name.text(part) for name in names]) for part in PART_ORDER]
     parts += [("CN", [document.text("CN")]), ("serialNumber", [document.text("serialnumber")])]
-    for part, values in parts:
-        for value in filter(None, values):
-            if problem := subject_problem(part, value):
-                raise CfsslError(REQUEST, f"the subject cannot be written: {part} {problem}")
     try:
         return x509.Name([_relative_name(part, values) for part, values in parts if any(values)])
     except ValueError as error:
@@ -123,31 +104,23 @@ def _is_name(name: str) -> bool:
     )
 
 
-def _key(section: JsonObject | None) -> KeyOptions:
+def _key_maker(section: JsonObject | None) -> Callable[[], PrivateKey]:
     """cfssl's limits: ECDSA 256, 384 and 521, RSA from 2048 to 8192 bits; ECDSA 256 where nothing
     is given."""
-    if section is None:
-        return KeyOptions("ecdsa", 256)
-    algorithm, size = section.text("algo"), section.number("size")
+    algorithm, size = (section.text("algo"), section.number("size")) if section else ("ecdsa", 256)
     match algorithm:
         case "rsa" if 2048 <= size <= 8192:
-            return KeyOptions("rsa", size)
+            return lambda: rsa.generate_private_key(public_exponent=65537, key_size=size)
+        case "ecdsa" if size in (256, 384, 521):
+            return lambda: make_key(KeyKind(f"ecdsa-p{size}"))
         case "rsa":
             words = "RSA key is too weak" if size < 2048 else "RSA key size too large"
-            raise CfsslError(
-                KEY_GENERATION, words, why=f"The request has {size} bits; use 2048, 3072 or 4096."
-            )
-        case "ecdsa" if size in (256, 384, 521):
-            return KeyOptions("ecdsa", size)
+            advice = f"{size} bits; use 2048, 3072 or 4096"
         case "ecdsa":
-            raise CfsslError(
-                KEY_GENERATION,
-                "invalid curve",
-                why=f"The request has {size}; use 256, 384 or 521.",
-            )
+            words, advice = "invalid curve", f"{size}; use 256, 384 or 521"
         case _:
-            words = f"The request has {algorithm!r}; use rsa or ecdsa."
-            raise CfsslError(KEY_GENERATION, "invalid algorithm", why=words)
+            words, advice = "invalid algorithm", f"{algorithm!r}; use rsa or ecdsa"
+    raise CfsslError(KEY_GENERATION, words, why=f"The request has {advice}.")
 
 
 def _path_length(authority: JsonObject) -> int | None:
@@ -159,7 +132,9 @@ def _path_length(authority: JsonObject) -> int | None:
 
 
 def _relative_name(part: str, values: list[str]) -> x509.RelativeDistinguishedName:
-    distinct = dict.fromkeys(value for value in values if value)
-    return x509.RelativeDistinguishedName(
-        [x509.NameAttribute(NAME_PARTS[part], value) for value in distinct]
-    )
+    attributes = []
+    for value in dict.fromkeys(filter(None, values)):
+        if problem := subject_problem(part, value):
+            raise ValueError(f"{part} {problem}")
+        attributes.append(x509.NameAttribute(NAME_PARTS[part], value))
+    return x509.RelativeDistinguishedName(attributes)

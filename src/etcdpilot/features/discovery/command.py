@@ -54,8 +54,7 @@ def serve(
     poll_seconds: float,
 ) -> None:
     """Serve the v2 discovery protocol. etcd 3.6 is the last release that supports it."""
-    from etcdpilot.features.discovery.service import DiscoverySettings
-    from etcdpilot.features.discovery.service import serve as serve_it
+    from etcdpilot.features.discovery import service
 
     if bool(cert) != bool(key):
         raise SpecError(
@@ -69,7 +68,9 @@ def serve(
             remedy=f"Pass the address of this machine, such as --public http://discovery.example.com:{port}",
         )
     place = Path(data or "discovery.sqlite3").absolute()
-    settings = DiscoverySettings(host, port, place, cert, key, public, forget_days, poll_seconds)
+    settings = service.DiscoverySettings(
+        host, port, place, cert, key, public, forget_days, poll_seconds
+    )
 
     def say_where() -> None:
         call.print_result(
@@ -81,7 +82,7 @@ def serve(
             + Command.shell("curl {}/new?size=3", settings.base)
         )
 
-    asyncio.run(serve_it(settings, say_where))
+    asyncio.run(service.serve(settings, say_where))
 
 
 @discovery.command()

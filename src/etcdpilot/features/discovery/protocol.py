@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from etcdpilot.features.discovery.registry import DiscoveryToken, RegisteredMember
 
 ROOT = "/_etcd/registry"
+SIZE = "_config/size"
 NOT_FOUND, NODE_EXISTS = 100, 105
 
 
@@ -29,53 +30,29 @@ def text(status: int, words: str) -> DiscoveryResponse:
     return DiscoveryResponse(status, words.encode(), kind="text/plain; charset=utf-8")
 
 
-def size_node(token: DiscoveryToken, index: int) -> DiscoveryResponse:
-    node = {
-        "key": f"{ROOT}/{token.token}/_config/size",
-        "value": str(token.size),
-        "modifiedIndex": token.at,
-        "createdIndex": token.at,
-    }
-    return document(200, {"action": "get", "node": node}, index)
-
-
-def listing(
-    token: DiscoveryToken, nodes: Iterable[RegisteredMember], index: int
-) -> DiscoveryResponse:
-    """The hidden `_config` never stands in it; without members there is no `nodes`."""
-    node: dict[str, object] = {"key": f"{ROOT}/{token.token}", "dir": True}
-    if members := [node_document(each) for each in nodes]:
-        node["nodes"] = members
-    return document(
-        200,
-        {"action": "get", "node": node | {"modifiedIndex": token.at, "createdIndex": token.at}},
-        index,
-    )
-
-
-def one(node: RegisteredMember, index: int) -> DiscoveryResponse:
-    return document(200, {"action": "get", "node": node_document(node)}, index)
-
-
-def created(node: RegisteredMember, index: int) -> DiscoveryResponse:
-    return document(201, {"action": "create", "node": node_document(node)}, index)
-
-
-def event(node: RegisteredMember, index: int) -> DiscoveryResponse:
-    return document(200, {"action": "create", "node": node_document(node)}, index)
-
-
-def nothing_yet(index: int) -> DiscoveryResponse:
-    """A long poll that ended without news; the client asks again."""
-    return DiscoveryResponse(200, b"", index)
-
-
 def not_found(path: str, index: int) -> DiscoveryResponse:
     return failure(404, NOT_FOUND, "Key not found", path, index)
 
 
-def exists(node: RegisteredMember, index: int) -> DiscoveryResponse:
-    return failure(412, NODE_EXISTS, "Key already exists", f"/{node.token}/{node.member}", index)
+def exists(path: str, index: int) -> DiscoveryResponse:
+    return failure(412, NODE_EXISTS, "Key already exists", path, index)
+
+
+def created(status: int, node: RegisteredMember, index: int) -> DiscoveryResponse:
+    return document(status, {"action": "create", "node": member_document(node)}, index)
+
+
+def read(
+    token: DiscoveryToken, members: Iterable[RegisteredMember], key: str, index: int
+) -> DiscoveryResponse:
+    """A listing never has the hidden `_config`; without members it has no `nodes`."""
+    nodes = {each.member: member_document(each) for each in members}
+    listed = {"nodes": list(nodes.values())} if nodes else {}
+    nodes[""] = node_document(token.token, token.at, dir=True, **listed)
+    nodes[SIZE] = node_document(f"{token.token}/{SIZE}", token.at, value=str(token.size))
+    if key not in nodes:
+        return not_found(f"/{token.token}/{key}", index)
+    return document(200, {"action": "get", "node": nodes[key]}, index)
 
 
 def failure(status: int, code: int, message: str, path: str, index: int) -> DiscoveryResponse:
@@ -83,13 +60,12 @@ def failure(status: int, code: int, message: str, path: str, index: int) -> Disc
     return document(status, fields, index)
 
 
-def node_document(node: RegisteredMember) -> dict[str, object]:
-    return {
-        "key": f"{ROOT}/{node.token}/{node.member}",
-        "value": node.value,
-        "modifiedIndex": node.at,
-        "createdIndex": node.at,
-    }
+def node_document(path: str, at: int, **content: object) -> dict[str, object]:
+    return {"key": f"{ROOT}/{path}", **content, "modifiedIndex": at, "createdIndex": at}
+
+
+def member_document(node: RegisteredMember) -> dict[str, object]:
+    return node_document(f"{node.token}/{node.member}", node.at, value=node.value)
 
 
 def document(status: int, fields: dict[str, object], index: int) -> DiscoveryResponse:

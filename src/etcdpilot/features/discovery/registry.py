@@ -17,18 +17,20 @@ from etcdpilot.libs.durable_files import make_directory
 TOKEN_BYTES = 16  # 128 bits, so that tokens cannot be guessed
 LARGEST_CLUSTER = 64
 MOST_TOKENS = 100_000
-MOST_SURPLUS = (
-    32  # members beyond the size that may register; etcd itself tells them that the cluster is full
-)
+MOST_SURPLUS = 32  # that may register beyond the size; etcd tells them that the cluster is full
 LONGEST_VALUE = 4096
 
 SCHEMA = """
+PRAGMA locking_mode=EXCLUSIVE; -- two services on one file would not wake each other
+PRAGMA journal_mode=WAL;
+PRAGMA synchronous=FULL;
 CREATE TABLE IF NOT EXISTS tokens (
   token TEXT PRIMARY KEY, size INTEGER NOT NULL, at INTEGER NOT NULL, made REAL NOT NULL, touched REAL NOT NULL);
 CREATE TABLE IF NOT EXISTS nodes (
   at INTEGER PRIMARY KEY, token TEXT NOT NULL, member TEXT NOT NULL, value TEXT NOT NULL, UNIQUE (token, member));
 CREATE INDEX IF NOT EXISTS nodes_of_token ON nodes (token, at);
 CREATE TABLE IF NOT EXISTS counter (at INTEGER NOT NULL);
+INSERT INTO counter SELECT 3 WHERE NOT EXISTS (SELECT * FROM counter);
 """
 
 
@@ -63,14 +65,7 @@ class Registry:
         path.touch(mode=0o600)
         require_trusted(path, "The file of tokens", there=True)
         self._database = sqlite3.connect(path, isolation_level=None, timeout=1)
-        self._database.execute(
-            "PRAGMA locking_mode=EXCLUSIVE"
-        )  # two services on one file would not wake each other
-        self._database.execute("PRAGMA journal_mode=WAL")
-        self._database.execute("PRAGMA synchronous=FULL")
         self._database.executescript(SCHEMA)
-        if self._database.execute("SELECT count(*) FROM counter").fetchone()[0] == 0:
-            self._database.execute("INSERT INTO counter VALUES (3)")
 
     def close(self) -> None:
         self._database.close()
@@ -104,9 +99,6 @@ class Registry:
         )
         return tuple(RegisteredMember(*row) for row in rows)
 
-    def node(self, token: str, member: str) -> RegisteredMember | None:
-        return next((node for node in self.nodes(token) if node.member == member), None)
-
     def register(
         self, token: DiscoveryToken, member: str, value: str, now: float
     ) -> RegisteredMember | None:
@@ -129,25 +121,15 @@ class Registry:
     def forget(self, before: float) -> int:
         """Drop tokens that were not used since then, because a cluster needs its token only to
         form. Returns their number."""
+        old = "SELECT token FROM tokens WHERE touched < ?"
         with self._change():
-            old = [
-                row[0]
-                for row in self._database.execute(
-                    "SELECT token FROM tokens WHERE touched < ?", (before,)
-                )
-            ]
-            for token in old:
-                self._database.execute("DELETE FROM nodes WHERE token = ?", (token,))
-                self._database.execute("DELETE FROM tokens WHERE token = ?", (token,))
-        return len(old)
+            self._database.execute(f"DELETE FROM nodes WHERE token IN ({old})", (before,))
+            deleted = self._database.execute("DELETE FROM tokens WHERE touched < ?", (before,))
+        return deleted.rowcount
 
     @contextmanager
     def _change(self) -> Iterator[int]:
         self._database.execute("BEGIN IMMEDIATE")
-        try:
+        with self._database:  # commits, or rolls back
             self._database.execute("UPDATE counter SET at = at + 1")
             yield self.index
-            self._database.execute("COMMIT")
-        except BaseException:
-            self._database.execute("ROLLBACK")
-            raise

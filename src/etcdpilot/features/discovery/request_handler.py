@@ -3,10 +3,10 @@
 import asyncio
 import re
 import time
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from dataclasses import dataclass
 from urllib.parse import parse_qs
+from weakref import WeakValueDictionary
 
 from etcdpilot.features.discovery import protocol
 from etcdpilot.features.discovery.protocol import DiscoveryResponse
@@ -45,7 +45,8 @@ class DiscoveryHandler:
 
     def __init__(self, registry: Registry, base: str, poll_seconds: float = POLL_SECONDS) -> None:
         self.registry, self.base, self.poll_seconds = registry, base, poll_seconds
-        self._waiting: dict[str, set[asyncio.Event]] = {}
+        # By token. The next registration sets it, and it is dropped when nobody waits for it.
+        self._news: WeakValueDictionary[str, asyncio.Event] = WeakValueDictionary()
         self.polls = 0
 
     async def answer(self, request: DiscoveryRequest) -> DiscoveryResponse:
@@ -62,12 +63,12 @@ class DiscoveryHandler:
                 f"/{found['token']}{'/' + key if key else ''}", self.registry.index
             )
         if request.method == "PUT":
-            return await self.register(token, key, request)
+            return self.register(token, key, request)
         if request.method != "GET":
             return protocol.text(405, "only GET and PUT are supported\n")
         if request.query.get("wait") == "true":
             return await self.wait(token, key, request.query)
-        return self.read(token, key)
+        return protocol.read(token, self.registry.nodes(token.token), key, self.registry.index)
 
     def new(self, request: DiscoveryRequest) -> DiscoveryResponse:
         if request.method not in ("GET", "PUT", "POST"):
@@ -83,17 +84,7 @@ class DiscoveryHandler:
             return protocol.text(503, f"{full}; try again later\n")
         return protocol.text(200, f"{self.base}/{token.token}")
 
-    def read(self, token: DiscoveryToken, key: str) -> DiscoveryResponse:
-        if key == "_config/size":
-            return protocol.size_node(token, self.registry.index)
-        if not key:
-            return protocol.listing(token, self.registry.nodes(token.token), self.registry.index)
-        node = self.registry.node(token.token, key)
-        if node is None:
-            return protocol.not_found(f"/{token.token}/{key}", self.registry.index)
-        return protocol.one(node, self.registry.index)
-
-    async def register(
+    def register(
         self, token: DiscoveryToken, member: str, request: DiscoveryRequest
     ) -> DiscoveryResponse:
         if not MEMBER.fullmatch(member):
@@ -106,12 +97,10 @@ class DiscoveryHandler:
         except Full as full:
             return protocol.text(403, f"{full}\n")
         if node is None:
-            there = self.registry.node(token.token, member)
-            assert there is not None
-            return protocol.exists(there, self.registry.index)
-        for event in self._waiting.get(token.token, ()):
-            event.set()
-        return protocol.created(node, self.registry.index)
+            return protocol.exists(f"/{token.token}/{member}", self.registry.index)
+        if news := self._news.pop(token.token, None):
+            news.set()
+        return protocol.created(201, node, self.registry.index)
 
     async def wait(
         self, token: DiscoveryToken, key: str, query: Mapping[str, str]
@@ -121,34 +110,18 @@ class DiscoveryHandler:
         index = query.get("waitIndex", "")
         since = int(index) if re.fullmatch(r"[0-9]{1,18}", index) else self.registry.index + 1
         begun_at = self.registry.index
-        if (node := self.change(token, key, since)) is not None:
-            return protocol.event(node, begun_at)
-        if self.polls >= MOST_POLLS:
+        if self.polls >= MOST_POLLS and self.change(token, key, since) is None:
             return protocol.text(503, "too many members are waiting; try again later\n")
-        try:
-            async with asyncio.timeout(self.poll_seconds):
-                with self.told(token.token) as news:
-                    while (node := self.change(token, key, since)) is None:
-                        news.clear()
-                        await news.wait()
-            return protocol.event(node, begun_at)
-        except TimeoutError:
-            return protocol.nothing_yet(begun_at)
-
-    @contextmanager
-    def told(self, token: str) -> Iterator[asyncio.Event]:
-        """An event that every registration under this token sets. It is dropped when the request
-        ends."""
-        event = asyncio.Event()
-        self._waiting.setdefault(token, set()).add(event)
         self.polls += 1
         try:
-            yield event
+            async with asyncio.timeout(self.poll_seconds):
+                while (node := self.change(token, key, since)) is None:
+                    await self._news.setdefault(token.token, asyncio.Event()).wait()
+            return protocol.created(200, node, begun_at)
+        except TimeoutError:
+            return DiscoveryResponse(200, b"", begun_at)
         finally:
             self.polls -= 1
-            self._waiting[token].discard(event)
-            if not self._waiting[token]:
-                del self._waiting[token]
 
     def change(self, token: DiscoveryToken, key: str, since: int) -> RegisteredMember | None:
         nodes = self.registry.nodes(token.token)

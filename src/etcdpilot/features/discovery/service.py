@@ -12,7 +12,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import Any
 
 from etcdpilot.etcd.tls_context import readable
 from etcdpilot.etcd.tls_files import read_client_files
@@ -26,11 +26,18 @@ from etcdpilot.features.discovery.request_handler import (
 from etcdpilot.model.addresses import bracketed
 from etcdpilot.model.errors import MissingExtra, SpecError
 
-if TYPE_CHECKING:
-    from starlette.requests import Request as WebRequest
+try:
+    import uvicorn
+    from starlette.applications import Starlette
+    from starlette.requests import ClientDisconnect, Request
     from starlette.responses import Response
+    from starlette.routing import Route
+    from uvicorn.protocols.http.h11_impl import H11Protocol
+except ImportError as error:
+    raise MissingExtra("The discovery service needs additional libraries.", "web") from error
 
 LARGEST_BODY = 16 * 1024
+HEAD_SECONDS = 10.0
 BODY_SECONDS = 10.0
 FORGET_EVERY = 3600.0
 MOST_CONNECTIONS = 12_000
@@ -56,15 +63,43 @@ class DiscoverySettings:
         return (self.public or f"{scheme}://{bracketed(self.host)}:{self.port}").rstrip("/")
 
 
-async def serve(settings: DiscoverySettings, listening: Callable[[], None] = lambda: None) -> None:
-    """Until SIGINT or SIGTERM. Calls `listening` once it listens. SpecError when it cannot listen,
-    or the extra is missing."""
-    try:
-        import uvicorn
+class PatientProtocol(H11Protocol):
+    """Waits `HEAD_SECONDS` for the head of a request, where uvicorn would wait for ever. One that
+    is being answered may take its time: a long poll does."""
 
-        from etcdpilot.features.discovery.connections import PatientProtocol
-    except ImportError as error:
-        raise MissingExtra("The discovery service needs additional libraries.", "web") from error
+    _patience: asyncio.TimerHandle | None = None
+
+    def connection_made(self, transport: Any) -> None:
+        super().connection_made(transport)
+        self._wait_for_head()
+
+    def data_received(self, data: bytes) -> None:
+        super().data_received(data)
+        if self.cycle is None or self.cycle.response_complete:
+            self._wait_for_head()
+        else:
+            self._head_has_come()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._head_has_come()
+        super().connection_lost(exc)
+
+    def _wait_for_head(self) -> None:
+        if self._patience is None:
+            self._patience = self.loop.call_later(HEAD_SECONDS, self._give_up)
+
+    def _head_has_come(self) -> None:
+        if self._patience is not None:
+            self._patience.cancel()
+            self._patience = None
+
+    def _give_up(self) -> None:
+        if self.cycle is None or self.cycle.response_complete:
+            self.transport.close()
+
+
+async def serve(settings: DiscoverySettings, listening: Callable[[], None] = lambda: None) -> None:
+    """Until SIGINT or SIGTERM. Calls `listening` once it listens. SpecError if it cannot."""
     raise_file_limit()
     registry = opened(settings.data)
     config = uvicorn.Config(
@@ -141,20 +176,16 @@ def raise_file_limit() -> None:
     """Every member that waits holds a connection; most systems allow 1024 files unless more is
     asked for."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = min(
-        MOST_CONNECTIONS + 100, hard if hard != resource.RLIM_INFINITY else MOST_CONNECTIONS + 100
-    )
+    needed = MOST_CONNECTIONS + 100
+    wanted = needed if hard == resource.RLIM_INFINITY else min(needed, hard)
     if soft != resource.RLIM_INFINITY and soft < wanted:
         with suppress(ValueError, OSError):
             resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
 
 
-def application(desk: DiscoveryHandler):  # type: ignore[no-untyped-def]
-    from starlette.applications import Starlette
-    from starlette.responses import Response
-    from starlette.routing import Route
+def application(desk: DiscoveryHandler) -> Starlette:
 
-    async def answer(request: WebRequest) -> Response:
+    async def answer(request: Request) -> Response:
         body = await small_body(request)
         if isinstance(body, DiscoveryResponse):
             return worded(body, {"Connection": "close"})
@@ -176,9 +207,8 @@ def application(desk: DiscoveryHandler):  # type: ignore[no-untyped-def]
     return Starlette(routes=[Route("/{path:path}", answer, methods=methods)])
 
 
-async def small_body(request: WebRequest) -> bytes | DiscoveryResponse:
+async def small_body(request: Request) -> bytes | DiscoveryResponse:
     """The body, or what to say where it is too large or trickles in."""
-    from starlette.requests import ClientDisconnect
 
     found = b""
     try:
