@@ -15,7 +15,7 @@ from pathlib import Path
 
 from etcdpilot.model.errors import SpecError
 from etcdpilot.releases import packages as apt
-from etcdpilot.releases.packages import PackageMirror
+from etcdpilot.releases.packages import AptView, PackageMirror
 from lab.base import DEBIAN_12
 from lab.commands import LabError, run
 
@@ -25,7 +25,7 @@ KEYRING = "usr/share/keyrings/debian-archive-keyring.gpg"
 
 def unpack(names: tuple[str, ...], suite: str, folder: Path, version: str = "") -> None:
     """Unpack these packages into `folder`, without their dependencies."""
-    _unpack(names, apt_options(suite), folder, version)
+    _unpack(names, _lists_of(suite), folder, version)
 
 
 def download_packages(root: Path, packages: Iterable[str], suite: str = DEBIAN_12.suite) -> None:
@@ -44,9 +44,13 @@ def download_packages(root: Path, packages: Iterable[str], suite: str = DEBIAN_1
         run([*download, *options, *packages], timeout=600)
 
 
-@cache
 def apt_options(suite: str) -> list[str]:
     """Return the options with which apt sees only this suite."""
+    return _lists_of(suite).options
+
+
+@cache
+def _lists_of(suite: str) -> AptView:
     return _download_lists(debian_mirror(), suite)
 
 
@@ -75,27 +79,30 @@ def _default_mirror(debootstrap: Path) -> str:
     return default[1]
 
 
-def _download_lists(mirror: PackageMirror, suite: str) -> list[str]:
+def _download_lists(mirror: PackageMirror, suite: str) -> AptView:
     folder = _scratch()
     source = f"deb [signed-by={mirror.signed_by} target=Packages] {mirror.uri} {suite} main\n"
     (folder / "sources.list").write_text(source)
-    settings = (
-        f"Dir::Etc::sourcelist={folder}/sources.list",
-        f"Dir::Etc::sourceparts={folder}/parts",
-        f"Dir::Etc::preferences={folder}/preferences",
-        f"Dir::Etc::preferencesparts={folder}/parts",
-        "Dir::State::status=/dev/null",
-        "APT::Default-Release=",
-    )
-    options = [*apt.suite_options("", folder, ""), *(f"--option={each}" for each in settings)]
-    run(["apt-get", *options, "update", "-qq", "--option=APT::Update::Error-Mode=any"], timeout=600)
-    return options
+    view = AptView(folder, "")
+    view.use_own_lists("")
+    view.settings |= {
+        "Dir::Etc::sourcelist": f"{folder}/sources.list",
+        "Dir::Etc::sourceparts": f"{folder}/parts",
+        "Dir::Etc::preferences": f"{folder}/preferences",
+        "Dir::Etc::preferencesparts": f"{folder}/parts",
+        "Dir::State::status": "/dev/null",
+        "APT::Default-Release": "",
+    }
+    update = ["update", "-qq", "--option=APT::Update::Error-Mode=any"]
+    run(["apt-get", *view.options, *update], timeout=600)
+    return view
 
 
-def _unpack(names: tuple[str, ...], options: list[str], folder: Path, version: str = "") -> None:
+def _unpack(names: tuple[str, ...], lists: AptView, folder: Path, version: str = "") -> None:
     with tempfile.TemporaryDirectory() as scratch:
-        apt.download(names, version, "", options, Path(scratch))
-        shutil.copytree(Path(scratch) / "programs", folder, symlinks=True, dirs_exist_ok=True)
+        view = AptView(Path(scratch), "")
+        view.settings = lists.settings
+        shutil.copytree(view.download(names, version), folder, symlinks=True, dirs_exist_ok=True)
 
 
 def _scratch() -> Path:

@@ -6,7 +6,6 @@ The origin is the SHA-256 of their archive, or identifies the packages. So a clu
 a digest never gets programs that another one has downloaded from elsewhere.
 """
 
-import os
 import shutil
 import tempfile
 import threading
@@ -17,6 +16,7 @@ from pathlib import Path
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.file_locks import try_lock, wait_for_lock
 from etcdpilot.files.permissions import make_private_directory, require_trusted
+from etcdpilot.libs.durable_files import sync
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
@@ -56,10 +56,6 @@ def wait_for(handle: int) -> None:
         report(DownloadProgress("Waiting for another etcdpilot that is getting etcd"))
         wait_for_lock(handle)
         report(None)
-
-
-def place_of(version: Version, architecture: str, origin: str) -> Path:
-    return cache_root() / BINARIES / f"{version}-{architecture}-{origin}"
 
 
 def cached_programs(version: Version | None, architecture: str, origin: str) -> Path | None:
@@ -104,10 +100,9 @@ def keep_programs(folder: Path, version: Version | None, architecture: str, orig
             if (folder / name).is_file():
                 shutil.copyfile(folder / name, scratch / name)
                 (scratch / name).chmod(0o755)
-                with (scratch / name).open("rb") as copied:
-                    os.fsync(copied)  # a power failure must not leave an empty program there
+                sync(scratch / name)  # a power failure must not leave an empty program there
         found = checked_version(scratch / "etcd", version, architecture)
-        place = place_of(found, architecture, origin)
+        place = scratch.with_name(f"{found}-{architecture}-{origin}")
         if cached_programs(found, architecture, origin) is None:
             shutil.rmtree(place, ignore_errors=True)
             write_private(local_binaries.sizes_record(place), local_binaries.program_sizes(scratch))

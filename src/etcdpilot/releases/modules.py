@@ -10,10 +10,8 @@ from pathlib import Path
 
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.releases.cache import cached_or_new
 from etcdpilot.releases.timeouts import Patience, patient, run_program
 
-ORIGIN = "modules"  # in the cache
 BUILD_SECONDS = 1800
 MODULES = {
     "etcd": "go.etcd.io/etcd/server/v3",
@@ -22,21 +20,10 @@ MODULES = {
 }
 
 
-def built(version: Version, architecture: str, patience: Patience | None = None) -> Path:
-    """The directory in the cache with programs built on this machine. Builds them if necessary, and
-    raises SpecError if that fails."""
-
-    def build_here(scratch: Path) -> Path:
-        build(version, scratch, architecture, patience)
-        return scratch
-
-    return cached_or_new(version, architecture, ORIGIN, build_here)
-
-
 def build(
     version: Version, folder: Path, architecture: str = "", patience: Patience | None = None
-) -> None:
-    """Write etcd, etcdctl and etcdutl to `folder`.
+) -> Path:
+    """Write etcd, etcdctl and etcdutl to `folder`, and return that.
 
     Each program is the main package of a module. `go install …@version` refuses them because of
     their replace lines, so they are built as dependencies of an empty module.
@@ -84,3 +71,4 @@ def build(
                 module,
                 what=what,
             )
+    return folder

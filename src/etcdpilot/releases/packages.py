@@ -43,6 +43,101 @@ class PackageMirror:
         return "ubuntu" in self.uri.rstrip("/").rpartition("/")[2]
 
 
+class AptView:
+    """apt with its own cache in `scratch`, so that the machine's is not changed."""
+
+    def __init__(self, scratch: Path, architecture: str) -> None:
+        (scratch / "cache" / "archives" / "partial").mkdir(parents=True)
+        scratch.chmod(0o755)  # apt-get may read its lists as another user
+        self.scratch = scratch
+        self.settings = {"Dir::Cache": str(scratch / "cache")}
+        if architecture:
+            self.settings["APT::Architecture"] = architecture
+        self.failures = ""  # about lists that apt-get could not download: it ends with 0 then
+
+    @property
+    def options(self) -> list[str]:
+        return [word for pair in self.settings.items() for word in ("-o", "=".join(pair))]
+
+    def use_own_lists(self, suite: str) -> None:
+        """Leave the machine's package lists alone, and with a suite also its sources."""
+        scratch = self.scratch
+        for name in ("lists/partial", "parts"):
+            (scratch / name).mkdir(parents=True)
+        self.settings |= {
+            "Dir::State::Lists": str(scratch / "lists"),
+            # Containers disable these files. Without them, every call reads all lists again.
+            "Dir::Cache::pkgcache": "pkgcache.bin",
+            "Dir::Cache::srcpkgcache": "srcpkgcache.bin",
+            "APT::Sandbox::User": "root",
+        }
+        if suite:
+            mirror = main_mirror()
+            lines = [
+                "Types: deb",
+                f"URIs: {mirror.uri}",
+                f"Suites: {suite}",
+                f"Components: {'main universe' if mirror.is_ubuntu else 'main'}",
+                "Targets: Packages",
+                "Languages: none",
+                *([f"Signed-By: {mirror.signed_by}"] if mirror.signed_by else []),
+            ]
+            (scratch / "parts" / "suite.sources").write_text("\n".join(lines) + "\n")
+            self.settings |= {
+                "Dir::Etc::sourcelist": "/dev/null",
+                "Dir::Etc::sourceparts": str(scratch / "parts"),
+            }
+
+    def update_lists(self, suite: str, patience: Patience | None = None) -> None:
+        self.use_own_lists(suite)
+        # Without a network, apt would try again and again.
+        retries = ["-o", "Acquire::Retries=0"] if patience else []
+        what = f"Downloading the list of packages{suite and f' of {suite}'}"
+        done = self.run("apt-get", [*retries, "update", "-qq"], what, patience, "lists/**/*")
+        self.failures = done.stderr.strip()
+
+    def offered(self, name: str) -> list[str]:
+        """List the versions of a package."""
+        lines = self.run("apt-cache", ["madison", name], LOOKING).stdout.splitlines()
+        return [line.split("|")[1].strip() for line in lines if line.count("|") == 2]
+
+    def download(
+        self, names: tuple[str, ...], version: str, patience: Patience | None = None
+    ) -> Path:
+        """Download the packages, and return the directory to which they were unpacked."""
+        packages = [chosen(name, version, self.offered(name), self.failures) for name in names]
+        what = f"Downloading {' and '.join(names)}{version and f' {version}'}"
+        self.run("apt-get", ["download", *packages], what, patience, "*.deb")
+        for archive in sorted(self.scratch.glob("*.deb")):
+            self.run("dpkg", ["-x", str(archive), str(self.scratch / "programs")], "Unpacking etcd")
+        return self.scratch / "programs"
+
+    def run(
+        self,
+        program: str,
+        words: list[str],
+        what: str,
+        patience: Patience | None = None,
+        files: str = "",
+    ) -> subprocess.CompletedProcess[str]:
+        """`files`: a pattern for those that it downloads."""
+        done = run_program(
+            [program, *(self.options if program != "dpkg" else ()), *words],
+            self.scratch,
+            timeout=APT_SECONDS,
+            patience=patience,
+            what=what,
+            received=lambda: size_of(self.scratch, files) if files else 0,
+        )
+        if done.returncode != 0:
+            raise SpecError(
+                f"`{program}` failed with exit code {done.returncode}.",
+                why=done.stderr.strip()[-400:],
+                remedy="Check this machine's apt sources with `apt-get update`.",
+            )
+        return done
+
+
 def unpacked_package(source: Package, version: Version, architecture: str) -> Path:
     """The directory in the cache with the programs of these packages, which are downloaded if
     necessary. Raises SpecError if they are not available."""
@@ -73,17 +168,23 @@ def from_distribution(
     with one_at_a_time(), tempfile.TemporaryDirectory() as scratch:
         Path(scratch).chmod(0o755)
         for suite in ("", newer):
-            view = Path(scratch) / (suite or "own")
-            view.mkdir(mode=0o755)
+            view = AptView(Path(scratch) / (suite or "own"), architecture)
             if suite:
-                options, failures = update_lists(suite, view, architecture, patience)
-            else:
-                options, failures = own_options(view, architecture), ""
-            offered = versions_offered(apt(["apt-cache", *options, "madison", ETCD[0]], view))
-            if good := [version for version in offered if fits(version)]:
-                return from_suite(suite, max(good), architecture, options, view, patience)
+                view.update_lists(suite, patience)
+            offered = [Version.parse(x[1]) for x in map(UPSTREAM.match, view.offered(ETCD[0])) if x]
+            if not (version := max(filter(fits, offered), default=None)):
+                continue
+            origin = origin_of(suite, ETCD)
+            place = cached_programs(version, architecture, origin)
+            if place is None:
+                # If the lists were just downloaded, the mirror is available, and a slow start of
+                # the download is not a failure.
+                root = view.download(ETCD, str(version), None if suite else patience)
+                place = keep_programs(root / "usr" / "bin", version, architecture, origin)
+            source_text = f"from the distribution's packages{suite and f' ({suite})'}"
+            return LocalBinary(place, version, source_text)
     available = ", ".join(dict.fromkeys(map(str, offered))) or "none"
-    why = why_missed(failures) if failures else f"Available in {newer}: {available}."
+    why = why_missed(view.failures) if view.failures else f"Available in {newer}: {available}."
     raise SpecError("The distribution's packages have no suitable etcd.", why=why)
 
 
@@ -91,25 +192,6 @@ def why_missed(printed: str) -> str:
     """The reason in apt's message `W: Failed to fetch ADDRESS REASON`."""
     lines = [line for line in printed.splitlines() if "Failed to fetch" in line]
     return lines[0].rpartition("  ")[2] if lines else printed.splitlines()[-1]
-
-
-def from_suite(
-    suite: str,
-    version: Version,
-    architecture: str,
-    options: list[str],
-    view: Path,
-    patience: Patience,
-) -> LocalBinary:
-    origin = origin_of(suite, ETCD)
-    source_text = f"from the distribution's packages{suite and f' ({suite})'}"
-    place = cached_programs(version, architecture, origin)
-    if place is None:
-        # If the lists were just downloaded, the mirror is available, and a slow start of the
-        # download is not a failure.
-        download(ETCD, str(version), "", options, view, None if suite else patience)
-        place = keep_programs(view / "programs" / "usr" / "bin", version, architecture, origin)
-    return LocalBinary(place, version, source_text)
 
 
 def require_apt() -> None:
@@ -127,74 +209,18 @@ def unpack(
     and unpack it."""
     require_apt()
     with tempfile.TemporaryDirectory() as scratch:
-        # apt-get may read its lists as another user.
-        Path(scratch).chmod(0o755)
-        options, failures = update_lists(suite, Path(scratch), architecture, None)
-        download(names, version, failures, options, Path(scratch))
-        shutil.copytree(Path(scratch) / "programs", folder, symlinks=True, dirs_exist_ok=True)
+        view = AptView(Path(scratch), architecture)
+        view.update_lists(suite)
+        shutil.copytree(view.download(names, version), folder, symlinks=True, dirs_exist_ok=True)
 
 
-def update_lists(
-    suite: str, scratch: Path, architecture: str, patience: Patience | None
-) -> tuple[list[str], str]:
-    """Download the package lists of a suite. Returns apt's options for them, and what apt-get
-    printed about lists that it could not download: it ends with 0 then."""
-    options = suite_options(suite, scratch, architecture)
-    # Without a network, apt would try again and again.
-    retries = ["-o", "Acquire::Retries=0"] if patience else []
-    done = run_apt(
-        ["apt-get", *options, *retries, "update", "-qq"],
-        scratch,
-        patience=patience,
-        what=f"Downloading the list of packages{suite and f' of {suite}'}",
-        received=lambda: size_of(scratch / "lists"),
-    )
-    return options, done.stderr.strip()
-
-
-def download(
-    names: tuple[str, ...],
-    version: str,
-    failures: str,
-    options: list[str],
-    scratch: Path,
-    patience: Patience | None = None,
-) -> None:
-    """Download the packages and unpack them to `programs` in `scratch`."""
-    offered = {name: apt(["apt-cache", *options, "madison", name], scratch) for name in names}
-    packages = [chosen(name, version, offered[name], failures) for name in names]
-    what = f"Downloading {' and '.join(names)}{version and f' {version}'}"
-    run_apt(
-        ["apt-get", *options, "download", *packages],
-        scratch,
-        patience=patience,
-        what=what,
-        received=lambda: size_of(scratch, "*.deb"),
-    )
-    for archive in sorted(scratch.glob("*.deb")):
-        run_apt(
-            ["dpkg", "-x", str(archive), str(scratch / "programs")], scratch, what="Unpacking etcd"
-        )
-
-
-def versions_offered(madison: str) -> list[Version]:
-    """The releases of etcd in the output of `apt-cache madison`."""
-    found = [UPSTREAM.match(each) for each in packages_offered(madison)]
-    return [Version.parse(each.group(1)) for each in found if each]
-
-
-def packages_offered(madison: str) -> list[str]:
-    return [line.split("|")[1].strip() for line in madison.splitlines() if line.count("|") == 2]
-
-
-def chosen(name: str, version: str, offered: str, failures: str) -> str:
+def chosen(name: str, version: str, found: list[str], failures: str) -> str:
     """The package to download, such as `etcd-server=3.5.30-1`. Raises SpecError with the available
     versions if there is none.
 
-    `offered`: the output of `apt-cache madison`. `failures`: what apt-get printed about package
+    `found`: its versions in the package lists. `failures`: what apt-get printed about package
     lists that it could not download.
     """
-    found = packages_offered(offered)
     fitting = [each for each in found if re.match(rf"(\d+:)?{re.escape(version)}\b", each)]
     if not found and failures:
         raise SpecError(
@@ -215,75 +241,6 @@ def chosen(name: str, version: str, offered: str, failures: str) -> str:
             remedy="Correct etcd.version, or name another suite under etcd.source.package.",
         )
     return f"{name}={fitting[0]}"
-
-
-def apt(words: list[str], directory: Path) -> str:
-    return run_apt(words, directory, what=LOOKING).stdout
-
-
-def run_apt(
-    words: list[str],
-    directory: Path,
-    *,
-    patience: Patience | None = None,
-    what: str = "",
-    received: Callable[[], int] = lambda: 0,
-) -> subprocess.CompletedProcess[str]:
-    done = run_program(
-        words,
-        directory,
-        timeout=APT_SECONDS,
-        patience=patience,
-        what=what,
-        received=received,
-    )
-    if done.returncode != 0:
-        raise SpecError(
-            f"`{words[0]}` failed with exit code {done.returncode}.",
-            why=done.stderr.strip()[-400:],
-            remedy="Check this machine's apt sources with `apt-get update`.",
-        )
-    return done
-
-
-def suite_options(suite: str, scratch: Path, architecture: str) -> list[str]:
-    """An apt configuration with its own lists and cache, so that the machine's are not changed."""
-    for name in ("lists/partial", "cache/archives/partial", "parts"):
-        (scratch / name).mkdir(parents=True)
-    settings = {
-        "Dir::State::Lists": str(scratch / "lists"),
-        "Dir::Cache": str(scratch / "cache"),
-        # Containers disable these files. Without them, every call reads all lists again.
-        "Dir::Cache::pkgcache": "pkgcache.bin",
-        "Dir::Cache::srcpkgcache": "srcpkgcache.bin",
-        "APT::Sandbox::User": "root",
-    }
-    if architecture:
-        settings["APT::Architecture"] = architecture
-    if suite:
-        mirror = main_mirror()
-        lines = [
-            "Types: deb",
-            f"URIs: {mirror.uri}",
-            f"Suites: {suite}",
-            f"Components: {'main universe' if mirror.is_ubuntu else 'main'}",
-            "Targets: Packages",
-            "Languages: none",
-            *([f"Signed-By: {mirror.signed_by}"] if mirror.signed_by else []),
-        ]
-        (scratch / "parts" / "suite.sources").write_text("\n".join(lines) + "\n")
-        settings |= {
-            "Dir::Etc::sourcelist": "/dev/null",
-            "Dir::Etc::sourceparts": str(scratch / "parts"),
-        }
-    return [word for name, value in settings.items() for word in ("-o", f"{name}={value}")]
-
-
-def own_options(scratch: Path, architecture: str) -> list[str]:
-    """apt's options for the package lists that this machine has."""
-    (scratch / "cache" / "archives" / "partial").mkdir(parents=True)
-    settings = {"Dir::Cache": str(scratch / "cache"), "APT::Architecture": architecture}
-    return [word for name, value in settings.items() for word in ("-o", f"{name}={value}")]
 
 
 def first_mirror(uri: str) -> str:
