@@ -160,14 +160,7 @@ def unknown_command(command: ShellCommand, verb: Word) -> Iterator[LintFinding]:
             return
         meant = close[0]
     place = command.fragment.place(verb.start, verb.end)
-    yield LintFinding(
-        "LINT-008",
-        place,
-        text,
-        "is not a command of etcdctl",
-        remedy=f"Write {meant}.",
-        edits=(Edit(place, meant),),
-    )
+    yield LintFinding("LINT-008", place, text, "is not a command of etcdctl").writing(meant)
 
 
 def old_arguments(command: ShellCommand, verb: Word) -> Iterator[LintFinding]:
@@ -224,15 +217,9 @@ def split_values(command: ShellCommand, verb: Word) -> Iterator[LintFinding]:
     for word in command.words[command.words.index(verb) + 1 :]:
         if verb.text in ("put", "set") and word.has_braces:
             place = command.fragment.place(word.start, word.end)
-            yield LintFinding(
-                "LINT-008",
-                place,
-                verb.text,
-                "has a value in braces without quotes around it",
-                "The shell makes several words of it, and etcdctl stores only the first.",
-                f"Write '{place.text}'.",
-                edits=(Edit(place, f"'{place.text}'"),),
-            )
+            what = "has a value in braces without quotes around it"
+            why = "The shell makes several words of it, and etcdctl stores only the first."
+            yield LintFinding("LINT-008", place, verb.text, what, why).writing(f"'{place.text}'")
 
 
 def kubernetes_keys(command: ShellCommand, verb: Word) -> Iterator[LintFinding]:
@@ -249,7 +236,5 @@ def kubernetes_keys(command: ShellCommand, verb: Word) -> Iterator[LintFinding]:
                 verb.text,
                 f"reads {word.text}, but the keys of Kubernetes begin with /registry/",
                 "etcdctl prints nothing for a key that does not exist.",
-                f"Write {meant}.",
-                edits=(Edit(place, meant),),
                 severity=Severity.WARNING,
-            )
+            ).writing(meant)

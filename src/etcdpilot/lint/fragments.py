@@ -58,6 +58,7 @@ class Fragment:
 
 SECTION = re.compile(r"^[ \t]*\[(?:Unit|Service|Install)\][ \t]*$", re.MULTILINE)
 VARIABLE = re.compile(r"(?<!\\\n)^[ \t]*ETCD_[A-Z0-9_]+=[^\n]*$", re.MULTILINE)
+NO_VARIABLE = re.compile(r"^[^\S\n]*+(?!#|ETCD_[A-Z0-9_]+=)\S", re.MULTILINE)
 FENCE = re.compile(
     r"^[ \t]*(```++|~~~++)(?!diff)[^\n]*\n(.*?)(?:^[ \t]*\1|\Z)", re.MULTILINE | re.DOTALL
 )
@@ -151,7 +152,8 @@ def _block(views: Views, start: int, end: int) -> Iterator[Fragment]:
     variable = VARIABLE.search(visible, 0, unit_start - start)
     commands_end = start + variable.start() if variable else unit_start
     if variable:
-        variables_end = _end_of_variables(text, commands_end, unit_start)
+        other_line = NO_VARIABLE.search(text, commands_end, unit_start)
+        variables_end = other_line.start() if other_line else unit_start
         path = _path_before(text, start, commands_end)
         place = (commands_end, variables_end)
         yield Fragment(document, FragmentKind.ENVIRONMENT, *place, path, text, is_example=True)
@@ -241,19 +243,6 @@ def _sets_only_variables(text: str, name: str) -> bool:
     if name.endswith((".env", "/etcd", "etcd.conf")):
         return bool(assigned)
     return bool(assigned) and all(ASSIGNED.match(x) or BESIDE_VARIABLES.match(x) for x in lines)
-
-
-def _end_of_variables(text: str, start: int, end: int) -> int:
-    """Where the file ends that begins with this variable: at the first line of another kind."""
-    at = start
-    while at < end:
-        line_end = text.find("\n", at, end)
-        line_end = end if line_end < 0 else line_end + 1
-        line = text[at:line_end].strip()
-        if line and not line.startswith("#") and not re.match(r"ETCD_[A-Z0-9_]+=", line):
-            return at
-        at = line_end
-    return end
 
 
 def _path_before(text: str, start: int, end: int) -> str:

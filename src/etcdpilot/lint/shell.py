@@ -6,12 +6,16 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from functools import cached_property
+from itertools import takewhile
 
 REDIRECTION = re.compile(r"\d*(?:<<<|<<-?|<&|<|>>|>&|>\||>)|&>>?")
 VARIABLE = re.compile(r"\$(?:\{[^}\n]{0,500}\}|\w+|[@*#?!$-])")
+SPACES = re.compile(r"(?:[ \t\r]|\\\n|#.*)*+")  # with continued line ends and comments
+QUOTED = re.compile(r"""'[^']*+'|"(?:[^"\\]|\\.)*+\"""", re.DOTALL)
+# In double quotes a backslash protects a few characters, and stays before all others.
+ESCAPED = re.compile(r'\\(?:\n|(["\\$`]))')
 OPERATORS = ";|&()"
 ORDINARY = re.compile(r"""[^ \t\r\n;|&()<>'"\\$`]+""")
-SPACES = re.compile(r"[ \t\r]+")
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,10 +49,7 @@ class ScriptCommand:
     @property
     def assignments(self) -> tuple[Word, ...]:
         """The words before the program that set a variable for it."""
-        count = 0
-        while count < len(self.words) and re.match(r"\w+=", self.words[count].text):
-            count += 1
-        return self.words[:count]
+        return tuple(takewhile(lambda word: re.match(r"\w+=", word.text), self.words))
 
 
 class Scanner:
@@ -65,10 +66,8 @@ class Scanner:
         words: list[Word] = []
         waiting: list[Word] = []  # the words that end the next texts
         output = ""
-        while self.at < self.end:
+        while self._skip_space() < self.end:
             letter = self.text[self.at]
-            if self._skips_space():
-                continue
             redirection = REDIRECTION.match(self.text, self.at, self.end)
             if letter == "\n" or (letter in OPERATORS and not redirection):
                 self.at += 1
@@ -82,8 +81,7 @@ class Scanner:
                 words = []
             elif redirection:
                 self.at = redirection.end()
-                while self._skips_space():
-                    pass
+                self._skip_space()
                 operator, target = redirection[0].lstrip("0123456789"), self.word()
                 if operator in ("<<", "<<-"):
                     waiting.append(target)
@@ -93,21 +91,10 @@ class Scanner:
         if words:
             yield ScriptCommand(tuple(words))
 
-    def _skips_space(self) -> bool:
-        """Skip spaces, one continued line end, or one comment."""
-        letter = self.text[self.at : self.at + 1]
-        if self.at >= self.end or not letter:
-            return False
+    def _skip_space(self) -> int:
         if spaces := SPACES.match(self.text, self.at, self.end):
             self.at = spaces.end()
-        elif self.text.startswith("\\\n", self.at):
-            self.at += 2
-        elif letter == "#":
-            line_end = self.text.find("\n", self.at, self.end)
-            self.at = self.end if line_end < 0 else line_end
-        else:
-            return False
-        return True
+        return self.at
 
     def _read_heredocs(self, waiting: list[Word], path: str) -> None:
         for word in waiting:
@@ -137,11 +124,11 @@ class Scanner:
         ends = " \t\r\n;|&()<>"
         while self.at < self.end and self.text[self.at] not in ends:
             letter = self.text[self.at]
-            if letter in "'\"" and (closing := self._closing(letter)) > 0:
-                inner = self.text[self.at + 1 : closing]
+            if quoted := QUOTED.match(self.text, self.at, self.end):
+                inner = quoted[0][1:-1]
                 variable = variable or (letter == '"' and bool(re.search(r"(?<!\\)[$`]", inner)))
-                text += inner if letter == "'" else re.sub(r"\\(\n|.)", _unescaped, inner)
-                self.at = closing + 1
+                text += inner if letter == "'" else ESCAPED.sub(r"\1", inner)
+                self.at = quoted.end()
             elif letter == "\\" and self.at + 1 < self.end:
                 text += self.text[self.at + 1].strip("\n")
                 self.at += 2
@@ -158,17 +145,6 @@ class Scanner:
                 self.at += len(letters)
         braces = "," in unquoted.partition("{")[2].rpartition("}")[0]
         return Word(text, start, self.at, variable, braces)
-
-    def _closing(self, quote: str) -> int:
-        """Where the quoted part ends; -1 if it does not."""
-        at = self.at + 1
-        while at < self.end:
-            if self.text[at] == "\\" and quote == '"':
-                at += 1
-            elif self.text[at] == quote:
-                return at
-            at += 1
-        return -1
 
     @cached_property
     def _pairs(self) -> dict[int, int]:
@@ -203,10 +179,3 @@ def commands_in(part: str, start: int) -> tuple[ScriptCommand, ...]:
         replace(command, words=tuple(map(moved, command.words)))
         for command in Scanner(part, 0, len(part)).commands()
     )
-
-
-def _unescaped(found: re.Match[str]) -> str:
-    """In double quotes a backslash protects a few characters, and stays before all others."""
-    if found[1] == "\n":
-        return ""
-    return found[1] if found[1] in '"\\$`' else found[0]

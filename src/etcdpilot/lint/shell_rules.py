@@ -2,9 +2,8 @@
 
 import posixpath
 import re
-from collections import defaultdict
 from collections.abc import Iterator
-from itertools import pairwise
+from itertools import groupby, pairwise
 
 from etcdpilot.lint.fragments import FragmentKind
 from etcdpilot.lint.releases import Releases, failing, named
@@ -31,14 +30,10 @@ def shell_findings(texts: Texts, releases: Releases) -> Iterator[LintFinding]:
             yield from lost_flags(before, command)
         yield from old_api_by_http(command, releases)
         yield from missing_space(command)
-    in_scripts = defaultdict(list)
-    for command in texts.commands:
-        if command.fragment.kind is FragmentKind.SHELL:
-            in_scripts[command.fragment.document].append(command)
-    for document in texts.documents:
-        if own := in_scripts[document]:
-            yield from downloads(document)
-            yield from copied_keys(own)
+    in_scripts = (each for each in texts.commands if each.fragment.kind is FragmentKind.SHELL)
+    for document, own in groupby(in_scripts, lambda each: each.fragment.document):
+        yield from downloads(document)
+        yield from copied_keys(list(own))
 
 
 def lost_flags(before: ShellCommand, command: ShellCommand) -> Iterator[LintFinding]:
@@ -125,15 +120,9 @@ def missing_space(command: ShellCommand) -> Iterator[LintFinding]:
     found = re.fullmatch(r"(chmod|chown|mkdir|systemctl|etcdctl)([+-].+)", word.text)
     if found:
         place = command.fragment.place(word.start, word.end)
-        yield LintFinding(
-            "LINT-008",
-            place,
-            word.text,
-            f"lacks a space after {found[1]}",
-            "The shell stops with: command not found.",
-            f"Write {found[1]} {found[2]}.",
-            edits=(Edit(place, f"{found[1]} {found[2]}"),),
-        )
+        what = f"lacks a space after {found[1]}"
+        why = "The shell stops with: command not found."
+        yield LintFinding("LINT-008", place, word.text, what, why).writing(f"{found[1]} {found[2]}")
 
 
 def copied_keys(commands: list[ShellCommand]) -> Iterator[LintFinding]:

@@ -3,14 +3,13 @@
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
-from etcdpilot.lint import cluster_rules, option_rules, source_rules, tls_rules, value_rules
+from etcdpilot.lint import cluster_rules, option_rules, source_rules, value_rules
 from etcdpilot.lint.encoding_rules import saving_findings
 from etcdpilot.lint.releases import Releases
 from etcdpilot.lint.settings import EtcdStart
 from etcdpilot.lint.starts import Texts
 from etcdpilot.lint.texts import Document, LintFinding
-from etcdpilot.lint.unit_rules import unit_findings
-from etcdpilot.lint.variable_rules import variable_findings
+from etcdpilot.lint.unit_rules import unit_findings, variable_findings
 
 Rule = Callable[[EtcdStart, Releases], Iterator[LintFinding]]
 
@@ -43,10 +42,10 @@ START_RULES: tuple[Rule, ...] = (
     cluster_rules.surplus_members,
     cluster_rules.plain_srv_records,
     cluster_rules.data_directory,
-    tls_rules.missing_certificates,
-    tls_rules.plain_addresses,
-    tls_rules.unused_automatic_tls,
-    tls_rules.schemes,
+    cluster_rules.missing_certificates,
+    cluster_rules.plain_addresses,
+    cluster_rules.unused_automatic_tls,
+    cluster_rules.schemes,
 )
 
 

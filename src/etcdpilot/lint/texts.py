@@ -193,6 +193,10 @@ class LintFinding:
     correction: Correction | None = None
     severity: Severity = Severity.ERROR
 
+    def writing(self, text: str) -> LintFinding:
+        """Advise to write this text in its place."""
+        return replace(self, remedy=f"Write {text}.", edits=(Edit(self.place, text),))
+
 
 def compatible(findings: Iterable[LintFinding]) -> list[LintFinding]:
     """Those whose corrections can be made together. Of two that touch the same text, one is made:
