@@ -62,7 +62,7 @@ async def _require_agreement(member: Filled, stage: str) -> None:
     path = await member.save(stage.replace(" ", "-"))
     with BoltFile.open(path) as database:
         snapshot, live, revisions = (
-            read_snapshot(database),
+            read_snapshot(database)[0],
             live_count(database),
             read_revisions(database),
         )
@@ -283,4 +283,4 @@ async def test_a_restored_cluster_with_a_bumped_revision_is_read_as_it_says(
         assert all(pair.key for pair in live_keys(database)), (
             "the empty record that --bump-revision adds is not a key"
         )
-        assert read_snapshot(database).hash == member.status(path)["hash"]
+        assert read_snapshot(database)[0].hash == member.status(path)["hash"]

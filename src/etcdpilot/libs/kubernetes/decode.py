@@ -3,10 +3,11 @@ fields by number."""
 
 import base64
 from collections.abc import Callable
+from typing import Any
 
 from etcdpilot.libs.kubernetes import words
 from etcdpilot.libs.kubernetes.schema import FieldRule, is_type, rules_of
-from etcdpilot.libs.kubernetes.wire import BYTES, VARINT, Field, Malformed, fields, shown
+from etcdpilot.libs.kubernetes.wire import BYTES, VARINT, Field, Malformed, fields, numbered
 from etcdpilot.libs.varint import signed
 
 Document = dict[str, object]
@@ -36,20 +37,24 @@ EMPTY: dict[str, object] = {
 def decode(type_name: str, message: bytes) -> Document:
     """A message of this type. Raises Malformed where the API server refuses the bytes too."""
     rules = rules_of(type_name)
-    seen: dict[int, object] = {}
-    strange: Document = {}
+    seen: dict[int, Any] = {}
+    unknown = []
     for field in fields(message):
         rule = rules.get(field.number)
         if rule is None or _is_packed(rule, field):
-            _strange(strange, field)
-        elif _fits(rule, field):
-            _take(seen, rule, field)
-        else:
+            unknown.append(field)
+        elif not _fits(rule, field):
             raise Malformed(f"wire type {field.wire_type} for the field {rule.name}")
+        elif rule.shape == "list":
+            seen.setdefault(rule.number, []).append(_value(rule.kind, field.value))
+        elif rule.shape == "map":
+            seen.setdefault(rule.number, {}).update([_entry(rule, field)])
+        else:
+            seen[rule.number] = _value(rule.kind, field.value)
     found: Document = {}
     for rule in rules.values():
         _put(found, rule, seen)
-    return found | strange
+    return found | numbered(unknown)
 
 
 def _fits(rule: FieldRule, field: Field) -> bool:
@@ -60,28 +65,6 @@ def _fits(rule: FieldRule, field: Field) -> bool:
 def _is_packed(rule: FieldRule, field: Field) -> bool:
     """Kubernetes reads lists of numbers in this form, but does not write it."""
     return rule.shape == "list" and rule.kind in ("int", "bool") and field.wire_type == BYTES
-
-
-def _strange(found: Document, field: Field) -> None:
-    name, value = f"#{field.number}", shown(field)
-    if name in found:
-        before = found[name]
-        value = [*before, value] if isinstance(before, list) else [before, value]
-    found[name] = value
-
-
-def _take(seen: dict[int, object], rule: FieldRule, field: Field) -> None:
-    match rule.shape:
-        case "list":
-            items = seen.setdefault(rule.number, [])
-            assert isinstance(items, list)
-            items.append(_value(rule.kind, field.value))
-        case "map":
-            entries = seen.setdefault(rule.number, {})
-            assert isinstance(entries, dict)
-            entries.update([_entry(rule, field)])
-        case _:
-            seen[rule.number] = _value(rule.kind, field.value)
 
 
 def _entry(rule: FieldRule, field: Field) -> tuple[str, object]:
@@ -115,7 +98,7 @@ def _put(found: Document, rule: FieldRule, seen: dict[int, object]) -> None:
     """Add a field to `found` as Go's JSON does: an empty one is left out if it is optional."""
     if rule.number in seen:
         value = seen[rule.number]
-        if rule.omit_empty and not rule.pointer and _is_nothing(rule, value):
+        if rule.omit_empty and not rule.pointer and not value and not _is_struct(rule.kind):
             return
     elif rule.omit_empty and (rule.nullable or not _is_struct(rule.kind)):
         return
@@ -132,12 +115,6 @@ def _put(found: Document, rule: FieldRule, seen: dict[int, object]) -> None:
 def _is_struct(kind: str) -> bool:
     """Whether this is a struct in Go. Empty structs are never left out."""
     return is_type(kind) or kind in STRUCTS
-
-
-def _is_nothing(rule: FieldRule, value: object) -> bool:
-    if rule.shape == "one" and _is_struct(rule.kind):
-        return False
-    return value in ("", 0, False, None) or value == [] or value == {}
 
 
 def _default(kind: str) -> object:

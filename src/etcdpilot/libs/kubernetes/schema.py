@@ -43,7 +43,8 @@ def known_kinds() -> frozenset[str]:
 
 @functools.cache
 def rules_of(type_name: str) -> Rules:
-    return {rule.number: rule for rule in map(_rule, _types()[type_name].split(", ")) if rule}
+    texts = _types()[type_name].split(", ")
+    return {rule.number: rule for rule in map(_rule, filter(None, texts))}
 
 
 def is_type(kind: str) -> bool:
@@ -66,9 +67,7 @@ def _logical(text: str) -> list[str]:
     return re.sub(r"\n +", " ", text.strip()).splitlines()
 
 
-def _rule(text: str) -> FieldRule | None:
-    if not text:
-        return None
+def _rule(text: str) -> FieldRule:
     number, name, rest = text.split()
     found = _KIND.fullmatch(rest)
     assert found is not None, text

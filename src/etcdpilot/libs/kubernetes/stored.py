@@ -88,53 +88,32 @@ def _of_kind(api_version: str, kind: str, raw: bytes) -> KubernetesObject:
     if raw[:1] == b"{" and (held := _from_json(raw)) is not None:
         return held
     from etcdpilot.libs.kubernetes.decode import decode
-    from etcdpilot.libs.kubernetes.schema import type_of
+    from etcdpilot.libs.kubernetes.schema import OBJECT_META, type_of
 
     known = type_of(api_version, kind)
     try:
-        body = decode(known, raw) if known else _with_metadata(raw)
+        if known:
+            return _object(api_version, kind, decode(known, raw), "protobuf")
+        body = by_number(raw)
     except Malformed as wrong:
-        return _object(
-            api_version, kind, None, "protobuf", note=f"the object cannot be read: {wrong}"
-        )
-    note = (
-        ""
-        if known
-        else "etcdpilot does not know this kind, so it shows numbers instead of field names"
-    )
-    return _object(api_version, kind, body, "protobuf", whole=known is not None, note=note)
-
-
-def _with_metadata(raw: bytes) -> Document:
-    """Every object of Kubernetes has its metadata in field 1; of the others only the numbers are
-    known."""
-    from etcdpilot.libs.kubernetes.decode import decode
-    from etcdpilot.libs.kubernetes.schema import OBJECT_META
-
-    body, metadata = by_number(raw), texts(raw).get(1)
-    if metadata is not None:
+        return _object(api_version, kind, None, "protobuf", f"the object cannot be read: {wrong}")
+    # Every object of Kubernetes has its metadata in field 1.
+    if (metadata := texts(raw).get(1)) is not None:
         with suppress(Malformed):
             body = {"metadata": decode(OBJECT_META, metadata), **body}
             del body["#1"]
-    return body
+    note = "etcdpilot does not know this kind, so it shows numbers instead of field names"
+    return _object(api_version, kind, body, "protobuf", note)
 
 
 def _object(
-    api_version: str,
-    kind: str,
-    body: Document | None,
-    stored_as: str,
-    *,
-    whole: bool = True,
-    note: str = "",
+    api_version: str, kind: str, body: Document | None, stored_as: str, note: str = ""
 ) -> KubernetesObject:
     metadata = body.get("metadata") if body else None
     name, namespace = _text(metadata, "name"), _text(metadata, "namespace")
     if body is not None:
         body = {"apiVersion": api_version, "kind": kind} | body
-    return KubernetesObject(
-        api_version, kind, name, namespace, body, stored_as, whole and body is not None, note
-    )
+    return KubernetesObject(api_version, kind, name, namespace, body, stored_as, not note, note)
 
 
 def _text(metadata: object, name: str) -> str:

@@ -2,12 +2,14 @@
 of Protocol Buffers."""
 
 import base64
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.libs.varint import read_varint, signed
 
-VARINT, FIXED64, BYTES = 0, 1, 2
+VARINT, BYTES = 0, 2
+FIXED_SIZES = {1: 8, 5: 4}  # by wire type
 DEEPEST = 6
 
 
@@ -32,8 +34,20 @@ def fields(message: bytes) -> Iterator[Field]:
         number, wire_type = tag >> 3, tag & 7
         if not 0 < number < 1 << 29:
             raise Malformed(f"field number {number}")
-        value, at = _value(message, at, wire_type)
-        yield Field(number, wire_type, value)
+        if wire_type in FIXED_SIZES:
+            size = FIXED_SIZES[wire_type]
+        elif wire_type == BYTES:
+            size, at = read_varint(message, at, Malformed)
+        elif wire_type == VARINT:
+            value, at = read_varint(message, at, Malformed)
+            yield Field(number, wire_type, value)
+            continue
+        else:  # groups have not been written for twenty years, and Kubernetes never wrote them
+            raise Malformed(f"wire type {wire_type}")
+        raw, at = message[at : at + size], at + size
+        if at > len(message):
+            raise Malformed("cut short")
+        yield Field(number, wire_type, raw if wire_type == BYTES else int.from_bytes(raw, "little"))
 
 
 def texts(message: bytes) -> dict[int, bytes]:
@@ -41,49 +55,29 @@ def texts(message: bytes) -> dict[int, bytes]:
     return {each.number: each.value for each in fields(message) if isinstance(each.value, bytes)}
 
 
-def _value(message: bytes, at: int, wire_type: int) -> tuple[int | bytes, int]:
-    match wire_type:
-        case 0:
-            return read_varint(message, at, Malformed)
-        case 1 | 5:
-            size = 8 if wire_type == FIXED64 else 4
-            return int.from_bytes(_taken(message, at, size), "little"), at + size
-        case 2:
-            size, at = read_varint(message, at, Malformed)
-            return _taken(message, at, size), at + size
-        case _:  # groups have not been written for twenty years, and Kubernetes never wrote them
-            raise Malformed(f"wire type {wire_type}")
-
-
-def _taken(message: bytes, at: int, size: int) -> bytes:
-    if at + size > len(message):
-        raise Malformed("cut short")
-    return message[at : at + size]
-
-
 def shown(field: Field, depth: int = 0) -> object:
     """A field without a known name: as a number, a text, a message with numbered fields, or
     base64."""
     if isinstance(field.value, int):
         return signed(field.value)
-    return field.value.decode() if _is_text(field.value) else _message(field.value, depth)
+    if _is_text(field.value):
+        return field.value.decode()
+    if depth < DEEPEST:
+        with suppress(Malformed):
+            return by_number(field.value, depth)
+    return base64.b64encode(field.value).decode()
 
 
 def by_number(message: bytes, depth: int = 0) -> dict[str, object]:
     """A message with numbered fields: `{"#1": …}`. A repeated field is a list. Raises Malformed."""
+    return numbered(fields(message), depth + 1)
+
+
+def numbered(unknown: Iterable[Field], depth: int = 0) -> dict[str, object]:
     found: dict[str, list[object]] = {}
-    for field in fields(message):
-        found.setdefault(f"#{field.number}", []).append(shown(field, depth + 1))
+    for field in unknown:
+        found.setdefault(f"#{field.number}", []).append(shown(field, depth))
     return {name: values[0] if len(values) == 1 else values for name, values in found.items()}
-
-
-def _message(raw: bytes, depth: int) -> object:
-    if depth < DEEPEST:
-        try:
-            return by_number(raw, depth)
-        except Malformed:
-            pass
-    return base64.b64encode(raw).decode()
 
 
 def _is_text(raw: bytes) -> bool:

@@ -4,6 +4,7 @@ by number or name."""
 import json
 import re
 from datetime import UTC, datetime, timedelta
+from decimal import Decimal
 
 from etcdpilot.libs.kubernetes.cbor import SELF_DESCRIBED, from_cbor
 from etcdpilot.libs.kubernetes.wire import Malformed, fields, texts
@@ -31,29 +32,15 @@ def duration(raw: bytes) -> str:
     """As Go writes it: `1h2m3.5s`."""
     left = _numbers(raw).get(1, 0)
     sign, left = ("-", -left) if left < 0 else ("", left)
-    if left < 10**9:
-        return sign + _small(left)
+    for unit, size in (("ns", 1), ("µs", 1000), ("ms", 10**6)):
+        if 0 < left < size * 1000:
+            return f"{sign}{Decimal(left) / size:f}{unit}"
     words = ""
     for unit, size in UNITS:
         if words or left >= size:
             words += f"{left // size}{unit}"
         left %= size
-    return f"{sign}{words}{_decimal(left, 10**9)}s"
-
-
-def _small(nanos: int) -> str:
-    if nanos == 0:
-        return "0s"
-    for unit, size in (("ns", 1), ("µs", 1000), ("ms", 10**6)):
-        if nanos < size * 1000:
-            return f"{_decimal(nanos, size)}{unit}"
-    raise AssertionError("a second is not small")
-
-
-def _decimal(number: int, size: int) -> str:
-    whole, rest = divmod(number, size)
-    digits = f"{rest:0{len(str(size)) - 1}d}".rstrip("0") if rest else ""
-    return f"{whole}.{digits}" if digits else str(whole)
+    return f"{sign}{words}{Decimal(left) / 10**9:f}s"
 
 
 def quantity(raw: bytes) -> str:

@@ -179,7 +179,7 @@ class BoltFile:
     def buckets(self) -> tuple[Bucket, ...]:
         """Every bucket of the newest state, in the order of its names."""
         found = []
-        for leaf in self._fresh_walk(self.meta.root):
+        for leaf in self._walk(self.meta.root, b"", self._unseen(), 0):
             for flag, (key, value) in zip(leaf.flags, leaf.items(), strict=True):
                 if flag & BUCKET_FLAG:
                     found.append(bucket_of(key, value))
@@ -192,7 +192,7 @@ class BoltFile:
         """The leaves of a bucket in key order, from the one that `start` belongs to; Corrupt when a
         page is wrong."""
         if bucket.root:
-            yield from self._fresh_walk(bucket.root, start)
+            yield from self._walk(bucket.root, start, self._unseen(), 0)
         else:
             yield inline_leaf(bucket)
 
@@ -211,8 +211,10 @@ class BoltFile:
         for leaf in self.leaves(bucket):
             yield from leaf.items()
 
-    def _fresh_walk(self, root: int, start: bytes = b"") -> Iterator[Leaf]:
-        yield from self._walk(root, start, self._unseen(), 0)
+    def table(self, name: bytes) -> dict[bytes, bytes]:
+        """Read a small bucket. A missing one is empty."""
+        bucket = self.bucket(name)
+        return dict(self.items(bucket)) if bucket else {}
 
     def _unseen(self) -> bytearray:
         """A bit for each page that was read. A page that is reached twice is an error: a damaged
@@ -225,7 +227,7 @@ class BoltFile:
         data, flags, count = self._page(number, seen)
         if flags != BRANCH:
             return iter((self._leaf(number, data, flags, count),)), iter(())
-        children = self._below(data, count, b"", number, depth)
+        children = _children(data, count, b"", number, depth)
         border = len(children) - len(_children(data, count, start, number))
         if not children:
             return iter(()), iter(())
@@ -244,18 +246,13 @@ class BoltFile:
         if flags != BRANCH:
             yield self._leaf(number, data, flags, count)
             return
-        for child in self._below(data, count, start, number, depth):
+        for child in _children(data, count, start, number, depth):
             yield from self._walk(child, start, seen, depth + 1)
 
     def _leaf(self, number: int, data: bytes, flags: int, count: int) -> Leaf:
         if flags != LEAF:
             raise Corrupt(f"page {number} is neither branch nor leaf but {flags:#x}")
         return Leaf(data, 16, count, f"page {number}")
-
-    def _below(self, data: bytes, count: int, start: bytes, number: int, depth: int) -> list[int]:
-        if depth >= DEEPEST:
-            raise Corrupt(f"page {number} lies deeper than {DEEPEST} levels")
-        return _children(data, count, start, number)
 
     def _page(self, number: int, seen: bytearray) -> tuple[bytes, int, int]:
         """The bytes of a page with its overflow, its flags and its count of elements."""
@@ -316,10 +313,12 @@ def meta_in(page: bytes, page_size: int) -> Meta | None:
 def branch_items(data: bytes, count: int, number: int) -> list[tuple[bytes, int]]:
     """The first key and the page of each child. Corrupt if an element points outside."""
     words = _words(data, 16, 4 * count, f"page {number}")
-    keys = (
-        _branch_key(data, 16 + 16 * at, words[4 * at], words[4 * at + 1], number)
-        for at in range(count)
-    )
+    keys = []
+    for place in range(count):
+        start, size = 16 + 16 * place + words[4 * place], words[4 * place + 1]
+        if start + size > len(data):
+            raise Corrupt(f"an element of page {number} points outside its page")
+        keys.append(data[start : start + size])
     return list(zip(keys, _children(data, count, b"", number), strict=True))
 
 
@@ -338,21 +337,19 @@ def bucket_of(name: bytes, value: bytes) -> Bucket:
 
 
 def inline_leaf(bucket: Bucket) -> Leaf:
+    where = f"the inline page of the bucket {bucket.name!r}"
     if len(bucket.inline) < BUCKET.size + PAGE.size:
-        raise Corrupt(f"the inline page of the bucket {bucket.name!r} is cut off")
+        raise Corrupt(f"{where} is cut off")
     _, flags, count, _ = PAGE.unpack_from(bucket.inline, BUCKET.size)
     if flags != LEAF:
-        raise Corrupt(f"the inline page of the bucket {bucket.name!r} is not a leaf")
-    return Leaf(
-        bucket.inline,
-        BUCKET.size + PAGE.size,
-        count,
-        f"the inline page of the bucket {bucket.name!r}",
-    )
+        raise Corrupt(f"{where} is not a leaf")
+    return Leaf(bucket.inline, BUCKET.size + PAGE.size, count, where)
 
 
-def _children(data: bytes, count: int, start: bytes, number: int) -> list[int]:
+def _children(data: bytes, count: int, start: bytes, number: int, depth: int = 0) -> list[int]:
     """The pages below a branch, from the one in whose range `start` lies."""
+    if depth >= DEEPEST:
+        raise Corrupt(f"page {number} lies deeper than {DEEPEST} levels")
     words = _words(data, 16, 4 * count, f"page {number}")
     first = 0
     if start:
@@ -362,12 +359,6 @@ def _children(data: bytes, count: int, start: bytes, number: int) -> list[int]:
         low | high << 32
         for low, high in zip(words[4 * first + 2 :: 4], words[4 * first + 3 :: 4], strict=True)
     ]
-
-
-def _branch_key(data: bytes, at: int, position: int, size: int, number: int) -> bytes:
-    if at + position + size > len(data):
-        raise Corrupt(f"an element of page {number} points outside its page")
-    return data[at + position : at + position + size]
 
 
 def _words(data: bytes, start: int, count: int, where: str) -> array[int]:

@@ -18,56 +18,45 @@ from collections.abc import Callable
 
 from google_crc32c import extend
 
-from etcdpilot.libs.snapshot.bbolt import BoltFile, Leaf
-from etcdpilot.libs.snapshot.crc import joined
+from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import (
     KEYS,
     OutOfRange,
-    Revisions,
     compactions,
     key_bucket,
     read_revisions,
     records,
 )
-from etcdpilot.libs.snapshot.one_pass import Records, Whole, require_plain
+from etcdpilot.libs.snapshot.one_pass import Records, require_plain
 from etcdpilot.libs.snapshot.records import is_tombstone, key_of, name_after, revision_of
 from etcdpilot.libs.snapshot.tables import read_progress
 from etcdpilot.libs.snapshot.values import KeysHash, Snapshot
 
 Keeps = Callable[[bytes, bytes], bool]
-Part = Callable[[Leaf], bytes]
 
 
-def read_snapshot(database: BoltFile) -> Snapshot:
-    """Reads every page in use once. Corrupt when one is wrong."""
-    database.require_whole()
-    value = count = 0
-    for bucket in database.buckets():
-        value = extend(value, bucket.name)
-        whole = Whole(database.leaves(bucket), bucket.name)
-        value, count = joined(value, whole.piece), count + whole.count
-    return _snapshot(database, value, count)
-
-
-def read_with_keys(database: BoltFile) -> tuple[Snapshot, KeysHash]:
-    """The same, and the hash of keys at the snapshot's own revision and compaction, in one pass for
-    both."""
+def read_snapshot(
+    database: BoltFile, *, hash_keys: bool = False
+) -> tuple[Snapshot, KeysHash | None]:
+    """Reads every page in use once. Corrupt when one is wrong. With `hash_keys`, that pass also
+    gives the hash of keys at the snapshot's own revision and compaction."""
     database.require_whole()
     value = count = 0
     keys_value: int | None = None
     scheduled, finished = compactions(database)
     for bucket in database.buckets():
         value = extend(value, bucket.name)
-        if bucket.name == KEYS and finished >= scheduled:
+        if hash_keys and bucket.name == KEYS and finished >= scheduled:
             records = Records(database, bucket, finished)
             value, count = records.hash_of_all(value), count + records.count
             keys_value = records.hash_of_keys()
-        else:
-            whole = Whole(database.leaves(bucket), bucket.name)
-            value, count = joined(value, whole.piece), count + whole.count
+            continue
+        for leaf in database.leaves(bucket):
+            require_plain(leaf, bucket.name)
+            value, count = extend(value, leaf.packed()), count + leaf.count
     snapshot = _snapshot(database, value, count)
     if keys_value is None:
-        return snapshot, hash_of_keys(database)
+        return snapshot, hash_of_keys(database) if hash_keys else None
     return snapshot, KeysHash(keys_value, snapshot.current_revision, finished)
 
 
@@ -104,32 +93,19 @@ def hash_of_keys(
             f"the hash is for a compaction at revision {compacted}, but this snapshot only gives hashes for "
             f"compactions at revisions {revisions.compacted} to {upto}"
         )
-    part = _part_that_counts(database, revisions, upto, compacted)
+    settled = revisions.finished_compaction >= compacted
+    keeps = _keeper(database, compacted, upto, settled) if compacted >= 0 else None
+    border, end = name_after(compacted) if keeps else b"", name_after(upto)
     value = extend(0, KEYS)
     for leaf in database.leaves(key_bucket(database)):
         require_plain(leaf, KEYS)
-        value = extend(value, part(leaf))
+        if leaf.count and leaf.last_key() < end and next(leaf.items())[0] >= border:
+            value = extend(value, leaf.packed())
+            continue
+        for name, record in leaf.items():
+            if name < end and (keeps is None or name >= border or keeps(name, record)):
+                value = extend(value, name + record)
     return KeysHash(value, upto, compacted)
-
-
-def _part_that_counts(database: BoltFile, revisions: Revisions, upto: int, compacted: int) -> Part:
-    """A function that returns the bytes of a leaf that the server hashes."""
-    settled = revisions.finished_compaction >= compacted
-    keeps = _keeper(database, compacted, upto, settled) if compacted >= 0 else None
-    border, end = name_after(max(compacted, 0)), name_after(upto)
-
-    def part(leaf: Leaf) -> bytes:
-        if not leaf.count or (
-            leaf.last_key() < end and (keeps is None or next(leaf.items())[0] >= border)
-        ):
-            return leaf.packed()
-        return b"".join(
-            name + value
-            for name, value in leaf.items()
-            if name < end and (keeps is None or name >= border or keeps(name, value))
-        )
-
-    return part
 
 
 def _keeper(database: BoltFile, compacted: int, upto: int, settled: bool) -> Keeps:

@@ -73,8 +73,7 @@ def read_revisions(database: BoltFile) -> Revisions:
 def compactions(database: BoltFile) -> tuple[int, int]:
     """The revisions up to which a compaction was begun, and was finished; -1 where there never was
     one."""
-    meta = database.bucket(META)
-    table = dict(database.items(meta)) if meta else {}
+    table = database.table(META)
     return _main_of(table.get(SCHEDULED)), _main_of(table.get(FINISHED))
 
 
@@ -92,10 +91,8 @@ def records(
 ) -> Iterator[tuple[bytes, bytes]]:
     """Name and raw value of each record with `after` < revision ≤ `upto`, in order; one page in
     memory at a time."""
-    first, end = (
-        name_after(after) if after >= 0 else b"",
-        None if upto is None else name_after(upto),
-    )
+    first = name_after(after) if after >= 0 else b""
+    end = None if upto is None else name_after(upto)
     for leaf in database.leaves(key_bucket(database), first):
         if any(size not in (LIVE_SIZE, TOMBSTONE_SIZE) for size in leaf.key_sizes):
             raise Corrupt("the name of a record in the key bucket is not a revision")

@@ -23,17 +23,6 @@ from etcdpilot.libs.snapshot.records import (
 RECORD_SIZES = {LIVE_SIZE, TOMBSTONE_SIZE}
 
 
-class Whole:
-    """The checksum of complete leaves, and the number of their items."""
-
-    def __init__(self, leaves: Iterable[Leaf], bucket: bytes) -> None:
-        self.piece, self.count = CrcPiece(), 0
-        for leaf in leaves:
-            require_plain(leaf, bucket)
-            self.piece.add(leaf.packed())
-            self.count += leaf.count
-
-
 def require_plain(leaf: Leaf, bucket: bytes) -> None:
     if any(leaf.flags):
         raise Corrupt(f"the bucket {bucket!r} holds another bucket; etcd makes none such")
@@ -51,9 +40,7 @@ class Records:
         self._compacted, self._border = compacted, name_after(compacted) if compacted >= 0 else b""
         # In the order of the file: below the border, the leaf on it, above it.
         self._below, self._on, self._above = CrcPiece(), CrcPiece(), CrcPiece()
-        self._lives: dict[
-            bytes, bool
-        ] = {}  # by key, whether its newest record above the border is none of a deletion
+        self._lives: dict[bytes, bool] = {}  # of keys above the border; False if deleted
         self._counting_below: CrcPiece | None = None  # where it is not all of it
         self._counting_on = CrcPiece()
         self._one_counts = False  # below the border

@@ -8,8 +8,6 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import records
 from etcdpilot.libs.snapshot.records import is_tombstone, key_of
 
-SEPARATOR = b"/"
-
 
 @dataclass(slots=True)
 class Tally:
@@ -59,11 +57,6 @@ def _tallies(database: BoltFile, prefix: bytes) -> Iterator[tuple[bytes, Tally]]
 def group_of(key: bytes, depth: int) -> bytes:
     """The first `depth` parts of a key with their slashes: `/registry/pods/` at depth 2; b""
     without a slash."""
-    at = 1 if key.startswith(SEPARATOR) else 0
-    end = 0
-    for _ in range(depth):
-        found = key.find(SEPARATOR, at)
-        if found < 0:
-            break
-        end = at = found + 1
-    return key[:end]
+    root = int(key.startswith(b"/"))
+    *folders, rest = key[root:].split(b"/", max(depth, 0))
+    return key.removesuffix(rest) if folders else b""

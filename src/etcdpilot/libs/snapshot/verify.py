@@ -11,7 +11,7 @@ from pathlib import Path
 from etcdpilot.libs.snapshot.arrival import Arrival
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt, TooShort
 from etcdpilot.libs.snapshot.cluster_identity import is_of_cluster
-from etcdpilot.libs.snapshot.hashes import hash_of_keys, read_snapshot, read_with_keys
+from etcdpilot.libs.snapshot.hashes import hash_of_keys, read_snapshot
 from etcdpilot.libs.snapshot.mvcc import OutOfRange, key_bucket, read_revisions
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.snapshot.trailer import Trailer, read_trailer
@@ -84,7 +84,10 @@ def _read(database: BoltFile, expected: Expected, hash_keys: bool) -> Reading:
     reading = Reading()
     try:
         key_bucket(database)
-        reading.snapshot, reading.hash_of_keys = _read_pages(database, expected, hash_keys)
+        if wanted := expected.hash_of_keys:  # the same pass gives only that of its own revision
+            own = read_revisions(database)
+            hash_keys = (wanted.revision, wanted.compact_revision) == (own.current, own.compacted)
+        reading.snapshot, reading.hash_of_keys = read_snapshot(database, hash_keys=hash_keys)
         reading.faults.extend(_faults_of_revision(reading.snapshot, expected))
         _compare_cluster(database, expected, reading)
         _compare_keys(database, expected, reading)
@@ -93,18 +96,6 @@ def _read(database: BoltFile, expected: Expected, hash_keys: bool) -> Reading:
     except Corrupt as wrong:
         reading.faults.append(Fault(FaultKind.BROKEN, str(wrong)))
     return reading
-
-
-def _read_pages(
-    database: BoltFile, expected: Expected, hash_keys: bool
-) -> tuple[Snapshot, KeysHash | None]:
-    """Compute the hash of keys in the same pass, if it is for the snapshot's own revision."""
-    wanted = expected.hash_of_keys
-    if wanted is None:
-        return read_with_keys(database) if hash_keys else (read_snapshot(database), None)
-    revisions = read_revisions(database)
-    own = (wanted.revision, wanted.compact_revision) == (revisions.current, revisions.compacted)
-    return read_with_keys(database) if own else (read_snapshot(database), None)
 
 
 def _faults_of_checksum(trailer: Trailer) -> Iterator[Fault]:
@@ -162,12 +153,8 @@ def _compare_cluster(database: BoltFile, expected: Expected, reading: Reading) -
     if reading.same_cluster is False or written not in (None, wanted):
         names = ", ".join(member.name or f"{member.id:x}" for member in tables.members)
         reading.same_cluster = False
-        reading.faults.append(
-            Fault(
-                FaultKind.WRONG_CLUSTER,
-                f"its member list ({names}) does not belong to the cluster ID {wanted:x}",
-            )
-        )
+        what = f"its member list ({names}) does not belong to the cluster ID {wanted:x}"
+        reading.faults.append(Fault(FaultKind.WRONG_CLUSTER, what))
     elif reading.same_cluster is None:
         reading.notes.append("its members do not show from which cluster it is")
 
@@ -184,9 +171,5 @@ def _compare_keys(database: BoltFile, expected: Expected, reading: Reading) -> N
         return
     reading.hash_of_keys = found
     if found != wanted:
-        reading.faults.append(
-            Fault(
-                FaultKind.KEYS_DIFFER,
-                f"its keys have the hash {found.hash} at revision {found.revision}; the cluster gave {wanted.hash}",
-            )
-        )
+        what = f"its keys have the hash {found.hash} at revision {found.revision}; the cluster gave {wanted.hash}"
+        reading.faults.append(Fault(FaultKind.KEYS_DIFFER, what))

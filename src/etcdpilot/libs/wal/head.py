@@ -17,7 +17,8 @@ def owner(head: bytes) -> tuple[str, str]:
         found = numbers_and_texts(record)
         if found.get(1) == METADATA and isinstance(data := found.get(3), bytes):
             ids = numbers_and_texts(data)
-            return hexadecimal(ids.get(1)), hexadecimal(ids.get(2))
+            in_hex = {key: f"{each:x}" for key, each in ids.items() if isinstance(each, int)}
+            return in_hex.get(1, ""), in_hex.get(2, "")
     return "", ""
 
 
@@ -31,7 +32,3 @@ def is_blank(head: bytes) -> bool:
         and all(kind in BEFORE_ENTRIES for kind in kinds)
         and not any(head[end : end + 8])
     )
-
-
-def hexadecimal(number: int | bytes | None) -> str:
-    return f"{number:x}" if isinstance(number, int) else ""
