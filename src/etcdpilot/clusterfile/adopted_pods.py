@@ -21,18 +21,10 @@ def pods_file(cluster: AdoptedCluster) -> str:
     directory = kubeadm.directory_of(cluster.members[0].options.get("cert-file", ""))
     for member in cluster.members:
         require_kubeadm(member, directory, cluster)
-    body = yaml.safe_dump(
-        document(cluster, f"{directory}/etcd"), sort_keys=False, default_flow_style=None, width=100
-    )
-    note = "kubeadm decides on members and the release, and etcdpilot follows it."
-    return f"{SCHEMA_LINE}\n# Written by {mention('adopt')}. {note}\n{body}"
-
-
-def document(cluster: AdoptedCluster, certificates: str) -> dict[str, Any]:
-    members = cluster.members
+    members, certificates = cluster.members, f"{directory}/etcd"
     shared, own = split([{} if x.data == USUAL_DATA else {"paths.data": x.data} for x in members])
     source = {"source": {"directory": cluster.etcd_dir}} if cluster.etcd_dir else {}
-    return {
+    document = {
         "name": cluster.name,
         "etcd": {"version": cluster.version, **source},
         "hosts": {"kind": "kubeadm", **shared_login(cluster), **nested(shared)},
@@ -43,6 +35,9 @@ def document(cluster: AdoptedCluster, certificates: str) -> dict[str, Any]:
         ],
         "adopted": {"cluster-id": cluster.cluster_id},
     }
+    body = yaml.safe_dump(document, sort_keys=False, default_flow_style=None, width=100)
+    note = "kubeadm decides on members and the release, and etcdpilot follows it."
+    return f"{SCHEMA_LINE}\n# Written by {mention('adopt')}. {note}\n{body}"
 
 
 def advertised(member: FoundMember) -> dict[str, Any]:

@@ -6,10 +6,17 @@ from typing import Annotated, Literal
 from pydantic import AfterValidator, Field
 
 from etcdpilot.clusterfile import fields
+from etcdpilot.clusterfile.consumers import ConsumerSection
 from etcdpilot.clusterfile.draft import ClusterDraft
-from etcdpilot.clusterfile.logins import absolute_path
 from etcdpilot.clusterfile.report import Path, Report
-from etcdpilot.clusterfile.sections import Flag, LocalPath, Section, SubjectPart, optional
+from etcdpilot.clusterfile.sections import (
+    Flag,
+    LocalPath,
+    Section,
+    SubjectPart,
+    absolute_path,
+    optional,
+)
 from etcdpilot.etcd.keys import key_range
 from etcdpilot.model.etcd.answers import Access
 from etcdpilot.model.spec.consumers import DEFAULTS, ConsumerSpec, Program
@@ -113,15 +120,15 @@ def usual_grants(program: Program) -> list[Grant]:
 
 
 def check_auth(
-    auth: AuthSection, draft: ClusterDraft, consumers: Sequence[Path], report: Report
+    auth: AuthSection, draft: ClusterDraft, consumers: Sequence[ConsumerSection], report: Report
 ) -> None:
-    """Check users and roles. `consumers` has the path of each filled consumer."""
+    places = [("consumers", at) for at, each in enumerate(consumers) for _ in each.hosts or [""]]
     for path, problem in (
         *name_problems("roles", [role.name for role in auth.roles or ()]),
         *name_problems("users", [user.name for user in auth.users or ()]),
         *role_problems(auth.roles or ()),
         *user_problems(auth.users or (), draft),
-        *consumer_problems(auth, draft, consumers),
+        *consumer_problems(auth, draft, places),
     ):
         report.error(path, problem)
 

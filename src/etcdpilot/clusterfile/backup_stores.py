@@ -1,4 +1,4 @@
-"""The keys of a cluster file that say where backups are stored, and how they are protected."""
+"""The keys of a cluster file that say where backups and the state are stored."""
 
 from typing import Annotated, Any
 
@@ -59,3 +59,18 @@ class CopySection(StoreSection):
     """A second store, which gets a copy of each backup."""
 
     store: Store = Field(description="Its path or URL, as in `backup.store`.")
+
+
+class StateSection(StoreAddressSection):
+    """Keeps the state in a store, encrypted, so that several people, timers and CI jobs can manage
+    the cluster. After a change of this section, run `etcdpilot state share`."""
+
+    store: Store = Field(
+        description="/path, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix."
+    )
+    encrypt_to: Recipients = Field(
+        description="Public keys of age or SSH. Whoever has one of the private keys can read and change the state."
+    )
+    signed_by: Annotated[str, AfterValidator(fields.signer)] | None = optional(
+        "Added when the state is shared. A state that this key has not signed is refused."
+    )

@@ -42,12 +42,7 @@ def check(
         check_section(file, draft, report)
     check_consumers(file.consumers or (), draft, report, with_users=file.auth is not None)
     if file.auth is not None:
-        places: list[Path] = [
-            ("consumers", place)
-            for place, consumer in enumerate(file.consumers or ())
-            for _ in consumer.hosts or [""]
-        ]
-        check_auth(file.auth, draft, places, report)
+        check_auth(file.auth, draft, file.consumers or (), report)
     check_upkeep(file.upkeep, draft.kind, report)
     check_count(draft, report)
     check_loopback(file, draft, report)

@@ -1,7 +1,8 @@
 """The section `consumers` of a cluster file: programs that use the cluster."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import Annotated, Literal
 
 from pydantic import AfterValidator, Field
@@ -9,7 +10,6 @@ from pydantic import AfterValidator, Field
 from etcdpilot.clusterfile import fields
 from etcdpilot.clusterfile.draft import ClusterDraft
 from etcdpilot.clusterfile.fields import matching
-from etcdpilot.clusterfile.logins import absolute_path, fill_ssh
 from etcdpilot.clusterfile.pods import OBJECT_NAME, ObjectName, namespace_name
 from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.clusterfile.sections import (
@@ -23,10 +23,13 @@ from etcdpilot.clusterfile.sections import (
     SubjectPart,
     SystemUser,
     Unit,
+    absolute_path,
+    fill_ssh,
     optional,
 )
-from etcdpilot.model.spec.client_secrets import WORKLOAD_KINDS, usual_secret_name
+from etcdpilot.model.spec.client_secrets import WORKLOAD_KINDS, ClientSecret, usual_secret_name
 from etcdpilot.model.spec.consumers import DEFAULTS, ConsumerSpec, Program
+from etcdpilot.model.spec.pods import PodsSpec
 
 PATRONI = Program.PATRONI.value
 OF_SECRETS = ("secret", "namespace", "workloads")
@@ -130,7 +133,7 @@ def fill_consumers(
     for consumer in consumers:
         usual = DEFAULTS.get(Program(consumer.program))
         name = consumer.name or consumer.program
-        ssh = fill_ssh(consumer.ssh or SshSection(), shared or SshSection(), folder)
+        ssh = fill_ssh(consumer.ssh, shared, folder)
         entries += [
             ConsumerSpec(
                 name=name,
@@ -210,3 +213,41 @@ def check_on_host(consumer: ConsumerSection, path: Path, report: Report) -> None
             report.error(path, "needs a unit:, or reload: and check:")
     elif consumer.template:
         report.error((*path, "template"), "can only be used with program: other")
+
+
+def give_secrets(listed: Sequence[ConsumerSection], draft: ClusterDraft, pods: PodsSpec) -> None:
+    """In Kubernetes: to each entry without keys for hosts, and to each user that no entry names."""
+    entries = [each for each in listed for _ in each.hosts or [""]]
+    users = list(entries_for_users(listed, draft))
+    draft.consumers += fill_consumers(users, None, "", with_users=True)
+    for place, entry in enumerate((*entries, *users)):
+        if not entry.keys_among(OF_HOSTS):
+            secret = secret_of(entry, draft.name, pods)
+            in_pods = replace(draft.consumers[place], unit="", file="", pauses=False)
+            draft.consumers[place] = replace(in_pods, secret=secret, certificates=secret.folder)
+
+
+def entries_for_users(
+    listed: Sequence[ConsumerSection], draft: ClusterDraft
+) -> Iterator[ConsumerSection]:
+    """The name of a user need not be valid as that of an entry."""
+    named = {each.etcd_user for each in draft.consumers}
+    cluster = draft.name
+    taken = {
+        each.secret or usual_secret_name(cluster, each.name or each.program) for each in listed
+    }
+    users = draft.auth.users if draft.auth else ()
+    for user in (each.name for each in users):
+        is_free = usual_secret_name(cluster, user) not in taken
+        secret = usual_secret_name(cluster, user if is_free else f"user {user}")
+        if user not in named:
+            yield ConsumerSection.model_construct(program="other", name=user, secret=secret)
+
+
+def secret_of(entry: ConsumerSection, cluster: str, pods: PodsSpec) -> ClientSecret:
+    return ClientSecret(
+        entry.secret or usual_secret_name(cluster, entry.name or entry.program),
+        PodsSpec(entry.namespace or pods.namespace, pods.context, pods.kubeconfig),
+        f"{pods.namespace}/{cluster}",
+        tuple(entry.workloads or ()),
+    )

@@ -5,13 +5,12 @@ from datetime import timedelta
 
 from etcdpilot.clusterfile import schema
 from etcdpilot.clusterfile.auth import fill_auth
-from etcdpilot.clusterfile.backup_stores import StoreAddressSection, StoreSection
+from etcdpilot.clusterfile.backup_stores import StateSection, StoreAddressSection, StoreSection
 from etcdpilot.clusterfile.consumers import fill_consumers
 from etcdpilot.clusterfile.draft import ClusterDraft
 from etcdpilot.clusterfile.kubeadm import with_kubeadm_defaults
-from etcdpilot.clusterfile.logins import absolute_path, fill_ssh
 from etcdpilot.clusterfile.pod_members import use_pods
-from etcdpilot.clusterfile.shared_state import StateSection
+from etcdpilot.clusterfile.sections import absolute_path, fill_ssh
 from etcdpilot.clusterfile.signers import fill_signer
 from etcdpilot.clusterfile.upkeep import fill_upkeep
 from etcdpilot.libs.identifiers import plain_hex
@@ -276,8 +275,7 @@ def fill_files(
 ) -> CertificateFiles:
     """Return the file names. A member's `own` ones override those of the cluster."""
     names = {"client_ca": "ca.crt", "peer_ca": "ca.crt"} if has_single_authority(tls) else {}
-    for section in filter(None, (tls.files, own)):
-        names |= section.model_dump(exclude_none=True)
+    names |= schema.TlsFilesSection.merged(tls.files, own).model_dump(exclude_none=True)
     return CertificateFiles(**names)
 
 
@@ -289,6 +287,7 @@ def fill_member(
     folder: str,
 ) -> MemberSpec:
     local = hosts.kind == "local"
+    service = schema.ServiceSection.merged(hosts.service, member.service)
     paths = fill_paths(member, hosts, tls, folder if local else "")
     listen_peer, advertise_peer, listen_client, advertise_client = usual_urls(
         member, place, local, tls
@@ -296,13 +295,9 @@ def fill_member(
     return MemberSpec(
         name=member.name,
         host=member.host or member.address or "127.0.0.1",
-        ssh=fill_ssh(member.ssh or schema.SshSection(), hosts.ssh or schema.SshSection(), folder),
+        ssh=fill_ssh(member.ssh, hosts.ssh, folder),
         paths=paths,
-        service=fill_service(
-            member.service or schema.ServiceSection(),
-            hosts.service or schema.ServiceSection(),
-            paths,
-        ),
+        service=fill_service(service, paths),
         listen_peer_urls=tuple(member.listen_peer_urls or listen_peer),
         advertise_peer_urls=tuple(member.advertise_peer_urls or advertise_peer),
         listen_client_urls=tuple(member.listen_client_urls or listen_client),
@@ -361,38 +356,29 @@ def fill_paths(
     member: schema.MemberSection, hosts: schema.HostsSection, tls: schema.TlsSection, home: str
 ) -> Paths:
     """`home`: the folder of a local cluster. Empty for members on hosts."""
-    own, shared = member.paths or schema.PathsSection(), hosts.paths or schema.PathsSection()
+    given = schema.PathsSection.merged(hosts.paths, member.paths)
     member_folder = f"{home}/members/{member.name}" if home else ""
-    config = own.config or shared.config or member_folder or "/etc/etcd"
-    services = (member.service, hosts.service)
-    env_file = next(
-        (service.env_file for service in services if service and service.env_file), None
-    )
+    config = given.config or member_folder or "/etc/etcd"
+    env_file = schema.ServiceSection.merged(hosts.service, member.service).env_file
     return Paths(
         config=config,
-        data=own.data
-        or shared.data
-        or (f"{member_folder}/data" if member_folder else "/var/lib/etcd"),
-        wal=own.wal or shared.wal or "",
-        bin=own.bin or shared.bin or (f"{home}/bin" if home else "/usr/local/bin"),
+        data=given.data or (f"{member_folder}/data" if member_folder else "/var/lib/etcd"),
+        wal=given.wal or "",
+        bin=given.bin or (f"{home}/bin" if home else "/usr/local/bin"),
         tls=tls.directory or f"{config}/tls",
         env_file=env_file or f"{config}/etcd.env",
     )
 
 
-def fill_service(
-    own: schema.ServiceSection, shared: schema.ServiceSection, paths: Paths
-) -> Service:
-    sandbox = own.sandbox if own.sandbox is not None else shared.sandbox
-    style = own.style or shared.style or "env-file"
-    settings = (shared.settings or {}) | (own.settings or {})
+def fill_service(given: schema.ServiceSection, paths: Paths) -> Service:
+    style = given.style or "env-file"
     return Service(
-        unit=own.unit or shared.unit or "etcd",
+        unit=given.unit or "etcd",
         style=ServiceStyle(style),
-        user=own.user or shared.user or "etcd",
-        sandbox=sandbox is not False,
-        working_directory=own.working_directory or shared.working_directory or paths.data,
-        settings=tuple(settings.items()),
+        user=given.user or "etcd",
+        sandbox=given.sandbox is not False,
+        working_directory=given.working_directory or paths.data,
+        settings=tuple((given.settings or {}).items()),
         # With `style: flags`, etcdpilot does not write this file: it belongs to the user.
-        users_env_file=(own.env_file or shared.env_file or "") if style == "flags" else "",
+        users_env_file=(given.env_file or "") if style == "flags" else "",
     )

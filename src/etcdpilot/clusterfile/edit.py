@@ -7,11 +7,12 @@ contains exactly the intended change.
 
 from __future__ import annotations
 
-import copy
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Any
+from functools import reduce
+from operator import getitem
+from typing import Any, cast
 
 import yaml
 
@@ -19,21 +20,19 @@ from etcdpilot.clusterfile.defaults import listen_address
 from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.loaded import FilePlace
 from etcdpilot.clusterfile.settings import settings_of
-from etcdpilot.clusterfile.yamltree import Path, Value, read_tree
+from etcdpilot.clusterfile.yamltree import Path, read_tree
 from etcdpilot.libs.yaml_text import (
-    Setting,
     cut_flow,
     cut_lines,
     end_of,
-    flow,
     insert_line,
     root_of,
     set_key,
     value_of,
     with_value,
     without_value,
-    written,
 )
+from etcdpilot.libs.yaml_words import Setting, flow, written
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import SpecEdit
@@ -86,15 +85,8 @@ def set_value(
     text: str, path: tuple[str, ...], setting: Setting | None, place: FilePlace = HERE
 ) -> str:
     """Return the file with this value, below sections that are added. None removes the key."""
-
-    def wanted(value: Any) -> None:
-        for section in path[:-1]:
-            value[section] = value.get(section) or {}
-            value = value[section]
-        _assign(value, path[-1], setting)
-
     new = without_value(text, path) if setting is None else with_value(text, path, setting)
-    return _edited(text, new, wanted, place)
+    return _edited(text, new, {path: setting}, place)
 
 
 def add_member(text: str, member: Mapping[str, Setting], place: FilePlace = HERE) -> str:
@@ -103,11 +95,7 @@ def add_member(text: str, member: Mapping[str, Setting], place: FilePlace = HERE
     names = [each.name for each in load(text, *place).spec.members]
     if _is_counted(text):
         return _with_members(text, [*({"name": x} for x in names), member], place)
-
-    def wanted(value: Any) -> None:
-        value["members"].append(_as_read(member))
-
-    return _edited(text, _insert_item(text, member), wanted, place)
+    return _edited(text, _insert_item(text, member), {("members", len(names)): member}, place)
 
 
 def remove_member(text: str, name: str, place: FilePlace = HERE) -> str:
@@ -127,11 +115,10 @@ def remove_member(text: str, name: str, place: FilePlace = HERE) -> str:
     if spec.abilities.picks_ports:
         for member in spec.members[position + 1 :]:
             text = _with_ports(text, member, place)
-
-    def wanted(value: Any) -> None:
-        del value["members"][position]
-
-    return _edited(text, _remove_item(text, position), wanted, place)
+    node = value_of(root_of(text), "members")
+    parts = [(each.start_mark.index, end_of(each)) for each in node.value]
+    new = cut_flow(text, parts, position) if node.flow_style else cut_lines(text, *parts[position])
+    return _edited(text, new, {("members", position): None}, place)
 
 
 def _is_counted(text: str) -> bool:
@@ -144,12 +131,8 @@ def _with_members(text: str, members: Sequence[Mapping[str, Setting]], place: Fi
     is_numbered = list(members) == [{"name": name} for name in numbered_members(len(members))]
     count, node = str(len(members)), value_of(root_of(text), "members")
     setting = count if is_numbered else f"[{', '.join(map(flow, members))}]"
-
-    def wanted(value: Any) -> None:
-        value["members"] = count if is_numbered else [_as_read(each) for each in members]
-
     new = text[: node.start_mark.index] + setting + text[end_of(node) :]
-    return _edited(text, new, wanted, place)
+    return _edited(text, new, {("members",): count if is_numbered else members}, place)
 
 
 def _with_ports(text: str, member: MemberSpec, place: FilePlace) -> str:
@@ -162,20 +145,17 @@ def _with_ports(text: str, member: MemberSpec, place: FilePlace) -> str:
 
 
 def set_member(
-    text: str,
-    name: str,
-    key: str,
-    setting: str | int | tuple[str, ...] | None,
-    place: FilePlace = HERE,
+    text: str, name: str, key: str, setting: Setting | None, place: FilePlace = HERE
 ) -> str:
     """The file with one key of one member changed, added, or (with None) removed: host, retire,
     client-port, …"""
     node = _entry(text, name, place)
-
-    def wanted(value: Any) -> None:
-        _assign(value["members"][_position(text, name, place)], key, setting)
-
-    return _edited(text, set_key(text, node, key, setting), wanted, place)
+    return _edited(
+        text,
+        set_key(text, node, key, setting),
+        {("members", _position(text, name, place), key): setting},
+        place,
+    )
 
 
 def set_host(text: str, name: str, host: str, place: FilePlace = HERE) -> str:
@@ -222,21 +202,13 @@ def set_version(text: str, version: str, place: FilePlace = HERE) -> str:
     stays in the file, and the new text is refused because of it.
     """
     root = root_of(text)
-    etcd = value_of(root, "etcd")
     # If it is not a release, the loader reports the problem.
     release = Version.parse(version) if RELEASE.fullmatch(version) else None
-
-    def wanted(value: Any) -> None:
-        _assign(value.setdefault("etcd", {}), "version", version)
-        for path in _option_paths(root):
-            owner = _at_value(value, path[:-1])
-            owner["options"] = _translated(owner["options"], release)
-
-    if isinstance(etcd, yaml.MappingNode):
-        new = set_key(text, etcd, "version", version)
-    else:
-        new = set_key(text, root, "etcd", {"version": version})
+    new = _set_in_section(text, "etcd", "version", version)
+    wanted: dict[Path, Any] = {("etcd", "version"): version}
     for path in _option_paths(root):
+        options = reduce(getitem, path, cast(Any, read_tree(text).value))
+        wanted[path] = _translated(options, release)
         new = _translate(new, path, release)
     return _edited(text, new, wanted, place)
 
@@ -268,36 +240,20 @@ def remove_option(text: str, name: str, place: FilePlace = HERE) -> str:
     paths = [path for path in _option_paths(root_of(text)) if name in _options_at(text, path)]
     # An empty block is no mapping, so it goes with its last option.
     gone = [path if len(_options_at(text, path)) == 1 else (*path, name) for path in paths]
-
-    def wanted(value: Any) -> None:
-        for *owner, key in gone:
-            del _at_value(value, tuple(owner))[key]
-
     new = text
     for *owner, key in gone:
         new = set_key(new, _at(root_of(new), tuple(owner)), str(key), None)
-    return _edited(text, new, wanted, place)
+    return _edited(text, new, dict.fromkeys(gone), place)
 
 
 def set_backup(text: str, settings: Mapping[str, Setting], place: FilePlace = HERE) -> str:
     """The file with these keys of its section `backup`, which is added if there is none."""
-
-    def wanted(value: Any) -> None:
-        value["backup"] = (value.get("backup") or {}) | _as_read(settings)
-
     new = text
     for key, setting in settings.items():
-        section = value_of(root_of(new), "backup")
-        if isinstance(section, yaml.MappingNode) and isinstance(
-            value_of(section, key), yaml.CollectionNode
-        ):
-            new = set_key(new, section, key, None)
-            section = value_of(root_of(new), "backup")
-        if isinstance(section, yaml.MappingNode):
-            new = set_key(new, section, key, setting)
-        else:
-            new = set_key(new, root_of(new), "backup", {key: setting})
-    return _edited(text, new, wanted, place)
+        if isinstance(_at(root_of(new), ("backup", key)), yaml.CollectionNode):
+            new = without_value(new, ("backup", key))
+        new = _set_in_section(new, "backup", key, setting)
+    return _edited(text, new, {("backup", key): each for key, each in settings.items()}, place)
 
 
 def remove_schedule(text: str, key: str = "schedule", *, place: FilePlace = HERE) -> str:
@@ -309,6 +265,13 @@ def remove_schedule(text: str, key: str = "schedule", *, place: FilePlace = HERE
     while len(path) > 1 and len(_at(root_of(text), path[:-1]).value) == 1:
         path = path[:-1]
     return set_value(text, path, None, place)
+
+
+def _set_in_section(text: str, name: str, key: str, setting: Setting) -> str:
+    section = value_of(root_of(text), name)
+    if isinstance(section, yaml.MappingNode):
+        return set_key(text, section, key, setting)
+    return set_key(text, root_of(text), name, {key: setting})
 
 
 def _option_paths(root: Any) -> tuple[Path, ...]:
@@ -324,12 +287,6 @@ def _at(node: Any, path: Path) -> Any:
     for key in path:
         node = value_of(node, key) if isinstance(node, yaml.CollectionNode) else None
     return node
-
-
-def _at_value(value: Any, path: Path) -> Any:
-    for key in path:
-        value = value[key]
-    return value
 
 
 def _translate(text: str, path: Path, release: Version | None) -> str:
@@ -367,15 +324,16 @@ def _translated(options: dict[str, Any], release: Version | None) -> dict[str, A
     return translated(options, release)
 
 
-def _edited(text: str, new: str, wanted: Callable[[Any], None], place: FilePlace) -> str:
-    """Return the new text, after checking that it is valid and has exactly the wanted change."""
-    before = read_tree(text)
-    value: Value = copy.deepcopy(before.value)
-    wanted(value)
+def _edited(text: str, new: str, wanted: Mapping[Path, Any], place: FilePlace) -> str:
+    """Return the new text, after checking that it is valid and has exactly the wanted changes:
+    a new value for each path, or None to remove it."""
+    expected = read_tree(text)
+    for path, setting in wanted.items():
+        _assign(expected.value, path, setting)
     try:
         after = read_tree(new)
         # With aliases, a part of the text may be there twice.
-        is_edited = after.value == value and len(after.problems) <= len(before.problems)
+        is_edited = after.value == expected.value and len(after.problems) <= len(expected.problems)
     except Exception:  # whatever the error is, the edit has failed
         is_edited = False
     if not is_edited:
@@ -410,37 +368,32 @@ def _insert_item(text: str, member: Mapping[str, Setting]) -> str:
     if members.flow_style:
         end = end_of(last)
         return f"{text[:end]}, {flow(member)}{text[end:]}"
-    dash = " " * _dash_column(text, last)
+    line = text[text.rfind("\n", 0, last.start_mark.index) + 1 : last.start_mark.index]
+    dash = " " * (len(line) - len(line.lstrip()))
     if last.flow_style:
         return insert_line(text, end_of(last), f"{dash}- {flow(member)}")
     lines = [f"{key}: {written(setting)}" for key, setting in member.items()]
     return insert_line(text, end_of(last), f"{dash}- " + f"\n{dash}  ".join(lines))
 
 
-def _remove_item(text: str, position: int) -> str:
-    members = value_of(root_of(text), "members")
-    parts = [(member.start_mark.index, end_of(member)) for member in members.value]
-    return (
-        cut_flow(text, parts, position) if members.flow_style else cut_lines(text, *parts[position])
-    )
-
-
-def _dash_column(text: str, node: Any) -> int:
-    line = text[text.rfind("\n", 0, node.start_mark.index) + 1 : node.start_mark.index]
-    return len(line) - len(line.lstrip())
-
-
-def _assign(value: dict[str, Any], key: str, setting: Setting | None) -> None:
-    if setting is None:
+def _assign(value: Any, path: Path, setting: Any) -> None:
+    *sections, key = path
+    for section in sections:
+        if isinstance(section, str) and not value.get(section):
+            value[section] = {}
+        value = value[section]
+    if isinstance(key, int):
+        value[key : key + 1] = [] if setting is None else [_as_read(setting)]
+    elif setting is None:
         value.pop(key, None)
     else:
         value[key] = _as_read(setting)
 
 
-def _as_read(setting: Setting | Mapping[str, Setting]) -> Any:
+def _as_read(setting: object) -> Any:
     """The value as `read_tree` returns it: all scalars are text."""
     if isinstance(setting, Mapping):
         return {key: _as_read(inner) for key, inner in setting.items()}
-    if isinstance(setting, tuple):
-        return list(setting)
+    if isinstance(setting, tuple | list):
+        return [_as_read(each) for each in setting]
     return str(setting)

@@ -6,15 +6,14 @@ from typing import Any
 
 from etcdpilot.clusterfile import schema
 from etcdpilot.clusterfile.defaults import fill_backup
-from etcdpilot.clusterfile.logins import absolute_path
-from etcdpilot.clusterfile.messages import keys_of
+from etcdpilot.clusterfile.messages import keys_at
 from etcdpilot.clusterfile.report import Report
+from etcdpilot.clusterfile.sections import absolute_path
 from etcdpilot.clusterfile.upkeep import check_upkeep, fill_upkeep
 from etcdpilot.model.spec.cluster import ClientAccess, ClusterSpec, HostKind, RosterEntry
 from etcdpilot.model.spec.external import external_cluster
 
 KEYS = ("name", "hosts", "access", "backup", "upkeep")
-PLACEHOLDER = {"name": "external"}  # the schema requires a member
 
 
 def is_external(value: dict[str, Any]) -> bool:
@@ -25,12 +24,6 @@ def is_external(value: dict[str, Any]) -> bool:
 def kind_of(value: dict[str, Any]) -> object:
     hosts = value.get("hosts")
     return hosts.get("kind") if isinstance(hosts, dict) else None
-
-
-def with_placeholder(value: dict[str, Any]) -> dict[str, Any]:
-    """Add the member that the schema requires. `check_external` reports keys that do not belong
-    into such a file."""
-    return {**value, "members": [PLACEHOLDER]}
 
 
 def external_spec(file: schema.ClusterFile, folder: str) -> ClusterSpec:
@@ -55,7 +48,7 @@ def external_spec(file: schema.ClusterFile, folder: str) -> ClusterSpec:
 def check_external(value: dict[str, Any], file: schema.ClusterFile, report: Report) -> None:
     """`value`: the content of the file, without defaults."""
     for key in value:
-        if key not in KEYS and key in keys_of(schema.ClusterFile):
+        if key not in KEYS and key in keys_at(()):
             report.error((key,), "does not belong to `hosts.kind: external`; remove it")
     if kind_of(value) != "external":
         report.error(("access",), "also needs `hosts: {kind: external}`; add it")

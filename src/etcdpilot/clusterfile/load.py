@@ -8,12 +8,7 @@ from pydantic import ValidationError
 from etcdpilot.clusterfile.checks import check
 from etcdpilot.clusterfile.defaults import cluster_spec, fill
 from etcdpilot.clusterfile.draft import ClusterDraft
-from etcdpilot.clusterfile.external import (
-    check_external,
-    external_spec,
-    is_external,
-    with_placeholder,
-)
+from etcdpilot.clusterfile.external import check_external, external_spec, is_external
 from etcdpilot.clusterfile.loaded import Loaded
 from etcdpilot.clusterfile.messages import explain_errors
 from etcdpilot.clusterfile.options import fill_options
@@ -21,7 +16,7 @@ from etcdpilot.clusterfile.partial_parse import parse_readable_part
 from etcdpilot.clusterfile.pods import with_counted_members
 from etcdpilot.clusterfile.report import Path, Report, path_text
 from etcdpilot.clusterfile.schema import ClusterFile
-from etcdpilot.clusterfile.yamltree import NotYaml, YamlTree, read_tree
+from etcdpilot.clusterfile.yamltree import Mark, NotYaml, YamlTree, read_tree
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.etcd.releases import warnings_when_building
@@ -48,17 +43,19 @@ def load(
     tree = _tree(text, file_name)
     report = Report(skips_options=skips_options)
     spec = _checked(tree, str(FilePath(folder).absolute()), report)
-    problems = [_problem(file_name, tree, path, what) for path, what in report.problems]
-    problems += [
-        Problem(file_name, *mark, path_text(path), what) for path, mark, what in tree.problems
-    ]
+
+    def in_order(
+        found: list[tuple[Path, str]], *placed: tuple[Path, Mark, str]
+    ) -> tuple[Problem, ...]:
+        marked = [(path, tree.mark(path), what) for path, what in found]
+        ordered = sorted((*marked, *placed), key=lambda each: each[1])
+        return tuple(Problem(file_name, *mark, path_text(path), x) for path, mark, x in ordered)
+
+    problems = in_order(report.problems, *tree.problems)
     if problems or spec is None:
-        problems.sort(key=lambda problem: (problem.line, problem.column))
         many = "one problem" if len(problems) == 1 else f"{len(problems)} problems"
-        raise SpecError(f"{file_name} has {many}.", problems=tuple(problems))
-    warnings = [_problem(file_name, tree, path, what) for path, what in report.warnings]
-    warnings.sort(key=lambda warning: (warning.line, warning.column))
-    return Loaded(spec, tuple(warnings))
+        raise SpecError(f"{file_name} has {many}.", problems=problems)
+    return Loaded(spec, in_order(report.warnings))
 
 
 def _tree(text: str, file_name: str) -> YamlTree:
@@ -88,7 +85,8 @@ def _checked(tree: YamlTree, folder: str, report: Report) -> ClusterSpec | None:
     damaged: frozenset[int] = frozenset()
     assert isinstance(tree.value, dict)
     external = is_external(tree.value)
-    value = with_placeholder(tree.value) if external else with_counted_members(tree.value, report)
+    placeholder = {"members": [{"name": "external"}]}  # the schema requires a member
+    value = tree.value | placeholder if external else with_counted_members(tree.value, report)
     try:
         file = ClusterFile.model_validate(value)
     except ValidationError as error:
@@ -126,7 +124,3 @@ def _check_release(draft: ClusterDraft, report: Report) -> None:
     if draft.version and draft.kind is not HostKind.LOCAL:
         for warning in warnings_when_building(draft.version):
             report.warn(("etcd", "version"), warning)
-
-
-def _problem(file_name: str, tree: YamlTree, path: Path, what: str) -> Problem:
-    return Problem(file_name, *tree.mark(path), path_text(path), what)

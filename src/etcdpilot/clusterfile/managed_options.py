@@ -4,18 +4,21 @@ etcd does not start if an option is set twice, and a wrong value could cost a me
 its data.
 """
 
-OWNED_OPTIONS = {
+WHY_NOT = {
+    "config-file": "etcd ignores unknown keys in that file without a warning; write the options here",
+    "force-new-cluster": "it removes all other members at every start",
+    "initial-cluster-state": "etcdpilot sets it: new for the first start, existing afterwards",
+    "proxy": "proxies are not supported; write all members into `members`",
+}
+OWNED_OPTIONS = dict.fromkeys(WHY_NOT, "") | {
     "name": "members[].name",
     "data-dir": "hosts.paths.data",
     "wal-dir": "hosts.paths.wal",
-    "config-file": "",
-    "force-new-cluster": "",
     "listen-peer-urls": "members[].listen-peer-urls",
     "listen-client-urls": "members[].listen-client-urls",
     "initial-advertise-peer-urls": "members[].advertise-peer-urls",
     "advertise-client-urls": "members[].advertise-client-urls",
     "initial-cluster": "members",
-    "initial-cluster-state": "",
     "initial-cluster-token": "token",
     "cert-file": "tls.files.server-cert",
     "key-file": "tls.files.server-key",
@@ -31,7 +34,6 @@ OWNED_OPTIONS = {
     "peer-auto-tls": "tls.mode",
     "peer-client-cert-file": "tls.files.peer-cert",
     "peer-client-key-file": "tls.files.peer-key",
-    "proxy": "",
     "discovery": "bootstrap.discovery.url",
     "discovery-srv": "bootstrap.dns.domain",
     "discovery-srv-name": "bootstrap.dns.name",
@@ -39,12 +41,6 @@ OWNED_OPTIONS = {
     "discovery-token": "bootstrap.discovery.token",
 }
 
-WHY_NOT = {
-    "config-file": "etcd ignores unknown keys in that file without a warning; write the options here",
-    "force-new-cluster": "it removes all other members at every start",
-    "initial-cluster-state": "etcdpilot sets it: new for the first start, existing afterwards",
-    "proxy": "proxies are not supported; write all members into `members`",
-}
 
 OWNED_SETTINGS = {
     "Type": "",
@@ -78,12 +74,9 @@ OTHER_SECTIONS = {
 def why_option_is_owned(option: str) -> str:
     """Why the option is not allowed in `options`, and what to write instead. Empty if it is
     allowed."""
-    if option not in OWNED_OPTIONS:
-        return ""
-    key = OWNED_OPTIONS[option]
-    if key:
+    if key := OWNED_OPTIONS.get(option):
         return f"etcdpilot writes {option} itself; use {key}"
-    return f"{option} cannot be set: {WHY_NOT[option]}"
+    return f"{option} cannot be set: {WHY_NOT[option]}" if option in WHY_NOT else ""
 
 
 def why_setting_is_owned(setting: str) -> str:
@@ -91,11 +84,6 @@ def why_setting_is_owned(setting: str) -> str:
         return f"{setting} cannot be set: the commands of the unit are written by etcdpilot"
     if setting in OTHER_SECTIONS:
         return f"{setting} does not belong to the [Service] section, and only that section can have own settings"
-    if setting not in OWNED_SETTINGS:
-        return ""
-    key = OWNED_SETTINGS[setting]
-    return (
-        f"etcdpilot writes {setting} itself; use {key}"
-        if key
-        else f"{setting} cannot be set: the unit relies on it"
-    )
+    if key := OWNED_SETTINGS.get(setting):
+        return f"etcdpilot writes {setting} itself; use {key}"
+    return f"{setting} cannot be set: the unit relies on it" if setting in OWNED_SETTINGS else ""

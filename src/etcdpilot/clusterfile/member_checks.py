@@ -1,6 +1,6 @@
 """Checks members, their URLs, and values that two members cannot share."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import asdict
 
 from etcdpilot.clusterfile import schema
@@ -11,6 +11,12 @@ from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS
 from etcdpilot.model.spec.cluster import UNREAD_ADDRESS, HostKind, MemberSpec
 
 ValidMembers = list[tuple[int, MemberSpec]]
+URL_KEYS = (
+    "listen_client_urls",
+    "listen_peer_urls",
+    "advertise_client_urls",
+    "advertise_peer_urls",
+)
 TEMPORARY_DIRECTORIES = ("/tmp/", "/var/tmp/", "/run/", "/dev/shm/")
 
 
@@ -123,15 +129,9 @@ def check_ports(draft: ClusterDraft, valid_members: ValidMembers, report: Report
 
 def check_urls(draft: ClusterDraft, path: Path, member: MemberSpec, report: Report) -> None:
     encrypted = draft.encrypted
-    checks: tuple[tuple[str, Callable[[MemberUrl, bool], str]], ...] = (
-        ("listen_client_urls", client_listener_problem),
-        ("listen_peer_urls", peer_listener_problem),
-        ("advertise_client_urls", advertised_url_problem),
-        ("advertise_peer_urls", advertised_url_problem),
-    )
-    for key, find_problem in checks:
+    for key in URL_KEYS:
         for place, text in enumerate(getattr(member, key)):
-            if why := find_problem(MemberUrl.parse(text), encrypted):
+            if why := url_problem(key, MemberUrl.parse(text), encrypted):
                 report.error((*path, key.replace("_", "-"), place), f"{text} {why}")
     if not encrypted and any(
         not MemberUrl.parse(url).is_loopback for url in member.listen_client_urls
@@ -147,42 +147,21 @@ def check_urls(draft: ClusterDraft, path: Path, member: MemberSpec, report: Repo
         report.error((*path, "advertise-client-urls"), problem)
 
 
-def listen_address_problem(url: MemberUrl) -> str:
+def url_problem(key: str, url: MemberUrl, encrypted: bool) -> str:
     # etcd: `expected IP in URL for binding`, exit 1. localhost is the one name that it resolves
     # itself.
-    if is_address(url.host) or url.host == "localhost" or url.host.endswith(UNREAD_ADDRESS):
-        return ""
-    return (
-        "contains a name, but etcd listens on IP addresses only; write the address, 0.0.0.0 or [::]"
-    )
-
-
-def client_listener_problem(url: MemberUrl, encrypted: bool) -> str:
-    if why := listen_address_problem(url):
-        return why
-    if encrypted and url.scheme == "http" and not url.is_loopback:
-        return "would allow access without a certificate; write https, or set tls.mode to off"
-    return "" if encrypted else wrong_scheme(url, encrypted)
-
-
-def peer_listener_problem(url: MemberUrl, encrypted: bool) -> str:
-    return listen_address_problem(url) or wrong_scheme(url, encrypted)
-
-
-def advertised_url_problem(url: MemberUrl, encrypted: bool) -> str:
-    if url.host in EVERY_ADDRESS:
+    can_bind = is_address(url.host) or url.host == "localhost" or url.host.endswith(UNREAD_ADDRESS)
+    if key.startswith("listen") and not can_bind:
+        return "contains a name, but etcd listens on IP addresses only; write the address, 0.0.0.0 or [::]"
+    if key.startswith("advertise") and url.host in EVERY_ADDRESS:
         return "is not an address to connect to; write the address of the host"
-    return wrong_scheme(url, encrypted)
-
-
-def wrong_scheme(url: MemberUrl, encrypted: bool) -> str:
-    if encrypted and url.scheme == "http":
+    if url.scheme != "http":
+        return "" if encrypted else "needs certificates, but tls.mode is off; write http"
+    if encrypted and key != "listen_client_urls":
         return "is not encrypted while tls.mode is mutual; write https"
-    return (
-        ""
-        if encrypted or url.scheme == "http"
-        else "needs certificates, but tls.mode is off; write http"
-    )
+    if encrypted and not url.is_loopback:
+        return "would allow access without a certificate; write https, or set tls.mode to off"
+    return ""
 
 
 def clash(one: MemberUrl, other: MemberUrl) -> bool:

@@ -37,6 +37,14 @@ ELSEWHERE = {
     "nodes": "members",
     "cluster": "name",
 }
+EXPECTED = {
+    "string_type": "one value",
+    "list_type": "a list, with `- ` in front of each item",
+    "bool_type": "true or false",
+    "int_type": "a number",
+} | dict.fromkeys(
+    ("dict_type", "model_type", "model_attributes_type"), "a mapping of keys to values"
+)
 
 
 def explain_errors(errors: Iterable[Mapping[str, Any]]) -> Iterator[tuple[Path, str]]:
@@ -58,38 +66,25 @@ def explain_error(error: Mapping[str, Any], path: Path) -> str:
             return str(context["error"])
         case "literal_error":
             return not_one_of(error, context)
-        case "string_type":
-            return "should be one value" + not_a(error)
-        case "list_type":
-            return "should be a list, with `- ` in front of each item" + not_a(error)
-        case "dict_type" | "model_type" | "model_attributes_type":
-            return "should be a mapping of keys to values" + not_a(error)
+        case kind if kind in EXPECTED:
+            return f"should be {EXPECTED[kind]}{not_a(error)}"
         case "too_short":
             return "is empty; it needs at least one item"
-        case "bool_type":
-            return "should be true or false" + not_a(error)
-        case "int_type":
-            return "should be a number" + not_a(error)
         case _:
             return str(error["msg"])
 
 
 def described(path: Path) -> str:
-    model = model_at(path[:-1])
-    field = keys_of(model).get(str(path[-1])) if model else None
-    return (
-        f": {field.description[0].lower()}{field.description[1:]}"
-        if field and field.description
-        else ""
-    )
+    field = keys_at(path[:-1]).get(str(path[-1]))
+    text = field and field.description
+    return f": {text[0].lower()}{text[1:]}" if text else ""
 
 
 def unknown_key(path: Path) -> str:
-    key, model = str(path[-1]), model_at(path[:-1])
+    key, known = str(path[-1]), keys_at(path[:-1])
     parent = next((str(part) for part in reversed(path[:-1]) if not isinstance(part, int)), "")
     if place := ELSEWHERE.get(f"{parent}.{key}" if parent else key):
         return f"is not a key here; use {place}"
-    known = keys_of(model) if model else {}
     return f"is not a key here.{did_you_mean(key, known) or ' Known: ' + ', '.join(known) + '.'}"
 
 
@@ -115,19 +110,18 @@ def not_a(error: Mapping[str, Any]) -> str:
             return ""
 
 
-def keys_of(model: type[BaseModel]) -> dict[str, Any]:
-    return {field.alias or name: field for name, field in model.model_fields.items()}
+def keys_of(model: type[BaseModel] | None) -> dict[str, Any]:
+    fields = model.model_fields if model else {}
+    return {field.alias or name: field for name, field in fields.items()}
 
 
-def model_at(path: Path) -> type[BaseModel] | None:
-    """The section at a path, or None."""
-    model: type[BaseModel] | None = schema.ClusterFile
+def keys_at(path: Path) -> dict[str, Any]:
+    """The fields of the section at a path, by their keys. Empty if it is no section."""
+    keys = keys_of(schema.ClusterFile)
     for part in path:
-        if isinstance(part, int):
-            continue
-        field = keys_of(model).get(part) if model else None
-        model = section_in(field.annotation) if field else None
-    return model
+        if isinstance(part, str):
+            keys = keys_of(section_in(keys[part].annotation)) if part in keys else {}
+    return keys
 
 
 def section_in(annotation: Any) -> type[BaseModel] | None:

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.clusterfile import schema
-from etcdpilot.clusterfile.client_secrets import give_secrets
+from etcdpilot.clusterfile.consumers import give_secrets
 from etcdpilot.clusterfile.draft import ClusterDraft
 from etcdpilot.clusterfile.pods import DNS_LABEL, PodsSection, pods_spec
 from etcdpilot.clusterfile.report import Path, Report

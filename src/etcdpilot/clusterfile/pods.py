@@ -7,9 +7,16 @@ from pydantic import AfterValidator, Field, WithJsonSchema
 
 from etcdpilot.clusterfile import fields
 from etcdpilot.clusterfile.fields import matching
-from etcdpilot.clusterfile.logins import absolute_path
 from etcdpilot.clusterfile.report import Report
-from etcdpilot.clusterfile.sections import Flag, Host, LocalPath, Section, optional
+from etcdpilot.clusterfile.sections import (
+    ANY_SCALAR,
+    Flag,
+    Host,
+    LocalPath,
+    Section,
+    absolute_path,
+    optional,
+)
 from etcdpilot.model.spec import pods
 
 MOST_MEMBERS = 15
@@ -55,16 +62,9 @@ def own_key(text: str) -> str:
 ObjectName = Annotated[str, AfterValidator(object_name)]
 LabelKey = Annotated[str, AfterValidator(matching(LABEL_KEY, "a key", "write it as PREFIX/NAME"))]
 OwnKey = Annotated[LabelKey, AfterValidator(own_key)]
-LabelValue = Annotated[
-    str,
-    AfterValidator(
-        matching(LABEL_VALUE, "a value of a label", "use up to 63 letters, digits and . _ -")
-    ),
-    WithJsonSchema({"type": ["string", "number", "boolean"]}),
-]
-AnnotationValue = Annotated[
-    str, AfterValidator(fields.visible), WithJsonSchema({"type": ["string", "number", "boolean"]})
-]
+label_value = matching(LABEL_VALUE, "a value of a label", "use up to 63 letters, digits and . _ -")
+LabelValue = Annotated[str, AfterValidator(label_value), ANY_SCALAR]
+AnnotationValue = Annotated[str, AfterValidator(fields.visible), ANY_SCALAR]
 Quantity = Annotated[str, AfterValidator(quantity), WithJsonSchema({"type": ["string", "number"]})]
 Seconds = Annotated[
     str,

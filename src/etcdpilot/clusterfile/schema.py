@@ -14,6 +14,7 @@ from etcdpilot.clusterfile.backup_stores import (
     CopySection,
     Recipients,
     Signers,
+    StateSection,
     StoreSection,
 )
 from etcdpilot.clusterfile.consumers import ConsumerSection
@@ -56,7 +57,6 @@ from etcdpilot.clusterfile.sections import (
 )
 from etcdpilot.clusterfile.sections import SshSection as SshSection
 from etcdpilot.clusterfile.sections import hyphened as hyphened
-from etcdpilot.clusterfile.shared_state import StateSection
 from etcdpilot.clusterfile.signers import SignerSection
 from etcdpilot.clusterfile.upkeep import UpkeepSection
 from etcdpilot.model.spec.backups import plain_schedule

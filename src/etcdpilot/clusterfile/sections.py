@@ -3,13 +3,16 @@
 `schema.py` has the sections. Large ones have their own modules.
 """
 
+import os
 from collections.abc import Callable
 from datetime import timedelta
-from typing import Annotated, Any, Literal
+from pathlib import Path
+from typing import Annotated, Any, Literal, Self
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, WithJsonSchema
 
 from etcdpilot.clusterfile import fields
+from etcdpilot.model.spec.logins import HostKeys, Ssh
 
 FLAGS = {"true": True, "yes": True, "on": True, "false": False, "no": False, "off": False}
 
@@ -75,11 +78,8 @@ Word = Annotated[str, AfterValidator(fields.word)]
 PackageName = Annotated[str, AfterValidator(fields.package)]
 SubjectPart = Annotated[str, AfterValidator(fields.subject_part)]
 Organisation = Annotated[str, AfterValidator(fields.organisation)]
-SettingValue = Annotated[
-    str,
-    AfterValidator(fields.setting_value),
-    WithJsonSchema({"type": ["string", "number", "boolean"]}),
-]
+ANY_SCALAR = WithJsonSchema({"type": ["string", "number", "boolean"]})
+SettingValue = Annotated[str, AfterValidator(fields.setting_value), ANY_SCALAR]
 OptionValue = Annotated[
     str,
     BeforeValidator(joined),
@@ -123,6 +123,15 @@ class Section(BaseModel):
         extra="forbid", frozen=True, alias_generator=hyphened, defer_build=True
     )
 
+    @classmethod
+    def merged(cls, shared: Self | None, own: Self | None) -> Self:
+        """Let the keys of `own` override the shared ones. Mappings are joined."""
+        values = dict(shared or ())
+        for key, value in own or ():
+            if value is not None:
+                values[key] = (values.get(key) or {}) | value if isinstance(value, dict) else value
+        return cls.model_construct(**values)
+
 
 class SshSection(Section):
     """How to log in to the hosts. Without these settings, ~/.ssh/config and the agent decide."""
@@ -137,3 +146,24 @@ class SshSection(Section):
     jump: Jump | None = optional(
         "Jump hosts, as in ProxyJump: user@host:port, separated by commas."
     )
+
+
+def fill_ssh(own: SshSection | None, shared: SshSection | None, folder: str) -> Ssh:
+    given = SshSection.merged(shared, own)
+    return Ssh(
+        user=given.user or "",
+        port=given.port or 22,
+        identity=absolute_path(folder, given.identity),
+        host_keys=HostKeys(given.host_keys or HostKeys.AS_CONFIGURED),
+        jump=given.jump or "",
+    )
+
+
+def absolute_path(folder: str, path: str | None) -> str:
+    """The absolute path for one in the cluster file, which may begin with `~` or be relative to the
+    file's folder. It is empty if the file has none."""
+    if not path:
+        return ""
+    if ".." in Path(path).parts:
+        return os.path.normpath(Path(folder).resolve() / Path(path).expanduser())
+    return str(Path(folder) / Path(path).expanduser())

@@ -6,8 +6,7 @@ from typing import Annotated
 from pydantic import AfterValidator, BeforeValidator, Field
 
 from etcdpilot.clusterfile import fields
-from etcdpilot.clusterfile.logins import absolute_path
-from etcdpilot.clusterfile.sections import Duration, LocalPath, Section, optional
+from etcdpilot.clusterfile.sections import Duration, LocalPath, Section, absolute_path, optional
 from etcdpilot.model.spec.given import Signer, SigningCommand
 
 SECONDS = 30.0

@@ -5,9 +5,16 @@ from typing import Annotated, Literal
 from pydantic import AfterValidator
 
 from etcdpilot.clusterfile import fields
-from etcdpilot.clusterfile.logins import absolute_path
 from etcdpilot.clusterfile.report import Report
-from etcdpilot.clusterfile.sections import Count, Duration, Host, LocalPath, Section, optional
+from etcdpilot.clusterfile.sections import (
+    Count,
+    Duration,
+    Host,
+    LocalPath,
+    Section,
+    absolute_path,
+    optional,
+)
 from etcdpilot.model.spec.cluster import HostKind
 from etcdpilot.model.spec.notices import NotifySpec
 from etcdpilot.model.spec.upkeep_policy import Action, TimeWindow, UpkeepPolicy

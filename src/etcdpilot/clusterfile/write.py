@@ -2,11 +2,11 @@
 quick."""
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from etcdpilot.clusterfile import fields
-from etcdpilot.libs.yaml_words import plain_or_quoted
+from etcdpilot.libs.yaml_words import flow, plain_or_quoted
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import USUAL_NAME
 from etcdpilot.model.spec.logins import HostArgument
@@ -102,8 +102,8 @@ def local_file(
     for member in members:
         _check(wrong, "member", fields.name, member.name, needed=True)
         _check(wrong, "--address", fields.host, member.address, needed=True)
-        _check(wrong, "--port", lambda text: str(fields.port(text)), str(member.client_port))
-        _check(wrong, "--port", lambda text: str(fields.port(text)), str(member.peer_port))
+        _check(wrong, "--port", fields.port, str(member.client_port))
+        _check(wrong, "--port", fields.port, str(member.peer_port))
     if not members:
         wrong.append("--members must be at least 1")
     _refuse(wrong)
@@ -115,13 +115,9 @@ def local_file(
     lines += ["etcd:", *(f"  {key}: {plain_or_quoted(value)}" for key, value in etcd.items())]
     lines += [f"  source: {{directory: {plain_or_quoted(etcd_dir)}}}"] if etcd_dir else []
     if options:
-        lines += [
-            "  options:",
-            *(
-                f"    {plain_or_quoted(key)}: {plain_or_quoted(value)}"
-                for key, value in options.items()
-            ),
-        ]
+        lines.append("  options:")
+        for key, value in options.items():
+            lines.append(f"    {plain_or_quoted(key)}: {plain_or_quoted(value)}")
     lines += ["hosts: {kind: local}"] + ([] if tls else ["tls: {mode: off}"])
     return "\n".join([*lines, "members:", *(_local_member(member) for member in members)]) + "\n"
 
@@ -197,46 +193,37 @@ def read_hosts(hosts: Sequence[str]) -> list[HostArgument]:
 
 
 def _read_all(hosts: Sequence[str], wrong: list[str]) -> list[HostArgument]:
-    found = [
-        argument for place, text in enumerate(hosts) if (argument := _read(text, place, wrong))
-    ]
-    wrong += [f"{what} appears twice" for what in _duplicates(found)]
-    return found
+    members = []
+    times: Counter[str] = Counter()
+    for place, text in enumerate(hosts):
+        try:
+            member = _read(text, place)
+        except ValueError as error:
+            wrong.append(f"{fields.shown(text)}: {error}")
+            continue
+        members.append(member)
+        times.update((f"the name {member.name}", f"the host {member.host} {member.port or ''}"))
+    wrong += [f"{what.strip()} appears twice" for what in times if times[what] > 1]
+    return members
 
 
-def _read(text: str, place: int, wrong: list[str]) -> HostArgument | None:
+def _read(text: str, place: int) -> HostArgument:
     name, equals, rest = text.rpartition("=")
     user, at, target = rest.rpartition("@")
     host, port = fields.split_port(target)
-    try:
-        if (
-            (equals and not name)
-            or (at and not user)
-            or (":" in target and not port and ":" not in host)
-        ):
-            raise ValueError("write it as HOST, USER@HOST:PORT or NAME=HOST")
-        return HostArgument(
-            fields.name(name) if name else f"etcd-{place}",
-            fields.ssh_user(user) if user else "",
-            fields.host(host),
-            fields.port(port) if port else 0,
-        )
-    except ValueError as error:
-        wrong.append(f"{fields.shown(text)}: {error}")
-        return None
-
-
-def _duplicates(members: Iterable[HostArgument]) -> list[str]:
-    keys = [
-        key
-        for member in members
-        for key in (f"the name {member.name}", f"the host {member.host} {member.port or ''}")
-    ]
-    return [key.strip() for key, count in Counter(keys).items() if count > 1]
+    lacks_port = ":" in target and not port and ":" not in host
+    if (equals and not name) or (at and not user) or lacks_port:
+        raise ValueError("write it as HOST, USER@HOST:PORT or NAME=HOST")
+    return HostArgument(
+        fields.name(name) if name else f"etcd-{place}",
+        fields.ssh_user(user) if user else "",
+        fields.host(host),
+        fields.port(port) if port else 0,
+    )
 
 
 def _check(
-    wrong: list[str], flag: str, check: Callable[[str], str], text: str, *, needed: bool = False
+    wrong: list[str], flag: str, check: Callable[[str], object], text: str, *, needed: bool = False
 ) -> None:
     try:
         if text or needed:
@@ -266,28 +253,22 @@ def _source(etcd_dir: str) -> str:
 
 def _ssh(user: str, identity: str, accept_new: bool) -> str:
     keys = {"user": user, "identity": identity, "host-keys": "accept-new" if accept_new else ""}
-    lines = [f"{key}: {plain_or_quoted(value)}" for key, value in keys.items() if value]
     note = "  # ~/.ssh/config and known_hosts are used."
     if accept_new:
         note = "  # ~/.ssh/config is used. With accept-new, the keys of new hosts are recorded."
-    return f"{note}\n  ssh: {{{', '.join(lines)}}}" if lines else note
+    return f"{note}\n  ssh: {flow(_given(keys))}" if _given(keys) else note
 
 
 def _member(member: HostArgument) -> str:
-    ssh = {
-        "user": plain_or_quoted(member.user) if member.user else "",
-        "port": str(member.port) if member.port else "",
-    }
-    settings = ", ".join(f"{key}: {value}" for key, value in ssh.items() if value)
-    own = f", ssh: {{{settings}}}" if settings else ""
-    return (
-        f"  - {{name: {plain_or_quoted(member.name)}, host: {plain_or_quoted(member.host)}{own}}}"
-    )
+    ssh = _given({"user": member.user, "port": member.port})
+    return "  - " + flow(_given({"name": member.name, "host": member.host, "ssh": ssh}))
+
+
+def _given(settings: Mapping[str, object]) -> dict[str, object]:
+    return {key: value for key, value in settings.items() if value}
 
 
 def _local_member(member: LocalMember) -> str:
-    address = (
-        "" if member.address == "127.0.0.1" else f"address: {plain_or_quoted(member.address)}, "
-    )
-    ports = f"client-port: {member.client_port}, peer-port: {member.peer_port}"
-    return f"  - {{name: {plain_or_quoted(member.name)}, {address}{ports}}}"
+    address = {} if member.address == "127.0.0.1" else {"address": member.address}
+    ports = {"client-port": member.client_port, "peer-port": member.peer_port}
+    return "  - " + flow({"name": member.name, **address, **ports})

@@ -1,17 +1,15 @@
 """Reads YAML of others, and changes single values in a YAML text. Comments, order and quotes of
 everything else stay."""
 
-import json
 import re
 from collections.abc import Mapping
 from typing import Any
 
 import yaml
 
-from etcdpilot.libs.yaml_words import plain_or_quoted
+from etcdpilot.libs.yaml_words import Setting, plain_or_quoted, written
 
 LOADER: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
-Setting = str | int | tuple[str, ...] | Mapping[str, Any]
 COMMA = re.compile(r"(?:\s|#[^\n]*\n)*,")  # the next one that is not in a comment
 MOST_LEVELS, MOST_VALUES = 100, 200_000  # an alias counts as much as its content
 TOO_DEEP = f"it is nested more than {MOST_LEVELS} levels deep"
@@ -68,19 +66,16 @@ def with_value(text: str, path: tuple[str, ...], setting: Setting) -> str:
 
     ValueError if something else than a mapping is on the way. yaml.YAMLError if it is not YAML.
     """
-    node = root_of(text)
-    for place, key in enumerate(path[:-1]):
-        if not isinstance(node, yaml.MappingNode):
+    inner = root_of(text)
+    for place, key in enumerate(path):
+        if not isinstance(inner, yaml.MappingNode):
             raise ValueError(f"{'.'.join(path[:place]) or 'the document'} is not a mapping")
-        inner = value_of(node, key)
-        if inner is None or (isinstance(inner, yaml.ScalarNode) and not inner.value):
-            for name in reversed(path[place + 1 :]):
-                setting = {name: setting}
-            return set_key(text, node, key, setting)
-        node = inner
-    if not isinstance(node, yaml.MappingNode):
-        raise ValueError(f"{'.'.join(path[:-1])} is not a mapping")
-    return set_key(text, node, path[-1], setting)
+        node, inner = inner, value_of(inner, key)
+        if inner is None or inner.value == "":
+            break
+    for name in reversed(path[place + 1 :]):
+        setting = {name: setting}
+    return set_key(text, node, key, setting)
 
 
 def without_value(text: str, path: tuple[str, ...]) -> str:
@@ -178,19 +173,3 @@ def end_of(node: Any) -> int:
         return int(node.end_mark.index)
     last = node.value[-1]
     return end_of(last[1] if isinstance(node, yaml.MappingNode) else last)
-
-
-def written(setting: Setting, style: str | None = None) -> str:
-    if isinstance(setting, Mapping):
-        return flow(setting)
-    if isinstance(setting, tuple):
-        return "[" + ", ".join(map(plain_or_quoted, setting)) + "]"
-    if isinstance(setting, int):
-        return str(setting)
-    if style == "'":
-        return "'" + setting.replace("'", "''") + "'"
-    return json.dumps(setting, ensure_ascii=False) if style == '"' else plain_or_quoted(setting)
-
-
-def flow(mapping: Mapping[str, Any]) -> str:
-    return "{" + ", ".join(f"{key}: {written(setting)}" for key, setting in mapping.items()) + "}"

@@ -19,7 +19,8 @@ from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.backups.save import Saved
 from etcdpilot.clusterfile.edit import remove_schedule, set_backup, set_value
 from etcdpilot.files.user_files import read_text
-from etcdpilot.libs.yaml_text import Setting, read_document
+from etcdpilot.libs.yaml_text import read_document
+from etcdpilot.libs.yaml_words import Setting
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed, SpecError
 from etcdpilot.model.plans.plans import Plan
@@ -30,12 +31,7 @@ from etcdpilot.rendering.schedule import member_schedule, on_members, timer_unit
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.records import FORMER, SCHEDULES
 from etcdpilot.state.schedules import has_timer, note_members
-from etcdpilot.workflows.backup.backups import (
-    completed,
-    note_verified,
-    with_signer,
-    with_warnings,
-)
+from etcdpilot.workflows.backup.backups import completed, note_verified, with_signer, with_warnings
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.change.edited_file import replace_text
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, CurrentFile, Edit, Goal
