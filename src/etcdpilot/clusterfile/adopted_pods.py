@@ -24,7 +24,7 @@ def pods_file(cluster: AdoptedCluster) -> str:
     members, certificates = cluster.members, f"{directory}/etcd"
     shared, own = split([{} if x.data == USUAL_DATA else {"paths.data": x.data} for x in members])
     source = {"source": {"directory": cluster.etcd_dir}} if cluster.etcd_dir else {}
-    document = {
+    document: dict[str, Any] = {
         "name": cluster.name,
         "etcd": {"version": cluster.version, **source},
         "hosts": {"kind": "kubeadm", **shared_login(cluster), **nested(shared)},

@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable
 from datetime import timedelta
 from pathlib import Path
-from typing import Annotated, Any, Literal, Self
+from typing import Annotated, Any, Literal, Self, cast
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, WithJsonSchema
 
@@ -130,7 +130,7 @@ class Section(BaseModel):
         for key, value in own or ():
             if value is not None:
                 values[key] = (values.get(key) or {}) | value if isinstance(value, dict) else value
-        return cls.model_construct(**values)
+        return cast(Self, cls.model_construct(**values))
 
 
 class SshSection(Section):

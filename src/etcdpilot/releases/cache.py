@@ -58,6 +58,10 @@ def wait_for(handle: int) -> None:
         report(None)
 
 
+def place_of(version: Version, architecture: str, origin: str) -> Path:
+    return cache_root() / BINARIES / f"{version}-{architecture}-{origin}"
+
+
 def cached_programs(version: Version | None, architecture: str, origin: str) -> Path | None:
     """The directory with cached programs, or None. Raises Refused if other users could have changed
     it. If the version is None, only the origin counts."""
@@ -102,7 +106,7 @@ def keep_programs(folder: Path, version: Version | None, architecture: str, orig
                 (scratch / name).chmod(0o755)
                 sync(scratch / name)  # a power failure must not leave an empty program there
         found = checked_version(scratch / "etcd", version, architecture)
-        place = scratch.with_name(f"{found}-{architecture}-{origin}")
+        place = place_of(found, architecture, origin)
         if cached_programs(found, architecture, origin) is None:
             shutil.rmtree(place, ignore_errors=True)
             write_private(local_binaries.sizes_record(place), local_binaries.program_sizes(scratch))
