@@ -73,6 +73,9 @@ class V2Copy:
     has_hidden: bool
     is_current: bool
 
+    def to_json(self) -> dict[str, Any]:
+        return {name: getattr(self, name) for name in self.__match_args__}
+
     @classmethod
     def from_json(cls, fields: Any) -> V2Copy:
         flags = (fields["has_hidden"] is True, fields["is_current"] is True)
@@ -210,8 +213,8 @@ class Manifest:
             **({"lineage": self.lineage} if self.lineage else {}),
             **({"restored_from": ends} if ends else {}),
             **({"state": asdict(self.state)} if self.state else {}),
-            **({"v2": asdict(self.v2)} if self.v2 else {}),
-            **({"signature": asdict(signed)} if signed else {}),
+            **({"v2": self.v2.to_json()} if self.v2 else {}),
+            **({"signature": {"key": signed.key, "value": signed.value}} if signed else {}),
         }
 
     def signed_fields(self) -> dict[str, Any]:
